@@ -373,7 +373,9 @@ impl<'a> PutBatch<'a> {
     ) -> Result<bool, StoreError> {
         let local_id = data.block_id.local_id;
         let in_batch = !self.fresh.insert((rows.keys.container, local_id));
-        if is_incremental(data) {
+        // A block that has just been packed is whole, in whichever way its one chunk is listed.
+        let is_whole = packed.now.is_some() && packed.now != packed.before;
+        if is_incremental(data) && !is_whole {
             if packed.before.is_some() {
                 let message =
                     format!("block {local_id} is complete: send its whole list of chunks");

@@ -55,6 +55,11 @@ impl Place {
         row.extend(self.encode_to_vec());
     }
 
+    /// Where its record begins.
+    pub fn record_offset(self) -> u64 {
+        self.offset.saturating_sub(HEADER_BYTES)
+    }
+
     /// Bytes of its record.
     pub fn record_bytes(self) -> i64 {
         self.size.saturating_add(HEADER_BYTES.cast_signed())
@@ -77,16 +82,16 @@ impl Pack {
         let path = path(chunks, number);
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
         let end = file.metadata()?.len();
+        if end == 0 {
+            // Rows will name it.
+            File::open(chunks)?.sync_all()?;
+        }
         Ok(Self { file: Arc::new(file), number, end, synced: 0, hurried: end })
     }
 
     /// Adds a block. What a failed attempt leaves is overwritten by the next.
     pub fn append(&mut self, local_id: i64, data: &[u8]) -> io::Result<Place> {
-        let mut record = Vec::with_capacity(HEADER_BYTES as usize + data.len());
-        record.extend_from_slice(MAGIC);
-        record.extend_from_slice(&u32::try_from(data.len()).unwrap_or(u32::MAX).to_be_bytes());
-        record.extend_from_slice(&local_id.to_be_bytes());
-        record.extend_from_slice(data);
+        let record = record(local_id, data);
         self.file.write_all_at(&record, self.end)?;
         let offset = self.end + HEADER_BYTES;
         self.end += record.len() as u64;
@@ -179,6 +184,12 @@ impl OpenPacks {
         self.packs.lock().remove(&container);
         self.fresh.lock().retain(|(id, _), _| *id != container);
     }
+}
+
+/// A block as a pack has it.
+pub(crate) fn record(local_id: i64, data: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
+    [MAGIC.as_slice(), &length.to_be_bytes(), &local_id.to_be_bytes(), data].concat()
 }
 
 /// The file of a pack.

@@ -10,6 +10,7 @@ use hdds_proto::datanode::BlockData;
 use ozone_db::{Batch, Durability};
 use prost::Message;
 
+use crate::block_file::BlockFile;
 use crate::pack::{self, PACKED_BYTES_MAX, Pack, Place};
 use crate::rows::Rows;
 use crate::tables::{self, BLOCK_DATA};
@@ -56,6 +57,42 @@ impl ContainerStore {
                 .map_err(|error| self.write_failed(container, &chunks, &error))?;
             Ok(data.len() as i64)
         })
+    }
+
+    /// Holds a small block that was committed at `index` against its entry of the Raft log, and writes it again if it
+    /// differs: a power cut may take the data and leave the row.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn restore_small(
+        &self,
+        container: &Container,
+        write: &ChunkWrite,
+        index: u64,
+    ) -> Result<(), StoreError> {
+        let rows = container.rows()?;
+        let committed =
+            rows.block(write.local_id)?.and_then(|row| row.block_id.block_commit_sequence_id);
+        if committed != Some(index) || container.layout() == ChunkLayout::FilePerChunk {
+            return Ok(());
+        }
+        let (path, offset, wanted) = match rows.place(write.local_id)? {
+            Some(place) => {
+                let record = pack::record(write.local_id, &write.data).into();
+                (pack::path(&container.chunks_dir(), place.pack), place.record_offset(), record)
+            }
+            None => (container.block_path(write.local_id), 0, write.data.clone()),
+        };
+        let volume = container.volume();
+        if volume.block_io.read(&path, offset, wanted.len()).is_ok_and(|found| found == wanted) {
+            return Ok(());
+        }
+        let restore = || {
+            let file = BlockFile::open(path.clone())?;
+            volume.block_io.write(&file, &wanted, offset)?;
+            file.sync_data()
+        };
+        volume.persist(restore).map_err(|error| self.write_failed(container, &path, &error))
     }
 
     /// Reads a stretch of a block that may be packed.

@@ -146,9 +146,11 @@ pub fn small_block(
     let write = write.ok_or_else(|| StoreError::malformed("Malformed WriteChunk request"))?;
     let put = write.block.clone().ok_or_else(|| StoreError::malformed("no block to commit"))?;
     container.check_writable()?;
-    // A replay must not write it again.
+    let chunk = to_chunk(&write, data)?;
     if origin.index() > container.bcsid() {
-        store.write_small(container, &to_chunk(&write, data)?)?;
+        store.write_small(container, &chunk)?;
+    } else {
+        store.restore_small(container, &chunk, origin.index())?;
     }
     Ok(to_put(put, origin, true))
 }

@@ -13,7 +13,7 @@ use hdds_proto::datanode::{
 use hdds_types::{ContainerId, DatanodeId};
 use multiraft::{Committed, StateMachine, StateMachines, TermIndex, Transaction};
 use prost::Message;
-use ratis_proto::common::StateMachineLogEntryProto;
+use ratis_proto::common::{StateMachineEntryProto, StateMachineLogEntryProto};
 use uuid::Uuid;
 
 use crate::support::*;
@@ -236,4 +236,61 @@ async fn a_container_that_is_behind_its_pipelines_snapshot_is_unhealthy() {
     assert_eq!(dn.store.get(id).unwrap().state(), ReplicaState::Open);
     open(&disks, &dn);
     assert_eq!(dn.store.get(id).unwrap().state(), ReplicaState::Unhealthy);
+}
+
+/// Applies data and commit of a block in one entry, whose index is the block's number.
+fn apply_small(machine: &Arc<dyn StateMachine>, local_id: i64, data: &[u8], marks: &[&str]) {
+    let mut commit = put(local_id, vec![chunk(local_id, 0, data)]);
+    commit.eof = Some(true);
+    let mark = |key: &&str| hdds_proto::datanode::KeyValue { key: (*key).to_owned(), value: None };
+    commit.block_data.metadata.extend(marks.iter().map(mark));
+    let mut request = write_chunk(local_id, 0, data);
+    request.write_chunk.as_mut().unwrap().block = Some(commit);
+    let made = machine.prepare(to_message(request), None).unwrap();
+    let bulk =
+        StateMachineEntryProto { state_machine_data: made.bulk.unwrap(), ..Default::default() };
+    let entry = StateMachineLogEntryProto { state_machine_entry: Some(bulk), ..entry(&made.log) };
+    assert!(machine.keeps_bulk(&entry));
+    let committed = Committed { at: at(local_id.unsigned_abs()), entry, context: None };
+    let reply = machine.apply(vec![committed]).remove(0).unwrap();
+    assert_eq!(Response::decode(reply).unwrap().result(), Code::Success);
+}
+
+fn assert_stored(dn: &Dispatcher, local_id: i64, data: &[u8]) {
+    let container = dn.store.get(ContainerId(CONTAINER.unsigned_abs())).unwrap();
+    assert_eq!(dn.store.read_chunk(&container, local_id, 0, data.len() as u64).unwrap(), data);
+}
+
+#[test]
+fn a_small_block_with_an_incremental_list_of_chunks_can_be_read() {
+    let disks = Disks::new();
+    let dn = disks.start();
+    dn.store.pack_small_blocks(true);
+    apply_small(&open(&disks, &dn), 1, b"as HBase writes", &["incremental"]);
+    assert_stored(&dn, 1, b"as HBase writes");
+}
+
+#[test]
+fn small_blocks_come_back_from_the_log_when_a_power_cut_left_only_their_rows() {
+    let blocks: [(i64, &[u8]); 3] = [(1, b"first"), (2, b"second"), (3, b"after the cut")];
+    for (packed, left) in [(true, None), (true, Some(18)), (false, None), (false, Some(2))] {
+        let disks = Disks::new();
+        let write = |blocks: &[(i64, &[u8])]| {
+            let dn = disks.start();
+            dn.store.pack_small_blocks(packed);
+            let machine = open(&disks, &dn);
+            blocks.iter().for_each(|(local_id, data)| apply_small(&machine, *local_id, data, &[]));
+            dn
+        };
+        let chunks = write(&blocks[..2]).store.containers()[0].dir().join("chunks");
+        for file in std::fs::read_dir(chunks).unwrap() {
+            let path = file.unwrap().path();
+            match left {
+                Some(bytes) => std::fs::write(path, vec![0; bytes]).unwrap(),
+                None => std::fs::remove_file(path).unwrap(),
+            }
+        }
+        let dn = write(&blocks);
+        blocks.iter().for_each(|(local_id, data)| assert_stored(&dn, *local_id, data));
+    }
 }
