@@ -253,6 +253,13 @@ impl ContainerStore {
     ) -> Result<Bytes, StoreError> {
         let path = container.block_path(local_id);
         let read = container.volume().block_io.read(&path, offset, len as usize);
+        if read.is_err()
+            && container.layout() == ChunkLayout::Packed
+            && container.rows()?.place(local_id)?.is_some()
+        {
+            // A sweep has packed it meanwhile.
+            return self.read_packed(container, local_id, offset, len);
+        }
         read.map_err(|error| self.read_failed(container, &path, offset, len, &error))
     }
 

@@ -85,6 +85,8 @@ pub struct Container {
     pub(crate) presence: Mutex<Presence>,
     on_disk: AtomicBool,
     close_asked: AtomicBool,
+    /// This process has looked for small blocks with files of their own.
+    pub(crate) swept: AtomicBool,
     pub(crate) finalized: RwLock<FxHashSet<i64>>,
     /// Held to read while it is packed, and to write while blocks are removed from it.
     pub(crate) content: RwLock<()>,
@@ -122,6 +124,7 @@ impl Container {
             on_disk: AtomicBool::new(matches!(presence, Presence::OnDisk)),
             presence: Mutex::new(presence),
             close_asked: AtomicBool::new(false),
+            swept: AtomicBool::new(false),
             finalized: RwLock::default(),
             content: RwLock::default(),
             descriptor: Mutex::new(descriptor),

@@ -7,6 +7,7 @@
 //!                  block files, then rows and counters in one batch
 //! ```
 
+use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -36,8 +37,18 @@ pub enum DeleteOutcome {
 pub struct DeletionRound {
     /// Blocks removed.
     pub blocks: usize,
+    /// Those of them that had files, and count towards the limit of a round: a packed one costs only its row.
+    pub files: usize,
     /// Bytes given back.
     pub bytes: u64,
+}
+
+impl AddAssign for DeletionRound {
+    fn add_assign(&mut self, more: Self) {
+        self.blocks += more.blocks;
+        self.files += more.files;
+        self.bytes += more.bytes;
+    }
 }
 
 impl ContainerStore {
@@ -99,14 +110,13 @@ impl ContainerStore {
         candidates.sort_by_key(|container| std::cmp::Reverse(pending(container)));
         let mut round = DeletionRound::default();
         for container in candidates {
-            let left = self.settings.deletions_per_round_max.saturating_sub(round.blocks);
+            let left = self.settings.deletions_per_round_max.saturating_sub(round.files);
             if left == 0 {
                 break;
             }
             match self.delete_blocks_of(&container, left) {
                 Ok(done) => {
-                    round.blocks += done.blocks;
-                    round.bytes += done.bytes;
+                    round += done;
                     if done.blocks > 0 {
                         self.changed(&container);
                     }
@@ -137,12 +147,10 @@ impl ContainerStore {
         let mut buried = Vec::new();
         for deletion in deletions {
             // A transaction is one step; at least one goes ahead however large it is.
-            if round.blocks > 0 && round.blocks + deletion.blocks.len() > blocks_max {
+            if round.files > 0 && round.files + deletion.blocks.len() > blocks_max {
                 break;
             }
-            let done = self.carry_out(container, &rows, &deletion, &mut buried)?;
-            round.blocks += done.blocks;
-            round.bytes += done.bytes;
+            round += self.carry_out(container, &rows, &deletion, &mut buried)?;
         }
         if round.blocks > 0 {
             self.repack(container, &rows)?;
@@ -162,12 +170,14 @@ impl ContainerStore {
         buried: &mut Vec<(i64, i64)>,
     ) -> Result<DeletionRound, StoreError> {
         let (mut removed, mut bytes, mut packed) = (0_i64, 0_i64, 0_i64);
+        let mut files = 0;
         for local_id in &deletion.blocks {
             let block = rows.doomed_block(*local_id)?;
             let place = match container.layout() {
                 ChunkLayout::Packed => rows.place(*local_id)?,
                 _ => None,
             };
+            files += usize::from(place.is_none());
             let last = if place.is_some() { None } else { rows.last_chunk(*local_id)? };
             match place {
                 Some(place) => packed += place.record_bytes(),
@@ -182,7 +192,7 @@ impl ContainerStore {
         }
         let _commit = container.volume().commit.lock();
         self.settle_deletion(container, rows, deletion, removed, bytes, packed)?;
-        Ok(DeletionRound { blocks: deletion.blocks.len(), bytes: bytes.cast_unsigned() })
+        Ok(DeletionRound { blocks: deletion.blocks.len(), files, bytes: bytes.cast_unsigned() })
     }
 
     fn settle_deletion(

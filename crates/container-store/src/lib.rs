@@ -41,6 +41,7 @@ mod schema;
 pub mod settings;
 mod state;
 mod store;
+mod sweep;
 pub mod tables;
 mod upgrade;
 pub mod volume;

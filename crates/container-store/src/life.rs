@@ -179,6 +179,8 @@ impl ContainerStore {
                 ),
             ));
         }
+        // A sweep must write no rows behind this.
+        let _content = container.content.read_recursive();
         self.step(container, ReplicaEvent::Delete)?;
         let away = self.take_away(container)?;
         self.containers.write().remove(&id);

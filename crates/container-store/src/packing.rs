@@ -29,6 +29,12 @@ struct Moving {
 }
 
 impl ContainerStore {
+    /// Whether small blocks of a container belong into a pack.
+    pub(crate) fn packs_into(&self, container: &Container) -> bool {
+        let layout = container.layout();
+        layout == ChunkLayout::Packed || self.may_pack(layout, container.schema())
+    }
+
     /// Writes a whole small block, to be committed at once: into the container's pack if it has them, else as
     /// [`Self::write_chunk`] does.
     ///
@@ -36,8 +42,7 @@ impl ContainerStore {
     /// Those of [`Self::write_chunk`].
     pub fn write_small(&self, container: &Container, write: &ChunkWrite) -> Result<(), StoreError> {
         let layout = container.layout();
-        let is_packed = (layout == ChunkLayout::Packed
-            || self.may_pack(layout, container.schema()))
+        let is_packed = self.packs_into(container)
             && write.info.offset == 0
             && !write.data.is_empty()
             && write.data.len() <= PACKED_BYTES_MAX;

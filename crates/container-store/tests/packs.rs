@@ -209,3 +209,33 @@ fn a_damaged_block_in_a_pack_is_found_and_mended() {
     assert_whole(&damaged, &here, 1..=BLOCKS);
     assert!(Arc::ptr_eq(&damaged.get(ID).unwrap(), &here));
 }
+
+#[test]
+fn small_files_of_a_closed_container_are_packed_unless_they_are_damaged_or_unknown() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let (container, _) = store.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap();
+    (1..=150).chain([300]).for_each(|block| put(&store, &container, block, &content(block)));
+    store.pack_small_blocks(true);
+    assert_eq!(store.sweep(&|| true), 0, "it is open");
+    store.close_container(&container).unwrap();
+    store.pack_small_blocks(false);
+    assert_eq!(store.sweep(&|| true), 0, "packs are off");
+
+    let chunks = container.dir().join("chunks");
+    fs::write(chunks.join("7.block"), vec![1; content(7).len()]).unwrap();
+    fs::write(chunks.join("999.block"), "no row").unwrap();
+    store.pack_small_blocks(true);
+    assert_eq!(store.sweep(&|| true), 149);
+    assert_eq!(names(&container), ["0.pack", "300.block", "7.block", "999.block"]);
+
+    // One is repaired, and a crash kept the file of another whose row was written.
+    fs::write(chunks.join("7.block"), content(7)).unwrap();
+    fs::write(chunks.join("8.block"), content(8)).unwrap();
+    drop((container, store));
+    let store = start(&node);
+    let container = store.get(ID).unwrap();
+    assert_eq!(store.sweep(&|| true), 2);
+    assert_eq!(names(&container), ["0.pack", "300.block", "999.block"]);
+    assert_whole(&store, &container, (1..=150).chain([300]));
+}

@@ -26,6 +26,12 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
             tracing::info!(blocks = round.blocks, bytes = round.bytes, "blocks removed");
         }
     });
+    every(node, services, settings.block_deleting_interval, |node, services| {
+        let files = services.store.sweep(&|| !node.stop.is_cancelled());
+        if files > 0 {
+            tracing::info!(files, "small blocks packed");
+        }
+    });
     every(node, services, settings.disk_check_interval, |node, services| {
         if let Some(lost) = services.store.check_volumes() {
             tell_loss(node, services, &lost);

@@ -63,6 +63,8 @@ impl ContainerStore {
                 format!("container {id} has a file for each chunk: let SCM replace the replica");
             return Err(StoreError::new(Code::UnsupportedRequest, message));
         }
+        // A sweep would take the new file for one that a crash left.
+        let _content = container.content.read_recursive();
         let volume = container.volume();
         let place = match container.layout() {
             ChunkLayout::Packed => container.rows()?.place(local_id)?,

@@ -1,0 +1,138 @@
+//! Small blocks that came with a file each go into the pack of their container once it is closed: those that Java clients
+//! write in two steps, those of a copy from another datanode, and those from before packs were turned on.
+//!
+//! ```text
+//!  files of a closed container ─► held against their checksums ─► pack, synced ─► rows, synced ─► files removed
+//! ```
+//! Nothing notes how far a sweep is. Each process looks at each container once, and goes on where a crash left it.
+
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
+use std::{fs, io};
+
+use bytes::Bytes;
+use hdds_proto::datanode::BlockData;
+use ozone_db::{Batch, Durability};
+
+use crate::pack::{self, PACKED_BYTES_MAX, Pack};
+use crate::rows::Rows;
+use crate::{ChunkLayout, Container, ContainerStore, ReplicaState, StoreError, tables};
+
+/// Fewer small files are not worth a form that Java Ozone cannot read.
+const FILES_MIN: usize = 100;
+/// Files that share a sync; deletions and copies of the container wait so long.
+const STEP_FILES: usize = 1024;
+/// Containers that a round looks at.
+const ROUND_CONTAINERS_MAX: usize = 16;
+
+impl ContainerStore {
+    /// Packs the small blocks of some closed containers, as long as `goes_on`; returns how many files are gone. Blocks on
+    /// the disks.
+    pub fn sweep(&self, goes_on: &dyn Fn() -> bool) -> usize {
+        let mut containers = self.containers();
+        containers.retain(|container| self.wants_sweep(container));
+        containers.sort_by_cached_key(|container| Reverse(container.blocks()));
+        let swept = containers.iter().take(ROUND_CONTAINERS_MAX).map(|container| {
+            container.swept.store(true, Ordering::Relaxed);
+            self.sweep_container(container, goes_on).unwrap_or_else(|error| {
+                tracing::warn!(container = %container.id(), %error, "small blocks keep their files");
+                0
+            })
+        });
+        swept.sum()
+    }
+
+    fn wants_sweep(&self, container: &Container) -> bool {
+        !container.swept.load(Ordering::Relaxed)
+            && container.state() == ReplicaState::Closed
+            && container.replica_index() == 0
+            && container.blocks().unsigned_abs() >= FILES_MIN as u64
+            && self.packs_into(container)
+    }
+
+    fn sweep_container(
+        &self,
+        container: &Container,
+        goes_on: &dyn Fn() -> bool,
+    ) -> Result<usize, StoreError> {
+        let small = small_files(container)
+            .map_err(|error| StoreError::io("cannot list its blocks", &error))?;
+        if small.len() < FILES_MIN && container.layout() != ChunkLayout::Packed {
+            return Ok(0);
+        }
+        let mut gone = 0;
+        for step in small.chunks(STEP_FILES).take_while(|_| goes_on()) {
+            let Some(_content) = container.content.try_write() else {
+                // Somebody copies or scans it: the next round.
+                container.swept.store(false, Ordering::Relaxed);
+                break;
+            };
+            // It may have been deleted, or moved to another disk.
+            if !self.get(container.id()).is_some_and(|served| std::ptr::eq(&*served, container)) {
+                break;
+            }
+            gone += self.pack_files(container, step)?;
+        }
+        Ok(gone)
+    }
+
+    fn pack_files(&self, container: &Container, blocks: &[i64]) -> Result<usize, StoreError> {
+        let (rows, chunks) = (container.rows()?, container.chunks_dir());
+        let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
+        if container.layout() != ChunkLayout::Packed {
+            container.set_packed(true).map_err(fail)?;
+        }
+        let newest = pack::numbers(&chunks).map_err(fail)?.into_iter().max().unwrap_or(0);
+        let mut pack = Pack::open(&chunks, newest).map_err(fail)?;
+        let mut bytes = container.counters.packed_bytes.load(Ordering::Acquire);
+        let (mut batch, mut spare) = (Batch::default(), Vec::new());
+        for &local_id in blocks {
+            if rows.place(local_id)?.is_none() {
+                let Some((block, data)) = sound_block(container, &rows, local_id)? else {
+                    continue;
+                };
+                let place = pack.append(local_id, &data).map_err(fail)?;
+                bytes += place.record_bytes();
+                rows.put_block(&mut batch, local_id, &block, Some(place));
+            }
+            spare.push(container.block_path(local_id));
+        }
+        pack.sync().map_err(fail)?;
+        rows.put_counter(&mut batch, tables::PACKED_BYTES, bytes);
+        rows.database.write(batch, Durability::Synced)?;
+        container.counters.packed_bytes.store(bytes, Ordering::Release);
+        spare.iter().try_for_each(fs::remove_file).map_err(fail)?;
+        Ok(spare.len())
+    }
+}
+
+/// Blocks with small files, in the order in which they were handed out.
+fn small_files(container: &Container) -> io::Result<Vec<i64>> {
+    let mut blocks = Vec::new();
+    for entry in fs::read_dir(container.chunks_dir())? {
+        let entry = entry?;
+        if entry.metadata().is_ok_and(|file| file.len() <= PACKED_BYTES_MAX as u64) {
+            let name = entry.file_name();
+            blocks.extend(
+                name.to_str().and_then(|name| name.strip_suffix(".block")?.parse::<i64>().ok()),
+            );
+        }
+    }
+    blocks.sort_unstable();
+    Ok(blocks)
+}
+
+/// A block of one chunk whose file holds what its row says, and nothing else. Any other is left to the scanner.
+fn sound_block(
+    container: &Container,
+    rows: &Rows<'_>,
+    local_id: i64,
+) -> Result<Option<(BlockData, Bytes)>, StoreError> {
+    let Some(block) = rows.block(local_id)? else { return Ok(None) };
+    let [chunk] = block.chunks.as_slice() else { return Ok(None) };
+    let Ok(data) = fs::read(container.block_path(local_id)) else { return Ok(None) };
+    let is_sound = (chunk.offset, chunk.len) == (0, data.len() as u64)
+        && chunk_checksum::verify(&chunk.checksum_data, 0, &data).is_ok()
+        && rows.last_chunk(local_id)?.is_none();
+    Ok(is_sound.then(|| (block, data.into())))
+}
