@@ -3,6 +3,7 @@
 //! ```text
 //!  open: GetBlock ─► list of chunks          next: ReadChunk, ReadChunk, … (several ahead)
 //!                                                  └─► checksums verified ─► the range asked for
+//!  a small block: GetSmallFile ─► its one chunk with the data
 //! ```
 //! A failure of any kind goes on with the next replica, from the chunk that failed.
 
@@ -22,8 +23,20 @@ use crate::{BlockError, Datanodes};
 /// Said of a block that no datanode has reported.
 const NO_REPLICA: &str = "no replica is known: is a datanode down that holds this container?";
 
+/// Blocks of at most so many bytes are fetched whole, with one request.
+const SMALL_BYTES_MAX: u64 = 64 << 10;
+
+/// What a replica answers first.
+enum Opened {
+    /// All data, verified.
+    Whole(Bytes),
+    Chunks(Vec<ChunkInfo>),
+}
+
 /// Reads a range of one block, in order.
 pub struct BlockReader {
+    /// The range, where it came with the first answer.
+    at_hand: Option<Bytes>,
     source: Arc<Source>,
     chunks: Vec<ChunkInfo>,
     /// Next chunk to ask for.
@@ -65,11 +78,15 @@ impl BlockReader {
         length: u64,
     ) -> Result<Self, BlockError> {
         let source = Arc::new(Source::new(datanodes, location)?);
-        let block = source.block_data().await?;
         let until = offset.saturating_add(length);
-        let mut chunks = block.chunks;
+        let is_small =
+            location.length <= SMALL_BYTES_MAX && (offset, until) == (0, location.length);
+        let (at_hand, mut chunks) = match source.open(is_small && length > 0).await? {
+            Opened::Whole(data) => (Some(data), Vec::new()),
+            Opened::Chunks(chunks) => (None, chunks),
+        };
         chunks.retain(|chunk| chunk.offset < until && chunk.offset + chunk.len > offset);
-        Ok(Self { source, chunks, next: 0, from: offset, until, ahead: VecDeque::new() })
+        Ok(Self { at_hand, source, chunks, next: 0, from: offset, until, ahead: VecDeque::new() })
     }
 
     /// The next piece of the range; `None` at its end.
@@ -77,6 +94,9 @@ impl BlockReader {
     /// # Errors
     /// No replica has the next chunk unharmed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
+        if let Some(data) = self.at_hand.take() {
+            return Ok(Some(data));
+        }
         let limit = self.source.datanodes.settings().read_ahead_chunks.max(1);
         while self.ahead.len() < limit {
             let Some(chunk) = self.chunks.get(self.next) else { break };
@@ -107,7 +127,8 @@ pub async fn block_chunks(
     datanodes: &Datanodes,
     location: &BlockLocation,
 ) -> Result<Vec<ChunkInfo>, BlockError> {
-    Ok(Source::new(datanodes, location)?.block_data().await?.chunks)
+    let source = Source::new(datanodes, location)?;
+    Ok(source.ask_any(|node| source.block_data_from(node)).await?.chunks)
 }
 
 impl Source {
@@ -143,18 +164,45 @@ impl Source {
         Tries { source: self, first: self.preferred.load(Ordering::Relaxed), step: 0, last: None }
     }
 
-    async fn block_data(&self) -> Result<BlockData, BlockError> {
+    /// The answer of the first replica that has one.
+    async fn ask_any<'a, T, F>(&'a self, ask: impl Fn(&'a Node) -> F) -> Result<T, BlockError>
+    where
+        F: Future<Output = Result<T, BlockError>>,
+    {
         let mut tries = self.tries();
         while let Some((index, node)) = tries.next() {
-            match self.block_data_from(node).await {
-                Ok(block) => {
+            match ask(node).await {
+                Ok(answer) => {
                     self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(block);
+                    return Ok(answer);
                 }
                 Err(error) => tries.failed(error)?,
             }
         }
         Err(tries.exhausted())
+    }
+
+    async fn open(&self, whole: bool) -> Result<Opened, BlockError> {
+        self.ask_any(|node| async move {
+            if whole && let Some(data) = self.whole_from(node).await? {
+                return Ok(Opened::Whole(data));
+            }
+            Ok(Opened::Chunks(self.block_data_from(node).await?.chunks))
+        })
+        .await
+    }
+
+    /// `None` where the replica refuses, or the block has several chunks: only the checksums of the last come along.
+    async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
+        let answer = self.datanodes.exchange(node, self.commands().get_small_file()).await?;
+        let Some(small) = answer.get_small_file else { return Ok(None) };
+        let part = Part { info: small.data.chunk_data, first_piece: 0 };
+        if (part.info.offset, part.info.len) != (0, self.location.length) {
+            return Ok(None);
+        }
+        let data = small.data.response_data.map(buffers).unwrap_or_default();
+        self.check(node, &part, &data)?;
+        Ok(Some(cut(data, 0, part.info.len as usize)))
     }
 
     async fn block_data_from(&self, node: &Node) -> Result<BlockData, BlockError> {
@@ -172,18 +220,8 @@ impl Source {
     /// The bytes `from..until` (offsets in the block) of a chunk that covers them.
     async fn read(&self, chunk: &ChunkInfo, from: u64, until: u64) -> Result<Bytes, BlockError> {
         let part = Part::of(chunk, from, until);
-        let mut tries = self.tries();
-        while let Some((index, node)) = tries.next() {
-            match self.part_from(node, &part).await {
-                Ok(data) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    let begin = (from - part.info.offset) as usize;
-                    return Ok(cut(data, begin, (until - from) as usize));
-                }
-                Err(error) => tries.failed(error)?,
-            }
-        }
-        Err(tries.exhausted())
+        let data = self.ask_any(|node| self.part_from(node, &part)).await?;
+        Ok(cut(data, (from - part.info.offset) as usize, (until - from) as usize))
     }
 
     async fn part_from(&self, node: &Node, part: &Part) -> Result<Vec<Bytes>, BlockError> {
@@ -289,9 +327,13 @@ fn check_chunks(chunks: &[ChunkInfo]) -> Result<(), String> {
 }
 
 fn data_of(answer: ContainerCommandResponseProto) -> Option<Vec<Bytes>> {
-    match answer.read_chunk?.response_data? {
-        ResponseData::Data(data) => Some(vec![data]),
-        ResponseData::DataBuffers(list) => Some(list.buffers),
+    answer.read_chunk?.response_data.map(buffers)
+}
+
+fn buffers(data: ResponseData) -> Vec<Bytes> {
+    match data {
+        ResponseData::Data(data) => vec![data],
+        ResponseData::DataBuffers(list) => list.buffers,
     }
 }
 

@@ -4,8 +4,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use hadoop_rpc::trace;
 use hdds_proto::datanode::{
     BlockData, ChunkInfo, ContainerCommandRequestProto, DatanodeBlockId, FinalizeBlockRequestProto,
-    GetBlockRequestProto, KeyValue, PutBlockRequestProto, ReadChunkRequestProto, ReadChunkVersion,
-    Type, WriteChunkRequestProto,
+    GetBlockRequestProto, GetSmallFileRequestProto, KeyValue, PutBlockRequestProto,
+    ReadChunkRequestProto, ReadChunkVersion, Type, WriteChunkRequestProto,
 };
 use hdds_types::BlockId;
 use prost::Message;
@@ -54,6 +54,17 @@ impl BlockCommands {
         ContainerCommandRequestProto {
             get_block: Some(Box::new(GetBlockRequestProto { block_id: self.wire_id() })),
             ..self.envelope(Type::GetBlock)
+        }
+    }
+
+    /// GetSmallFile: all data of the block, and its last chunk.
+    pub fn get_small_file(&self) -> ContainerCommandRequestProto {
+        ContainerCommandRequestProto {
+            get_small_file: Some(Box::new(GetSmallFileRequestProto {
+                block: GetBlockRequestProto { block_id: self.wire_id() },
+                read_chunk_version: Some(ReadChunkVersion::V1.into()),
+            })),
+            ..self.envelope(Type::GetSmallFile)
         }
     }
 

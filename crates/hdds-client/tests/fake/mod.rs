@@ -16,7 +16,7 @@ use hdds_proto::datanode::xceiver_client_protocol_service_server::{
 };
 use hdds_proto::datanode::{
     BlockData, ContainerCommandRequestProto, ContainerCommandResponseProto, DataBuffers,
-    GetBlockResponseProto, GetCommittedBlockLengthResponseProto, PutBlockRequestProto,
+    GetBlockResponseProto, GetCommittedBlockLengthResponseProto, GetSmallFileResponseProto, PutBlockRequestProto,
     PutBlockResponseProto, ReadChunkRequestProto, ReadChunkResponseProto, Result as Code, Type,
     WriteChunkResponseProto,
 };
@@ -149,18 +149,28 @@ impl NodeState {
             }
         }
         if let Some(read) = &request.read_chunk {
-            let mut data = self.disk.read(read).to_vec();
-            if mood.corrupt {
-                data[0] ^= 1;
-            }
-            let pieces = data.chunks(16 << 10).map(Bytes::copy_from_slice).collect();
-            answer.read_chunk = Some(Box::new(ReadChunkResponseProto {
-                block_id: read.block_id,
-                chunk_data: read.chunk_data.clone(),
-                response_data: Some(ResponseData::DataBuffers(DataBuffers { buffers: pieces })),
-            }));
+            answer.read_chunk = Some(Box::new(self.read(read)));
+        }
+        if let Some(small) = &request.get_small_file {
+            let block_id = small.block.block_id;
+            let chunk_data = self.disk.blocks.lock()[&block_id.local_id].chunks[0].clone();
+            let data = self.read(&ReadChunkRequestProto { block_id, chunk_data, ..Default::default() });
+            answer.get_small_file = Some(Box::new(GetSmallFileResponseProto { data }));
         }
         answer
+    }
+
+    fn read(&self, read: &ReadChunkRequestProto) -> ReadChunkResponseProto {
+        let mut data = self.disk.read(read).to_vec();
+        if self.mood.lock().corrupt {
+            data[0] ^= 1;
+        }
+        let pieces = data.chunks(16 << 10).map(Bytes::copy_from_slice).collect();
+        ReadChunkResponseProto {
+            block_id: read.block_id,
+            chunk_data: read.chunk_data.clone(),
+            response_data: Some(ResponseData::DataBuffers(DataBuffers { buffers: pieces })),
+        }
     }
 }
 
