@@ -28,6 +28,7 @@ pub mod daemonlog;
 pub mod failure;
 pub mod fs;
 pub mod getconf;
+mod infile;
 pub mod interactive;
 pub mod json;
 pub mod keys;

@@ -120,3 +120,67 @@ async fn keys_that_come_with_one_request_are_as_others() {
         assert_eq!(read(&client, &name).await, content(key), "{key}");
     }
 }
+
+/// Runs a command in `home`: whether it succeeded, and what it complained of.
+fn ozone(home: &Path, words: &str) -> (bool, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
+    command.current_dir(home).env("OZONE_CONF_DIR", home.join("cluster/conf"));
+    let output = command.args(words.split(' ')).output().unwrap();
+    (output.status.success(), String::from_utf8(output.stderr).unwrap())
+}
+
+fn files_below(root: &Path) -> BTreeMap<String, Vec<u8>> {
+    let entries = walkdir::WalkDir::new(root).into_iter().map(Result::unwrap);
+    let files = entries.filter(|entry| entry.file_type().is_file()).map(|file| {
+        let name = file.path().strip_prefix(root).unwrap().display().to_string();
+        (name, std::fs::read(file.path()).unwrap())
+    });
+    files.collect()
+}
+
+#[test]
+fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let _cluster = Cluster::start(&home.join("cluster"));
+    let done = |words: &str| assert_eq!(ozone(home, words), (true, String::new()), "{words}");
+    // Files stand before and behind a folder with files of its own.
+    std::fs::create_dir_all(home.join("tree/m/deep")).unwrap();
+    for (number, front) in (0..1200).zip(["a ", "m/é", "m/deep/", "z"].iter().cycle()) {
+        std::fs::write(home.join(format!("tree/{front}{number}")), content(number)).unwrap();
+    }
+    for (name, size) in
+        [("empty", 0), ("m/one", 70_000), ("m/two", 80_000), ("x", 90_000), ("y", 99_000)]
+    {
+        std::fs::write(home.join("tree").join(name), vec![5; size]).unwrap();
+    }
+    let wanted = files_below(&home.join("tree"));
+    done("fs -mkdir -p /vol/files");
+    done("sh bucket create -l OBJECT_STORE /vol/objects");
+    done("fs -put tree /vol/files/up");
+    done("fs -cp /vol/files/up /vol/files/copy");
+    done("fs -get /vol/files/copy by-fs");
+    done("sh key get -R /vol/files/up by-sh");
+    done("sh key put -R /vol/objects/up tree");
+    done("sh key put /vol/objects/upper tree/x");
+    done("sh key get -R /vol/objects/up flat");
+    for copy in ["by-fs", "by-sh", "flat"] {
+        assert!(files_below(&home.join(copy)) == wanted, "{copy}");
+    }
+
+    // What is there stays and is named, what is missing comes.
+    std::fs::write(home.join("flat/z3"), "mine").unwrap();
+    std::fs::remove_file(home.join("flat/z7")).unwrap();
+    let (succeeded, told) = ozone(home, "sh key get -R /vol/objects/up flat");
+    assert!(!succeeded && told.contains("File already exists: flat/z3\n"), "{told}");
+    assert_eq!(std::fs::read(home.join("flat/z3")).unwrap(), b"mine");
+    assert_eq!(std::fs::read(home.join("flat/z7")).unwrap(), content(7));
+    let (succeeded, told) = ozone(home, "fs -put tree/m /vol/files/up");
+    assert!(!succeeded && told.contains("up/m/é1': File exists"), "{told}");
+    done("fs -put -f tree/m /vol/files/up");
+
+    done("sh key put /vol/objects/odd/../../outside tree/x");
+    let (succeeded, told) = ozone(home, "sh key get -R /vol/objects/odd flat/m");
+    assert!(!succeeded && told.contains("would not lie in"), "{told}");
+    assert!(ozone(home, "sh key get -R /vol/objects/none none").1.contains("No key begins with"));
+}

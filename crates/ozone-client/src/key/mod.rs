@@ -4,6 +4,7 @@ mod checksum;
 mod encryption;
 pub mod gdpr;
 mod lease;
+pub mod many;
 mod reader;
 mod small;
 mod tags;
@@ -28,6 +29,7 @@ pub use checksum::{Combine, FileChecksum};
 pub use encryption::Encryption;
 pub use reader::KeyReader;
 pub(crate) use small::BlocksAhead;
+pub use small::SMALL_BYTES_MAX;
 pub use writer::{Condition, KeyWriter, NewKey};
 
 use crate::volume::metadata;

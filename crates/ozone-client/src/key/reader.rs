@@ -30,6 +30,8 @@ pub struct KeyReader {
     /// When the first of these failed.
     failing_since: Option<Instant>,
     secret: Secret,
+    /// The next piece, if it was fetched before anybody asked.
+    fetched: Option<Bytes>,
 }
 
 #[derive(Clone, Debug)]
@@ -88,7 +90,17 @@ impl OzoneClient {
         let length = pending.iter().map(|range| range.length).sum();
         let client = self.clone();
         let (current, failing_since) = (None, None);
-        Ok(KeyReader { client, key, pending, current, length, retries: 0, failing_since, secret })
+        Ok(KeyReader {
+            client,
+            key,
+            pending,
+            current,
+            length,
+            retries: 0,
+            failing_since,
+            secret,
+            fetched: None,
+        })
     }
 }
 
@@ -119,11 +131,25 @@ impl KeyReader {
         self.length
     }
 
+    /// The same reader with its data in memory, if they are those of a small key.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn prefetched(mut self) -> Result<Self, ClientError> {
+        if self.length <= super::SMALL_BYTES_MAX as u64 {
+            self.fetched = self.next().await?;
+        }
+        Ok(self)
+    }
+
     /// The next piece; `None` at the end.
     ///
     /// # Errors
     /// A block cannot be read from any replica, or is shorter than the key says.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
+        if let Some(piece) = self.fetched.take() {
+            return Ok(Some(piece));
+        }
         loop {
             let piece = self.stored().await?;
             match &mut self.secret {

@@ -22,14 +22,14 @@ use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
 /// Keys of at most so many bytes are small.
-pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
+pub const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Blocks are not used after this: their containers may be closed by then.
 const FRESH: Duration = Duration::from_secs(60);
 /// Who writes so many small keys within [`BUSY`] is likely to write more.
 const BUSY_KEYS: u32 = 2;
 const BUSY: Duration = Duration::from_secs(1);
 /// Blocks that wait for keys of one bucket, at most.
-const WAITING_MAX: usize = 128;
+const WAITING_MAX: usize = super::many::IN_FLIGHT;
 
 /// Blocks that wait for small keys. Clones share them.
 #[derive(Clone, Default)]
@@ -82,7 +82,8 @@ impl BlocksAhead {
     pub(super) fn take(&self, client: &OzoneClient, create: &KeyArgs) -> Option<Ahead> {
         let now = Instant::now();
         self.shelf(client, create, |shelf| {
-            shelf.blocks.retain(|block| now - block.since < FRESH);
+            let stale = shelf.blocks.partition_point(|block| now - block.since >= FRESH);
+            shelf.blocks.drain(..stale);
             let wanted = crate::replication::of_args(create);
             let fits = |block: &Ahead| wanted.is_none_or(|wanted| wanted == block.replication);
             shelf.blocks.pop_if(|block| fits(block))

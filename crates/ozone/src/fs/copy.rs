@@ -6,8 +6,11 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ozone_client::key::SMALL_BYTES_MAX;
+use ozone_client::key::many::IN_FLIGHT;
 use parking_lot::Mutex;
 
+use super::many::{self, Manner};
 use super::options::{Format, Given, MANY};
 use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
@@ -16,16 +19,12 @@ use super::walk::{self, Command, Outcome};
 use crate::leaving::Step;
 use crate::progress::Progress;
 
-/// Files of a directory that are copied at once, unless `-t` says another number.
-const THREADS: usize = 64;
-/// More would only wait for each other.
-const THREADS_MAX: usize = 256;
+/// Files of a directory that are copied at once although they are not small: each has a thread.
+const THREADS_MAX: usize = 64;
 /// Entries of a directory among which such files are looked for.
-const GROUP: usize = 1024;
+const GROUP: usize = 8192;
 /// Larger files go one after the other: each fills the network.
 const TOGETHER_BYTES_MAX: u64 = 4 << 20;
-/// Files of at most so many bytes are on the cluster whole or not at all.
-const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// What a file is called while it is copied.
 const COPYING: &str = "._COPYING_";
 
@@ -80,7 +79,7 @@ impl Transfer {
             keep_mode: false,
             keep_attributes: false,
             single: false,
-            threads: THREADS,
+            threads: IN_FLIGHT,
             is_new: false,
             copied: HashMap::new(),
         }
@@ -161,25 +160,36 @@ impl Transfer {
 
     /// Copies small files of one directory together.
     fn copy_together(&mut self, sources: &[Item]) -> Outcome {
-        let small = |item: &&Item| item.is_file() && item.length() <= TOGETHER_BYTES_MAX;
-        let sources: Vec<&Item> = sources.iter().filter(small).collect();
+        let Self { threads: count, overwrite, is_new, single, .. } = *self;
+        let manner = Manner { count, overwrite, is_new, single };
+        for (source, target) in many::copy(sources, self.target()?, manner) {
+            let outcome = target.and_then(|target| self.complete(source, &target));
+            self.copied.insert(source.path.path.clone(), outcome);
+        }
+        let is_left = |item: &&Item| {
+            item.is_file()
+                && item.length() <= TOGETHER_BYTES_MAX
+                && !self.copied.contains_key(&item.path.path)
+        };
+        let sources: Vec<&Item> = sources.iter().filter(is_left).collect();
         if sources.len() < 2 || self.threads < 2 {
             return Ok(());
         }
         let (next, copied) = (AtomicUsize::new(0), Mutex::new(HashMap::new()));
         let this = &*self;
         std::thread::scope(|scope| {
-            for _ in 0..self.threads.min(sources.len()) {
+            for _ in 0..self.threads.min(THREADS_MAX).min(sources.len()) {
                 scope.spawn(|| {
                     while let Some(source) = sources.get(next.fetch_add(1, Ordering::Relaxed)) {
                         let target = this.target_in_directory(source);
                         let outcome = target.and_then(|target| this.copy_file(source, &target));
-                        copied.lock().insert(source.path.to_string(), outcome);
+                        copied.lock().insert(source.path.path.clone(), outcome);
                     }
                 });
             }
         });
-        self.copied = copied.into_inner();
+        // Files of the directories above may still wait for their turn in the walk.
+        self.copied.extend(copied.into_inner());
         Ok(())
     }
 
@@ -197,6 +207,11 @@ impl Transfer {
         }
         let reader = source.system.read(&source.path, 0, u64::MAX)?;
         self.write(reader, source.length(), target)?;
+        self.complete(source, target)
+    }
+
+    /// What follows the data of a file.
+    fn complete(&self, source: &Item, target: &Item) -> Outcome {
         if self.write_crc && target.system.is_local() {
             super::crc::write_beside(&target.path.path)?;
         }
@@ -209,7 +224,7 @@ impl Transfer {
         // A local file is put together beside its place anyhow; one of Ozone that is replaced changes at once
         // when the new one is whole, while it would be gone between deleting and renaming.
         // A small one is written and committed at once, and in a new directory nothing is in its way.
-        let is_small = self.is_new && (1..=SMALL_BYTES_MAX).contains(&size);
+        let is_small = self.is_new && (1..=SMALL_BYTES_MAX as u64).contains(&size);
         if self.direct || is_small || target.exists() || target.system.is_local() {
             let mut writer = self.create(target, size)?;
             pour(&mut reader, &mut writer, verb)?;
@@ -294,7 +309,7 @@ fn check_threads(given: &Given) -> Result<usize, Trouble> {
         }
     }
     let threads = given.value("t").and_then(|text| text.parse().ok());
-    Ok(threads.filter(|threads| *threads > 0).unwrap_or(THREADS).min(THREADS_MAX))
+    Ok(threads.filter(|threads| *threads > 0).unwrap_or(IN_FLIGHT).min(IN_FLIGHT))
 }
 
 impl Command for Transfer {
@@ -409,7 +424,7 @@ impl Command for Transfer {
     }
 
     fn path(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
-        if let Some(outcome) = self.copied.remove(&source.path.to_string()) {
+        if let Some(outcome) = self.copied.remove(&source.path.path) {
             return outcome;
         }
         let target = self.target_of(shell, source)?;

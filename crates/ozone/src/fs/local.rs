@@ -1,5 +1,6 @@
 //! The files of this machine, for `file:///` and the local side of copies.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -8,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ozone_client::fs::{FileStatus, FsError, Summary};
 use ozone_client::user;
+use parking_lot::Mutex;
 
 use super::trouble::Trouble;
 
@@ -41,9 +43,21 @@ pub fn status(path: &str) -> Result<FileStatus, FsError> {
     Ok(from_metadata(path.to_owned(), &found))
 }
 
+/// Owner and group by name. Asking the system costs more than copying a small file, and neighbours mostly have the same.
+fn names(found: &Metadata) -> (String, String) {
+    static KNOWN: Mutex<BTreeMap<(u32, u32), (String, String)>> = Mutex::new(BTreeMap::new());
+    let (uid, gid) = (found.uid(), found.gid());
+    let ask = || {
+        let owner = user::user_name(uid).unwrap_or_else(|| uid.to_string());
+        (owner, user::group_name(gid).unwrap_or_else(|| gid.to_string()))
+    };
+    KNOWN.lock().entry((uid, gid)).or_insert_with(ask).clone()
+}
+
 fn from_metadata(path: String, found: &Metadata) -> FileStatus {
     let milliseconds = |seconds: i64, nanoseconds: i64| seconds * 1000 + nanoseconds / 1_000_000;
     let length = if found.is_dir() { 4096.min(found.len()) } else { found.len() };
+    let (owner, group) = names(found);
     FileStatus {
         path,
         is_directory: found.is_dir(),
@@ -54,8 +68,8 @@ fn from_metadata(path: String, found: &Metadata) -> FileStatus {
         modification_time: milliseconds(found.mtime(), found.mtime_nsec()),
         access_time: milliseconds(found.atime(), found.atime_nsec()),
         mode: u16::try_from(found.mode() & 0o1777).unwrap_or_default(),
-        owner: user::user_name(found.uid()).unwrap_or_else(|| found.uid().to_string()),
-        group: user::group_name(found.gid()).unwrap_or_else(|| found.gid().to_string()),
+        owner,
+        group,
         is_erasure_coded: false,
         erasure_coding: None,
     }

@@ -17,6 +17,7 @@ mod display;
 mod find;
 mod local;
 mod ls;
+mod many;
 mod merge;
 mod options;
 mod path;

@@ -106,6 +106,14 @@ impl System {
         }
     }
 
+    /// Where the tasks run that talk to its cluster.
+    pub fn runtime(&self) -> Option<&Handle> {
+        match &self.kind {
+            Kind::Ozone { runtime, .. } => Some(runtime),
+            Kind::Local => None,
+        }
+    }
+
     /// Without a trailing slash, as a URI of a file system is told.
     pub fn uri(&self) -> String {
         match self.kind {
@@ -374,11 +382,15 @@ impl System {
     ) -> Result<Writer, Trouble> {
         match &self.kind {
             Kind::Local => {
-                if let Some(parent) = path.parent() {
-                    local::mkdirs(&parent.path)?;
-                }
                 let existing = if overwrite { Existing::Displace } else { Existing::Keep };
-                let file = OutFile::create(Path::new(&path.path), existing);
+                let create = || OutFile::create(Path::new(&path.path), existing);
+                let mut file = create();
+                if file.is_err()
+                    && let Some(parent) = path.parent()
+                {
+                    local::mkdirs(&parent.path)?;
+                    file = create();
+                }
                 let file = file.map_err(|error| local::told(&path.path, &error))?;
                 Ok(Writer::Local(Box::new(file), path.path.clone()))
             }
@@ -488,7 +500,7 @@ pub enum Writer {
 }
 
 /// Trouble with the data of a file names it.
-fn about(name: &str, error: ClientError) -> Trouble {
+pub fn about(name: &str, error: ClientError) -> Trouble {
     let is_about_data = matches!(error, ClientError::Block(_));
     let trouble = Trouble::from(error);
     if is_about_data { Trouble::path(name, trouble.text()) } else { trouble }

@@ -2,6 +2,7 @@
 
 mod list;
 mod transfer;
+mod tree;
 
 use std::path::PathBuf;
 
@@ -97,6 +98,9 @@ pub struct PutArgs {
         allow_negative_numbers = true
     )]
     expected_generation: Option<i64>,
+    /// Store all files below a directory; the address is a bucket or a prefix
+    #[arg(short = 'R', long, conflicts_with = "expected_generation")]
+    recursive: bool,
 }
 
 /// Options of `get`.
@@ -110,6 +114,9 @@ pub struct GetArgs {
     /// Overwrite the file
     #[arg(short, long)]
     force: bool,
+    /// Fetch all keys of a bucket or below a prefix into a directory
+    #[arg(short = 'R', long)]
+    recursive: bool,
 }
 
 /// Parameters of `rename`.
@@ -163,6 +170,8 @@ pub fn run(session: &Session, command: KeyCommand) -> Result<(), Failure> {
     match command {
         C::Info(args) => info(session, &args),
         C::List(args) => list::run(session, &args),
+        C::Put(args) if args.recursive => tree::put(session, &args),
+        C::Get(args) if args.recursive => tree::get(session, &args),
         C::Put(args) => transfer::put(session, args),
         C::Get(args) => transfer::get(session, &args),
         C::Cat(args) => transfer::cat(session, &args),

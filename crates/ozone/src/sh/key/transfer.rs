@@ -7,7 +7,9 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
+use hdds_types::ReplicationConfig;
 use ozone_client::key::{KeyReader, KeyWriter, NewKey, gdpr};
+use ozone_client::{Bucket, OzoneClient};
 use sha2::{Digest, Sha256};
 
 use super::super::{Session, bucket};
@@ -34,28 +36,43 @@ pub fn put(session: &Session, args: PutArgs) -> Result<(), Failure> {
         if session.verbose {
             session.print("API: async")?;
         }
-        let mut file = File::open(&args.file).map_err(|e| Failure::file(&args.file, &e))?;
-        let found = file.metadata().map_err(|e| Failure::file(&args.file, &e))?;
-        if found.is_dir() {
-            return Err(Failure::file(&args.file, &io::ErrorKind::IsADirectory.into()));
-        }
-        let size = found.len();
-        let mut new = NewKey { size, replication, ..Default::default() };
+        let mut new = new_key(&bucket, replication);
         if let Some(generation) = args.expected_generation {
             let positive = u64::try_from(generation).ok().filter(|number| *number > 0);
             new.expected_generation = Some(positive.ok_or_else(|| {
                 Failure::new(format!("expectedGeneration must be positive, but was {generation}"))
             })?);
         }
-        if gdpr::is_on(&bucket.metadata) {
-            new.metadata.insert(gdpr::FLAG.to_owned(), true.to_string());
-        }
-        let mut writer =
-            client.create_key(&address.volume, &address.bucket, &address.key, new).await?;
-        let chunk = client.settings().blocks.chunk_bytes;
-        send_file(&mut file, &args.file, &mut writer, size, chunk, &address).await?;
-        writer.close().await.map_err(|error| Failure::about(&address.key_path(), error))
+        put_file(&client, &address, &args.file, new).await
     })
+}
+
+/// What a key of this bucket is like.
+pub fn new_key(bucket: &Bucket, replication: Option<ReplicationConfig>) -> NewKey {
+    let mut new = NewKey { replication, ..Default::default() };
+    if gdpr::is_on(&bucket.metadata) {
+        new.metadata.insert(gdpr::FLAG.to_owned(), true.to_string());
+    }
+    new
+}
+
+pub async fn put_file(
+    client: &OzoneClient,
+    address: &Address,
+    path: &Path,
+    new: NewKey,
+) -> Result<(), Failure> {
+    let mut file = File::open(path).map_err(|e| Failure::file(path, &e))?;
+    let found = file.metadata().map_err(|e| Failure::file(path, &e))?;
+    if found.is_dir() {
+        return Err(Failure::file(path, &io::ErrorKind::IsADirectory.into()));
+    }
+    let size = found.len();
+    let new = NewKey { size, ..new };
+    let mut writer = client.create_key(&address.volume, &address.bucket, &address.key, new).await?;
+    let chunk = client.settings().blocks.chunk_bytes;
+    send_file(&mut file, path, &mut writer, size, chunk, address).await?;
+    writer.close().await.map_err(|error| Failure::about(&address.key_path(), error))
 }
 
 async fn send_file(
@@ -127,7 +144,7 @@ pub fn get(session: &Session, args: &GetArgs) -> Result<(), Failure> {
 }
 
 /// A key with slashes keeps them below the directory, also a leading one; none leads out of it.
-fn join(directory: &Path, key: &str) -> Result<PathBuf, Failure> {
+pub fn join(directory: &Path, key: &str) -> Result<PathBuf, Failure> {
     if key.split('/').any(|part| part == "..") {
         let place = directory.display();
         return Err(Failure::new(format!("{key} would not lie in {place}: name a file instead")));
@@ -135,7 +152,7 @@ fn join(directory: &Path, key: &str) -> Result<PathBuf, Failure> {
     Ok(directory.join(key.trim_start_matches('/')))
 }
 
-async fn receive(
+pub async fn receive(
     reader: &mut KeyReader,
     out: &mut impl Write,
     name: &Path,

@@ -1,0 +1,97 @@
+//! Many small keys at once, over the connections of one client.
+//!
+//! One key spends most of its time waiting for syncs and answers. Hundreds in flight share them.
+
+use bytes::Bytes;
+use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
+use hadoop_rpc::trace;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{KeyReader, KeySummary, NewKey};
+use crate::{Bucket, ClientError, OzoneClient};
+
+/// Keys on their way at once.
+pub const IN_FLIGHT: usize = 256;
+
+/// Runs up to `count` jobs at once and yields what they return, in their order. They go on while the caller is busy with a
+/// result, and end when the stream is dropped.
+pub fn at_once<F>(count: usize, jobs: impl Stream<Item = F>) -> impl Stream<Item = F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send,
+{
+    let tasks = jobs.map(|job| {
+        let (id, job) = (trace::current(), Box::pin(job));
+        AbortOnDropHandle::new(tokio::spawn(
+            async move { trace::traced(Some(&id), "many", job).await },
+        ))
+    });
+    tasks.buffered(count.max(1)).map(|ended| match ended {
+        Ok(output) => output,
+        Err(error) => std::panic::resume_unwind(error.into_panic()),
+    })
+}
+
+impl OzoneClient {
+    /// Stores keys whose data are in memory, [`IN_FLIGHT`] at once, each as `like` says. Yields the name of each with what
+    /// became of it, in the order of `keys`; one that fails does not stop the others.
+    pub fn put_keys(
+        &self,
+        bucket: &Bucket,
+        like: &NewKey,
+        keys: impl Stream<Item = (String, Bytes)>,
+    ) -> impl Stream<Item = (String, Result<(), ClientError>)> {
+        let jobs = keys.map(|(name, data)| {
+            let (client, volume, bucket) =
+                (self.clone(), bucket.volume.clone(), bucket.name.clone());
+            let new = NewKey { size: data.len() as u64, ..like.clone() };
+            async move {
+                let put = async {
+                    let mut writer = client.create_key(&volume, &bucket, &name, new).await?;
+                    writer.write(data).await?;
+                    writer.close().await
+                };
+                let outcome = put.await;
+                (name, outcome)
+            }
+        });
+        at_once(IN_FLIGHT, jobs)
+    }
+
+    /// The keys and directories whose names begin with `prefix`, page after page. It ends behind an error.
+    pub fn keys_with_prefix(
+        &self,
+        bucket: &Bucket,
+        prefix: &str,
+    ) -> impl Stream<Item = Result<KeySummary, ClientError>> {
+        let pages = stream::try_unfold((None::<String>, true), move |(start, more)| async move {
+            if !more {
+                return Ok::<_, ClientError>(None);
+            }
+            let (keys, more) =
+                self.list_keys(bucket, prefix, start.as_deref(), self.settings.list_page).await?;
+            let last = keys.last().map(|key| key.name.clone());
+            Ok(last.map(|last| (stream::iter(keys).map(Ok), (Some(last), more))))
+        });
+        pages.try_flatten()
+    }
+
+    /// Readers of keys, in the order of `names`. [`IN_FLIGHT`] are opened at once, and small ones have their data already.
+    pub fn read_keys(
+        &self,
+        bucket: &Bucket,
+        names: impl Stream<Item = String>,
+    ) -> impl Stream<Item = (String, Result<KeyReader, ClientError>)> {
+        let jobs = names.map(|name| {
+            let (client, volume, bucket) =
+                (self.clone(), bucket.volume.clone(), bucket.name.clone());
+            async move {
+                let opened =
+                    async { client.read_key(&volume, &bucket, &name).await?.prefetched().await };
+                let opened = opened.await;
+                (name, opened)
+            }
+        });
+        at_once(IN_FLIGHT, jobs)
+    }
+}
