@@ -86,6 +86,25 @@ impl OpenBlocks {
     }
 }
 
+impl Container {
+    /// Times and counts a write of so many bytes, which says by how much the container grew.
+    pub(crate) fn count_write(
+        &self,
+        bytes: u64,
+        write: impl FnOnce() -> Result<i64, StoreError>,
+    ) -> Result<(), StoreError> {
+        let begun = Instant::now();
+        let grown = write()?;
+        let io = &self.volume().io;
+        io.writes.took(begun.elapsed());
+        io.write_bytes.add(bytes);
+        self.add_bytes(grown);
+        self.counters.writes.fetch_add(1, Ordering::Relaxed);
+        self.counters.write_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
 impl ContainerStore {
     /// Writes a chunk into its block file, creating the container's files if need be. Runs on the
     /// write lane of the block. What it overwrites must be the tail of an earlier attempt; what it
@@ -131,15 +150,7 @@ impl ContainerStore {
             })?;
         }
         self.ensure_on_disk(container)?;
-        let begun = Instant::now();
-        let grown = put(data)?;
-        let io = &container.volume().io;
-        io.writes.took(begun.elapsed());
-        io.write_bytes.add(info.len);
-        container.add_bytes(grown);
-        container.counters.writes.fetch_add(1, Ordering::Relaxed);
-        container.counters.write_bytes.fetch_add(info.len, Ordering::Relaxed);
-        Ok(())
+        container.count_write(info.len, || put(data))
     }
 
     /// Returns by how much the file grew.

@@ -41,6 +41,7 @@ mod schema;
 pub mod settings;
 mod state;
 mod store;
+mod stream;
 mod sweep;
 pub mod tables;
 mod upgrade;

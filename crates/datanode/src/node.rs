@@ -34,6 +34,7 @@ use crate::identity::Identity;
 use crate::layout::{self, Surroundings};
 use crate::metrics::HeartbeatMetrics;
 use crate::pipeline::Pipelines;
+use crate::pipeline::stream::Streams;
 use crate::security::Security;
 use crate::settings::DatanodeSettings;
 
@@ -58,6 +59,8 @@ pub struct Services {
     pub cluster_id: String,
     /// Where other datanodes send and fetch copies.
     pub copies_port: u16,
+    /// Where blocks are streamed to, if they can be.
+    pub streams_port: Option<u16>,
     /// Where operators call, if they can.
     pub operators: OnceLock<RpcServer>,
     /// Layout of the metadata on disk.
@@ -211,8 +214,14 @@ impl Node {
         let raft = MultiRaft::start(raft_settings, pipelines).await?;
         let copies = self.listen_for_copies().await?;
         let copies_port = copies.local_addr()?.port();
+        let streams = self.listen_for_streams().await?;
         let services = Arc::new(Services {
             copies_port,
+            streams_port: streams
+                .as_ref()
+                .map(TcpListener::local_addr)
+                .transpose()?
+                .map(|at| at.port()),
             operators: OnceLock::new(),
             store,
             dispatcher,
@@ -220,6 +229,17 @@ impl Node {
             cluster_id: cluster_id.to_owned(),
             layout: AtomicU32::new(layout),
         });
+        if let Some(listener) = streams {
+            let handler = Arc::new(Streams { own, services: services.clone() });
+            let (tls, stop) = (for_clients.clone(), self.stop.clone());
+            self.tasks.spawn(ratis::data_stream::serve(
+                listener,
+                tls,
+                self.dialer()?,
+                handler,
+                stop,
+            ));
+        }
         if let Some(listener) = self.listener.lock().take() {
             let dispatcher = services.dispatcher.clone();
             let served = grpc::serve(listener, for_clients, dispatcher, self.stop.clone());
@@ -241,6 +261,14 @@ impl Node {
         }
         tracing::info!(cluster = cluster_id, address = %self.address, "datanode serves");
         Ok(self.services.get_or_init(|| services).clone())
+    }
+
+    async fn listen_for_streams(&self) -> anyhow::Result<Option<TcpListener>> {
+        let Some(port) = self.settings.ports.streams else { return Ok(None) };
+        let listening = TcpListener::bind((self.settings.bind_address, port)).await;
+        listening.map(Some).with_context(|| {
+            format!("cannot listen on port {port} (hdds.container.ratis.datastream.port)")
+        })
     }
 
     /// Several datanodes may share a host without having a word about this port, which older versions did not open.

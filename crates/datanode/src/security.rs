@@ -252,7 +252,9 @@ fn needed(request: &Request) -> Needed {
         Ok(Type::GetSmallFile) => {
             block(request.get_small_file.as_ref().map(|one| one.block.block_id), read)
         }
-        Ok(Type::WriteChunk) => block(request.write_chunk.as_ref().map(|one| one.block_id), write),
+        Ok(Type::WriteChunk | Type::StreamInit) => {
+            block(request.write_chunk.as_ref().map(|one| one.block_id), write)
+        }
         Ok(Type::FinalizeBlock) => {
             block(request.finalize_block.as_ref().map(|one| one.block_id), write)
         }

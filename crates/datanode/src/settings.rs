@@ -33,6 +33,8 @@ pub struct Ports {
     pub ratis_admin: u16,
     /// `hdds.container.ratis.server.port`, 9856: Raft peers.
     pub ratis_server: u16,
+    /// `hdds.container.ratis.datastream.port`, 9855 (0 with `….random.port`), with `….enabled`: Ratis streaming.
+    pub streams: Option<u16>,
 }
 
 /// What the datanode is told. Keys and defaults are those of the genuine one.
@@ -131,13 +133,13 @@ struct Tuning {
     delete_removed_groups: bool,
 }
 
-/// Between shortest and longest election timeout.
 const PACKED: &str = "ozonide.datanode.small.blocks.packed";
 /// The data of small blocks are in the log, which must not keep them for long.
 const LOG_BYTES_MAX: u64 = 32 << 20;
 /// A follower to which nothing else goes hears so late what is committed: a message less for each small block. Until then
 /// whoever reads the block there is sent to another replica.
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(10);
+/// Between shortest and longest election timeout.
 const ELECTION_TIMEOUT_SPREAD: Duration = Duration::from_millis(200);
 /// What a message may hold beside its payload, in bytes.
 const MESSAGE_HEADROOM_BYTES: usize = 1 << 20;
@@ -350,7 +352,10 @@ fn ports(conf: &Configuration) -> anyhow::Result<Ports> {
     let port = |key, default, random: bool| {
         if random { Ok(0) } else { conf.integer::<u16>(key, default) }
     };
+    let streams_random = conf.boolean("hdds.container.ratis.datastream.random.port", false)?;
+    let streams = port("hdds.container.ratis.datastream.port", 9855, streams_random)?;
     Ok(Ports {
+        streams: conf.boolean("hdds.container.ratis.datastream.enabled", false)?.then_some(streams),
         standalone: port("hdds.container.ipc.port", 9859, random)?,
         ratis: port("hdds.container.ratis.ipc.port", 9858, ratis_random)?,
         ratis_admin: port("hdds.container.ratis.admin.port", 9857, ratis_random)?,

@@ -17,7 +17,7 @@ use crate::watches::{LEVELS, LEVELS_OF_ALL};
 
 impl Actor {
     pub fn propose(&mut self, now: Millis, proposal: Proposal) {
-        let Proposal { key, log, bulk, context, permit } = proposal;
+        let Proposal { key, kind, log, bulk, context, permit } = proposal;
         let state_machine_entry = bulk.map(|data| StateMachineEntryProto {
             state_machine_data: data,
             log_entry_proto_serialized_size: 0,
@@ -27,6 +27,7 @@ impl Actor {
             state_machine_entry,
             client_id: Bytes::copy_from_slice(&key.client.to_be_bytes()),
             call_id: key.call,
+            r#type: kind.into(),
             ..Default::default()
         };
         match self.core.propose(now, entry) {

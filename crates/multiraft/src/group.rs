@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use ratis::Exception;
 use ratis_core::{Core, Millis, Outcome as CoreOutcome, PeerId, Role, TermIndex};
 use ratis_log::Ticket;
+use ratis_proto::common::state_machine_log_entry_proto::Type as EntryKind;
 use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, CommitInfoProto, GroupInfoReplyProto,
     InstallSnapshotReplyProto, InstallSnapshotRequestProto, LogEntryProto, RaftPeerProto,
@@ -144,6 +145,7 @@ impl Drop for Permit {
 /// A client's write on its way to the core. Whoever waits for the reply waits in the retry cache.
 pub(crate) struct Proposal {
     pub key: Key,
+    pub kind: EntryKind,
     pub log: Bytes,
     pub bulk: Option<Bytes>,
     pub context: Option<Context>,
@@ -332,6 +334,15 @@ impl Group {
         &self,
         request: ClientRequest,
     ) -> Result<oneshot::Receiver<Result<Reply, RaftError>>, RaftError> {
+        self.write_as(EntryKind::Write, request)
+    }
+
+    /// The same for an entry of any kind.
+    pub fn write_as(
+        &self,
+        kind: EntryKind,
+        request: ClientRequest,
+    ) -> Result<oneshot::Receiver<Result<Reply, RaftError>>, RaftError> {
         self.check_leader()?;
         let bounds = self.bounds;
         let permit = self
@@ -352,6 +363,7 @@ impl Group {
             Ok(transaction) => {
                 let proposal = Proposal {
                     key,
+                    kind,
                     log: transaction.log,
                     bulk: transaction.bulk,
                     context: transaction.context,

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture};
+use prost::Message;
 use ratis::Exception;
 use ratis::ids;
 use ratis::server::admin_service::AdminReply;
 use ratis::server::peer_service::PeerReply;
 use ratis::server::{AdminHandler, Answer, ClientHandler, PeerHandler, Submitted};
 use ratis_core::PeerId;
+use ratis_proto::common::state_machine_log_entry_proto::Type as EntryKind;
 use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, GroupInfoReplyProto,
     InstallSnapshotReplyProto, InstallSnapshotRequestProto, RaftClientRequestProto,
@@ -85,6 +87,28 @@ impl Group {
 
 fn answer(reply: Reply) -> Answer {
     Answer { index: reply.index, message: Some(reply.message), commits: reply.commits }
+}
+
+/// Logs the end of a stream. The entry has client and call of the stream's header, by which Java members find their part of it.
+fn forward(group: &Group, server: Bytes, header: Bytes) -> Result<Submitted, Exception> {
+    let malformed = || Exception::illegal_argument("only the header of a stream can be forwarded");
+    let header = RaftClientRequestProto::decode(header).map_err(|_| malformed())?;
+    let (Some(raft_client_request_proto::Type::DataStream(_)), Some(stream)) =
+        (header.r#type, header.rpc_request)
+    else {
+        return Err(malformed());
+    };
+    let client = stream.requestor_id.as_ref().try_into().map_err(|_| malformed())?;
+    let (id, call, message) =
+        (group.id, stream.call_id, header.message.unwrap_or_default().content);
+    let reply = group
+        .write_as(EntryKind::Datastream, ClientRequest { client, call, message, context: None })
+        .map_err(|e| to_exception(&server, call, e))?;
+    Ok(async move {
+        let reply = reply.await.unwrap_or(Err(RaftError::AlreadyClosed(id)));
+        reply.map(answer).map_err(|e| to_exception(&server, call, e))
+    }
+    .boxed())
 }
 
 impl Engine {
@@ -184,6 +208,7 @@ impl ClientHandler for Engine {
                 }
                 .boxed())
             }
+            Some(Type::Forward(_)) => forward(&group, server, message),
             Some(Type::Watch(watch)) => {
                 let level = watch.replication();
                 let (waiter, reply) = oneshot::channel();

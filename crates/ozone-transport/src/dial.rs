@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -30,6 +31,11 @@ pub trait Trust: Send + Sync + 'static {
     /// Asks for them.
     fn roots(&self) -> BoxFuture<'_, io::Result<Vec<CertificateDer<'static>>>>;
 }
+
+/// A connection, plain or with TLS.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// How connections are made. Clones share the configuration.
 #[derive(Clone, Default)]
@@ -66,6 +72,20 @@ impl Dialer {
             None => endpoint.connect_lazy(),
             Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
         }
+    }
+
+    /// A connection to `host:port`, for another protocol than gRPC.
+    ///
+    /// # Errors
+    /// Nobody answers, or not with a certificate that we trust.
+    pub async fn stream(&self, address: &str) -> io::Result<Box<dyn Duplex>> {
+        let Some(tls) = &self.tls else {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            return Ok(Box::new(stream));
+        };
+        let uri = address.parse().map_err(io::Error::other)?;
+        Ok(Box::new(InPieces(tls.clone().connect(uri).await?)))
     }
 
     /// A channel that is connected.

@@ -16,5 +16,5 @@ mod pieces;
 
 pub use accept::{Connection, connections, protect, secured};
 pub use credentials::{Credentials, Peers, certificates};
-pub use dial::{Dialer, Trust};
+pub use dial::{Dialer, Duplex, Trust};
 pub use rustls;

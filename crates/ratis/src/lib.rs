@@ -19,6 +19,7 @@
 
 pub mod channel;
 pub mod client;
+pub mod data_stream;
 pub mod exception;
 mod gather;
 pub mod ids;

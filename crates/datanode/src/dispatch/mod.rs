@@ -314,7 +314,6 @@ pub fn kind(request: &Request) -> Result<Type, StoreError> {
             | Type::CompactChunk
             | Type::DeleteBlock
             | Type::DeleteChunk
-            | Type::StreamInit
             | Type::StreamWrite),
         ) => Err(unsupported(kind)),
         Ok(kind) => Ok(kind),

@@ -88,6 +88,8 @@ pub fn run(
             let block_data = store.finalize_block(container, &id)?;
             response.finalize_block = Some(Box::new(FinalizeBlockResponseProto { block_data }));
         }
+        // The end of a stream, whose bytes are in their file.
+        Type::StreamInit if origin != Origin::Direct => container.check_writable()?,
         Type::Echo => response.echo = Some(Box::new(read::echo(request)?)),
         other => return Err(unsupported(other)),
     }

@@ -32,6 +32,9 @@ pub fn details(node: &Node, services: Option<&Services>) -> DatanodeDetailsProto
         ports.push(port("RATIS", client.port()));
         ports.push(port("RATIS_ADMIN", admin.port()));
         ports.push(port("RATIS_SERVER", server.port()));
+        ports.extend(
+            services.streams_port.map(|number| port(crate::pipeline::stream::PORT, number)),
+        );
     }
     DatanodeDetailsProto {
         uuid: Some(identity.id.to_string()),

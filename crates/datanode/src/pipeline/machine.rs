@@ -496,7 +496,7 @@ fn committed(kind: Type, request: &Request, block: CommittedBlock) -> Response {
 
 /// Results that come out the same on every replica, or that the next append repairs
 /// (`ContainerStateMachine`: they are answers, not failures).
-fn is_shared(code: Code) -> bool {
+pub(super) fn is_shared(code: Code) -> bool {
     matches!(
         code,
         Code::Success

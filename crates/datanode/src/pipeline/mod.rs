@@ -14,6 +14,7 @@
 mod machine;
 pub mod message;
 pub mod snapshot;
+pub mod stream;
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -4,5 +4,6 @@
 mod cluster;
 mod commands;
 mod pipeline;
+mod streams;
 mod support;
 mod upkeep;

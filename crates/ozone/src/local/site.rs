@@ -102,6 +102,7 @@ pub fn prepare(
             ("hdds.container.ratis.ipc.port", "ratis"),
             ("hdds.container.ratis.admin.port", "ratis-admin"),
             ("hdds.container.ratis.server.port", "ratis-server"),
+            ("hdds.container.ratis.datastream.port", "ratis-datastream"),
             ("hdds.datanode.replication.port", "replication"),
         ] {
             own.push((key, plan.port(&format!("dn{n}.{name}"))?.to_string()));

@@ -1,0 +1,86 @@
+//! A block that arrives as a stream of bytes: its chunks and their checksums are told later, by its PutBlock.
+
+use std::io;
+
+use hdds_proto::datanode::ChunkInfo;
+
+use crate::block_file::BlockFile;
+use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError};
+
+impl ContainerStore {
+    /// Gets ready for a new block. This and what follows run on the write lane of the block.
+    ///
+    /// # Errors
+    /// The container takes no writes or has a file for each chunk; the block is committed already.
+    pub fn begin_stream(&self, container: &Container, local_id: i64) -> Result<(), StoreError> {
+        container.check_writable()?;
+        let refused = |why: String| Err(StoreError::new(Code::UnsupportedRequest, why));
+        if container.layout() == ChunkLayout::FilePerChunk {
+            return refused(format!(
+                "container {} has a file for each chunk, and takes no streams",
+                container.id()
+            ));
+        }
+        self.ensure_on_disk(container)?;
+        match self.stored_block(container, local_id)? {
+            Some(_) => refused(format!("block {local_id} is written already: ask for another")),
+            None => Ok(()),
+        }
+    }
+
+    /// Writes the next bytes; with `sync`, all so far become durable.
+    ///
+    /// # Errors
+    /// Those of [`Self::write_chunk`]; `BLOCK_ALREADY_FINALIZED`.
+    pub fn write_stream(
+        &self,
+        container: &Container,
+        local_id: i64,
+        offset: u64,
+        data: &[u8],
+        sync: bool,
+    ) -> Result<(), StoreError> {
+        container.check_writable()?;
+        self.check_not_finalized(container, local_id)?;
+        let info = ChunkInfo { offset, len: data.len() as u64, ..ChunkInfo::default() };
+        container.count_write(info.len, || self.put_bytes(container, local_id, &info, data))?;
+        if sync { self.with_file(container, local_id, BlockFile::sync_data) } else { Ok(()) }
+    }
+
+    /// Cuts off what came behind the `length` bytes of the block.
+    ///
+    /// # Errors
+    /// More than that is committed; the disk's.
+    pub fn end_stream(
+        &self,
+        container: &Container,
+        local_id: i64,
+        length: u64,
+    ) -> Result<(), StoreError> {
+        let committed =
+            self.stored_block(container, local_id)?.and_then(|block| block.size).unwrap_or(0);
+        if committed.unsigned_abs() > length {
+            return Err(StoreError::malformed(format!(
+                "the stream ends at {length}, but {committed} bytes are committed"
+            )));
+        }
+        container.volume().open_blocks.close(container.id(), local_id);
+        self.with_file(container, local_id, |file| {
+            let surplus = file.len()?.saturating_sub(length);
+            file.truncate(length)?;
+            container.add_bytes(-surplus.cast_signed());
+            Ok(())
+        })
+    }
+
+    fn with_file(
+        &self,
+        container: &Container,
+        local_id: i64,
+        work: impl FnOnce(&BlockFile) -> io::Result<()>,
+    ) -> Result<(), StoreError> {
+        let path = container.block_path(local_id);
+        let done = BlockFile::open(path.clone()).and_then(|file| work(&file));
+        done.map_err(|error| self.write_failed(container, &path, &error))
+    }
+}

@@ -1,0 +1,147 @@
+//! Port 9855: blocks that Java clients write with Ratis streaming.
+//!
+//! ```text
+//!  header   StreamInit, which names the block
+//!  data     the bytes of the block │ its last PutBlock │ the length of that, 4 bytes
+//! ```
+//! Every PutBlock comes through the Raft log as well, and only that one commits. Nothing tells where the block ends before the
+//! stream does, so each packet is in the file when it is answered, and the rest is cut off at the end.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use async_trait::async_trait;
+use bytes::{Buf, Bytes};
+use container_store::{Container, ContainerStore, StoreError};
+use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
+use hdds_types::DatanodeId;
+use multiraft::GroupId;
+use ratis::Exception;
+use ratis::data_stream::{StreamHandler, StreamSink};
+use ratis_proto::common::RaftPeerProto;
+
+use super::{io, message, refused};
+use crate::dispatch::{self, Dispatcher};
+use crate::node::Services;
+
+/// What SCM and clients call the port.
+pub const PORT: &str = "RATIS_DATASTREAM";
+/// `BlockDataStreamOutput.PUT_BLOCK_REQUEST_LENGTH_MAX`.
+const PUT_BLOCK_BYTES_MAX: u64 = 1 << 20;
+const LENGTH_BYTES: u64 = 4;
+
+/// Opens the streams of a datanode.
+pub struct Streams {
+    /// The datanode.
+    pub own: DatanodeId,
+    /// Its pipelines and containers.
+    pub services: Arc<Services>,
+}
+
+#[async_trait]
+impl StreamHandler for Streams {
+    fn server_id(&self) -> Bytes {
+        self.own.to_string().into()
+    }
+
+    fn members(&self, group: GroupId) -> Option<Vec<RaftPeerProto>> {
+        self.services.raft.info(group).map(|info| info.peers)
+    }
+
+    async fn open(&self, group: GroupId, message: Bytes) -> Result<Box<dyn StreamSink>, Exception> {
+        let dispatcher = self.services.dispatcher.clone();
+        let (mut request, _) = message::decode(message).map_err(io)?;
+        if request.cmd_type() != Type::StreamInit {
+            return Err(io("a stream begins with StreamInit").into());
+        }
+        dispatcher.check_token(&request).await.map_err(refusal)?;
+        message::address(&mut request, group).map_err(io)?;
+        let local_id =
+            dispatch::need(&request.write_chunk, "StreamInit").map_err(refusal)?.block_id.local_id;
+        let stream = BlockStream { dispatcher, request, local_id, length: 0 };
+        stream
+            .on_disk(Type::StreamInit, 0, move |store, container| {
+                store.begin_stream(container, local_id)
+            })
+            .await?;
+        Ok(Box::new(stream))
+    }
+}
+
+fn refusal(error: StoreError) -> Exception {
+    refused(&error).into()
+}
+
+struct BlockStream {
+    dispatcher: Arc<Dispatcher>,
+    request: Request,
+    local_id: i64,
+    length: u64,
+}
+
+impl BlockStream {
+    /// Runs a step on the write lane of the block, if a chunk could be written there now.
+    async fn on_disk(
+        &self,
+        kind: Type,
+        bytes: u64,
+        step: impl FnOnce(&ContainerStore, &Container) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), Exception> {
+        let container = self.dispatcher.admit(Type::WriteChunk, &self.request).map_err(refusal)?;
+        let (dispatcher, volume) = (self.dispatcher.clone(), container.volume().clone());
+        let pending = volume.threads.write(self.local_id.cast_unsigned(), move || {
+            let begun = Instant::now();
+            let done = step(&dispatcher.store, &container);
+            dispatcher.metrics.done(kind, begun.elapsed(), bytes, done.is_err());
+            done.inspect_err(|error| {
+                if !super::machine::is_shared(error.code) {
+                    dispatcher.doubt(&container, error);
+                }
+            })
+        });
+        pending.wait().await.map_err(refusal)
+    }
+}
+
+#[async_trait]
+impl StreamSink for BlockStream {
+    async fn write(&mut self, data: Bytes, sync: bool) -> Result<(), Exception> {
+        let (local_id, offset, bytes) = (self.local_id, self.length, data.len() as u64);
+        self.length += bytes;
+        self.on_disk(Type::StreamWrite, bytes, move |store, container| {
+            store.write_stream(container, local_id, offset, &data, sync)
+        })
+        .await
+    }
+
+    async fn close(&mut self) -> Result<(), Exception> {
+        let (local_id, length) = (self.local_id, self.length);
+        self.on_disk(Type::StreamWrite, 0, move |store, container| {
+            let end = block_length(length, |offset, len| {
+                store.read_chunk(container, local_id, offset, len)
+            })?;
+            store.end_stream(container, local_id, end)
+        })
+        .await
+    }
+}
+
+/// Where the block ends in a stream of `length` bytes; the PutBlock behind it has to say the same.
+fn block_length(
+    length: u64,
+    read: impl Fn(u64, u64) -> Result<Bytes, StoreError>,
+) -> Result<u64, StoreError> {
+    let malformed =
+        || StoreError::malformed("the stream does not end with the PutBlock of its data");
+    let behind = length.checked_sub(LENGTH_BYTES).ok_or_else(malformed)?;
+    let bytes = u64::from(read(behind, LENGTH_BYTES)?.try_get_u32().map_err(|_| malformed())?);
+    let end = behind
+        .checked_sub(bytes)
+        .filter(|_| (1..=PUT_BLOCK_BYTES_MAX).contains(&bytes))
+        .ok_or_else(malformed)?;
+    let put = message::decode(read(end, bytes)?).ok().and_then(|(request, _)| request.put_block);
+    let told = put.and_then(|put| {
+        put.block_data.chunks.iter().try_fold(0_u64, |sum, chunk| sum.checked_add(chunk.len))
+    });
+    told.filter(|told| *told == end).ok_or_else(malformed)
+}
