@@ -3,12 +3,46 @@
 /// Where a machine is when nothing says otherwise.
 pub const DEFAULT_RACK: &str = "/default-rack";
 
-/// How far machines in these racks are apart: 2 in one rack, and 1 more for each step from either of them up to a place that
-/// both are in (`NetworkTopologyImpl.getDistanceCost`).
-pub fn distance(one: &str, other: &str) -> u32 {
-    let places = |rack| str::split(rack, '/').filter(|place| !place.is_empty());
-    let shared = places(one).zip(places(other)).take_while(|(one, other)| one == other).count();
-    (places(one).count() + places(other).count() - 2 * shared + 2) as u32
+/// The layers of a network above its machines.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Schema {
+    /// What it costs to cross a place of each layer, from the root down to the racks.
+    pub costs: Vec<u32>,
+}
+
+impl Default for Schema {
+    fn default() -> Self {
+        Self { costs: vec![1, 1] }
+    }
+}
+
+fn places(rack: &str) -> impl Iterator<Item = &str> {
+    rack.split('/').filter(|place| !place.is_empty())
+}
+
+/// Steps from the root down to a rack.
+pub fn depth(rack: &str) -> usize {
+    places(rack).count()
+}
+
+impl Schema {
+    /// Of a place so many steps below the root; 1 where there is no such layer.
+    pub fn cost(&self, depth: usize) -> u32 {
+        self.costs.get(depth).copied().unwrap_or(1)
+    }
+
+    /// Whether a rack has a name for each layer.
+    pub fn fits(&self, rack: &str) -> bool {
+        depth(rack) + 1 == self.costs.len()
+    }
+
+    /// How far machines in these racks are apart: the costs from either of them up to the first place that both are in
+    /// (`NetworkTopologyImpl.getDistanceCost`).
+    pub fn distance(&self, one: &str, other: &str) -> u32 {
+        let shared = places(one).zip(places(other)).take_while(|(one, other)| one == other).count();
+        let crossed = (shared..=depth(one)).chain(shared..=depth(other));
+        crossed.map(|depth| self.cost(depth)).fold(0, u32::saturating_add)
+    }
 }
 
 #[cfg(test)]
@@ -17,6 +51,10 @@ mod tests {
 
     #[test]
     fn machines_are_as_far_apart_as_the_place_that_both_are_in_is_high() {
+        let sites = Schema { costs: vec![10, 0, 1] };
+        assert_eq!(sites.distance("/dc1/rack1", "/dc1/rack2"), 2);
+        assert_eq!(sites.distance("/dc1/rack1", "/dc2/rack1"), 22);
+        let distance = |one, other| Schema::default().distance(one, other);
         assert_eq!(distance("/rack1", "/rack1/"), 2);
         assert_eq!(distance("/rack1", "/rack2"), 4);
         assert_eq!(distance("/dc1/rack1", "/dc1/rack2"), 4);

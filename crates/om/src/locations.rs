@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hdds_client::scm::{ScmClient, ScmError};
 use hdds_proto::hdds::{ContainerWithPipeline, Pipeline};
 use hdds_types::ContainerId;
-use hdds_types::network::{self, DEFAULT_RACK};
+use hdds_types::network::{DEFAULT_RACK, Schema};
 use om_proto::{KeyInfo, KeyLocation};
 use parking_lot::Mutex;
 use prost::Message;
@@ -215,6 +215,8 @@ pub struct Place {
     pub ip: Arc<str>,
     /// The rack that it stands in, unless a datanode has its address.
     pub rack: Arc<str>,
+    /// How far it is from there to other racks.
+    pub network: Arc<Schema>,
 }
 
 /// Orders the members of every pipeline from near to far as seen from a client, by `memberOrders`
@@ -242,7 +244,8 @@ fn order_members(pipeline: &mut Pipeline, client: &Place, draw: [u8; 32]) {
     let rack = here.map_or(&*client.rack, rack_of);
     let mut order: Vec<usize> = (0..members.len()).collect();
     order.sort_by_key(|&at| {
-        let distance = if here == Some(at) { 0 } else { network::distance(rack, rack_of(at)) };
+        let distance =
+            if here == Some(at) { 0 } else { client.network.distance(rack, rack_of(at)) };
         (distance, draw[at % draw.len()])
     });
     pipeline.member_orders = order.into_iter().filter_map(|at| u32::try_from(at).ok()).collect();
@@ -277,7 +280,7 @@ mod tests {
         let members = members.map(|text| text.split_once(' ').unwrap());
         let order = |client: &str, draw: [u8; 32]| {
             let (ip, rack) = client.split_once(' ').unwrap_or((client, DEFAULT_RACK));
-            let client = Place { ip: ip.into(), rack: rack.into() };
+            let client = Place { ip: ip.into(), rack: rack.into(), network: Arc::default() };
             let members = members.iter().map(|(ip, rack)| member(ip, rack)).collect();
             let pipeline = Some(Pipeline { members, ..Default::default() });
             let block = KeyLocation { pipeline, ..Default::default() };

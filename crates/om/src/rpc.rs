@@ -309,7 +309,7 @@ impl Service {
             return None;
         }
         let rack = self.racks.of(&context.remote_ip).await;
-        Some(Place { ip: Arc::clone(&context.remote_ip), rack })
+        Some(Place { ip: Arc::clone(&context.remote_ip), rack, network: Arc::clone(&self.network) })
     }
 
     /// Asks SCM where the blocks of rows are.

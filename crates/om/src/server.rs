@@ -15,7 +15,7 @@ use hadoop_rpc::server::{Protocol, RpcServer, ServerSettings};
 use hdds_client::addresses::{self, HostPort, ScmPort};
 use hdds_client::scm::{ScmBlockClient, ScmClient};
 use hdds_client::security::{SecuritySettings, Service as Daemon};
-use hdds_types::network::DEFAULT_RACK;
+use hdds_types::network::{DEFAULT_RACK, Schema};
 use multiraft::{GroupId, Leadership, MultiRaft, PeerId, RaftSettings, Role, TermIndex};
 use om_core::{TableCache, command, tables};
 use ozone_config::Configuration;
@@ -95,6 +95,7 @@ pub(crate) struct Service {
     pub locations: Locations,
     /// Where clients are, seen from datanodes.
     pub racks: ClientRacks,
+    pub network: Arc<Schema>,
     /// For encrypted buckets, if one is configured.
     pub key_provider: Option<KeyProvider>,
     pub scm_blocks: ScmBlockClient,
@@ -431,6 +432,7 @@ fn service(
             settings.location_cache_ttl,
         ),
         racks: ClientRacks::new(Racks::read(conf)?, DEFAULT_RACK),
+        network: Arc::new(Schema { costs: ozone_daemon::topology_schema::costs(conf)? }),
         key_provider: KeyProvider::new(&settings.encryption),
         own_client_name: format!("om-{}", Uuid::from_bytes(own_client)),
         agreed: settings.rules.agreed.stamp(),

@@ -109,6 +109,11 @@ impl Configuration {
         Ok(conf)
     }
 
+    /// Where the site files are.
+    pub fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
+    }
+
     /// What another file says, e.g. `ssl-server.xml`: beside the site files, unless its path is absolute. `None` if it
     /// is not there.
     ///

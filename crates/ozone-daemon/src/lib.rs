@@ -23,6 +23,7 @@ pub mod outvoted;
 pub mod properties;
 pub mod racks;
 pub mod stop;
+pub mod topology_schema;
 
 /// What this machine calls itself; `localhost` where it does not say.
 pub fn host_name() -> String {

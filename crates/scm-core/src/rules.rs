@@ -19,6 +19,8 @@ pub enum UnknownContainer {
 pub struct Rules {
     /// What the container balancer may do unless told otherwise.
     pub balancing: Balancing,
+    /// The layers of the network (`ozone.scm.network.topology.schema.file`).
+    pub network: hdds_types::network::Schema,
     /// No heartbeat for this long: stale (`ozone.scm.stale.node.interval`).
     pub stale_after_ms: Millis,
     /// No heartbeat for this long: dead (`ozone.scm.dead.node.interval`).
@@ -118,6 +120,7 @@ impl Default for Rules {
         const SECOND: Millis = 1000;
         const MINUTE: Millis = 60 * SECOND;
         Self {
+            network: Default::default(),
             balancing: Balancing::default(),
             stale_after_ms: 5 * MINUTE,
             dead_after_ms: 10 * MINUTE,

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use hdds_proto::hdds::{ChildrenMap, DatanodeDetailsProto, InnerNode, NetworkNode, NodeTopology};
 use hdds_types::DatanodeId;
-use hdds_types::network::{self, DEFAULT_RACK};
+use hdds_types::network::{DEFAULT_RACK, Schema};
 
 use crate::{Core, convert};
 
-/// Cost of crossing the root or a rack (`network-topology-default.xml`).
-const CROSSING_COST: u32 = 1;
 const ROOT_LEVEL: u32 = 1;
 
 /// A place in the tree: places below it, and datanodes that stand right here.
@@ -27,7 +25,7 @@ impl<'a> Place<'a> {
     }
 
     /// `location` is the path of the place above.
-    fn to_proto(&self, name: &str, location: &str, level: u32) -> InnerNode {
+    fn to_proto(&self, name: &str, location: &str, level: u32, schema: &Schema) -> InnerNode {
         let path = match (name, location) {
             ("", _) => "/".to_owned(),
             (name, "/") => format!("/{name}"),
@@ -36,7 +34,7 @@ impl<'a> Place<'a> {
         let inner: Vec<_> = self
             .below
             .iter()
-            .map(|(name, place)| (*name, place.to_proto(name, &path, level + 1)))
+            .map(|(name, place)| (*name, place.to_proto(name, &path, level + 1, schema)))
             .collect();
         let below: u32 = inner.iter().filter_map(|(_, place)| place.num_of_leaves).sum();
         let leaves = self.nodes.iter().map(|details| ChildrenMap {
@@ -54,7 +52,7 @@ impl<'a> Place<'a> {
             node_topology: Some(NodeTopology {
                 name: Some(name.to_owned()),
                 location: Some(location.to_owned()),
-                cost: Some(CROSSING_COST),
+                cost: Some(schema.cost((level - ROOT_LEVEL) as usize)),
                 level: Some(level),
             }),
             num_of_leaves: Some(below + self.nodes.len() as u32),
@@ -72,7 +70,7 @@ impl Core {
                 root.add(node.location(), &node.details);
             }
         }
-        root.to_proto("", "", ROOT_LEVEL)
+        root.to_proto("", "", ROOT_LEVEL, &self.rules.network)
     }
 
     /// Positions of `members` from near to far as seen from a client; equal distances in random order. `rack` is where a
@@ -90,7 +88,7 @@ impl Core {
             .iter()
             .map(|member| match convert::datanode_id(member) {
                 id if id.is_some() && id == same => 0,
-                _ => network::distance(rack, location(member)),
+                _ => self.rules.network.distance(rack, location(member)),
             })
             .collect();
         let mut order: Vec<u32> = (0..members.len() as u32).collect();
@@ -135,6 +133,8 @@ mod tests {
         world.register_with(2, deep, Vec::new());
         let tree = world.core.cluster_tree();
         assert_eq!(tree.num_of_leaves, Some(2));
+        let level = |number| world.core.nodes.details(node_id(number)).unwrap().level;
+        assert_eq!((level(1), level(2)), (Some(3), Some(4)));
         let racks: Vec<_> = tree
             .children_map
             .iter()

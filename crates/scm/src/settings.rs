@@ -7,10 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use hdds_client::BlockSettings;
 use hdds_client::addresses::{self, HostPort, SCM_LONE_SERVICE, ScmNode, ScmPort};
+use hdds_types::network::Schema;
 use multiraft::{PeerId, RaftSettings};
 use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::{Component, metadata_directory, ratis_directory};
 use ozone_daemon::racks::Racks;
+use ozone_daemon::topology_schema;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 use ozone_transport::Credentials;
 use scm_core::balancer::{self, Balancing};
@@ -158,7 +160,10 @@ impl ScmSettings {
             pipeline_wait: duration("hdds.pipeline.report.interval", 60, Milliseconds)?,
             racks: Racks::read(conf)?,
             samples_max: conf.integer("hdds.scm.replication.container.sample.limit", 100)?,
-            rules: rules(conf)?,
+            rules: Rules {
+                network: Schema { costs: topology_schema::costs(conf)? },
+                ..rules(conf)?
+            },
         })
     }
 

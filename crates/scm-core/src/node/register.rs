@@ -9,9 +9,6 @@ use hdds_types::{DatanodeId, NodeHealth, OperationalState};
 use super::{Command, CommandQueue, DEFAULT_RACK, LAYOUT_VERSION, LogWork, Node, complete};
 use crate::{Core, Millis, convert};
 
-/// Level of a datanode in the default topology: root 1, rack 2, node 3.
-const NODE_LEVEL: u32 = 3;
-
 /// What a registration came to.
 #[derive(Clone, Debug)]
 pub struct Registration {
@@ -57,8 +54,9 @@ impl Core {
         }
         details.network_name = Some(id.to_string());
         details.network_location = rack.or(details.network_location);
-        details.network_location.get_or_insert_with(|| DEFAULT_RACK.to_owned());
-        details.level = Some(NODE_LEVEL);
+        let rack = details.network_location.get_or_insert_with(|| DEFAULT_RACK.to_owned());
+        // The root has level 1.
+        details.level = u32::try_from(hdds_types::network::depth(rack) + 2).ok();
         response.hostname = Some(details.host_name.clone());
         response.ip_address = Some(details.ip_address.clone());
         response.network_name = details.network_name.clone();

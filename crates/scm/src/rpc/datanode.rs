@@ -101,6 +101,13 @@ impl DatanodeProtocol {
     ) -> Result<ScmRegisteredResponseProto, RpcError> {
         let host = &request.extended_datanode_details.datanode_details.host_name;
         let rack = self.0.racks.of_datanode(peer, host).await;
+        if !self.0.shared.with(|core, _| core.rules.network.fits(&rack)) {
+            tracing::warn!(
+                host,
+                rack,
+                "its rack does not have the layers of ozone.scm.network.topology.schema.file: it is taken as it is, but a Java SCM would refuse it"
+            );
+        }
         let registration =
             self.0.shared.with(|core, now| core.register(request, Some(peer), Some(rack), now));
         let registration = registration.ok_or_else(no_datanode)?;
