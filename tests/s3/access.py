@@ -247,3 +247,19 @@ class Access(unittest.TestCase):
         self.alice.put_object_acl(**source, ACL="authenticated-read")
         self.bob.copy_object(Bucket=mine, Key="a", CopySource=source)
         self.assertEqual(self.bob.get_object(Bucket=mine, Key="a")["Body"].read(), b"1")
+
+    def test_a_denial_holds_by_address_by_kind_of_signature_and_in_any_case_of_letters(self):
+        get = {"Bucket": self.bucket, "Key": "team/a"}
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "S3:getobject", "Resource": f"arn:aws:s3:::{self.bucket}/*"}
+        for operator, name, ours, other in [
+            ("IpAddress", "aws:SourceIp", "127.0.0.0/8", "192.0.2.0/24"),
+            ("StringEquals", "s3:authType", "REST-HEADER", "REST-QUERY-STRING"),
+            ("StringEquals", "s3:signatureversion", "AWS4-HMAC-SHA256", "AWS"),
+            ("StringEquals", "aws:PrincipalType", "User", "Anonymous"),
+        ]:
+            self.allow(deny | {"Condition": {operator: {name: ours}}})
+            self.refused("AccessDenied", self.alice.get_object, **get)
+            self.allow(deny | {"Condition": {operator: {name: other}}})
+            self.alice.get_object(**get)
+        self.allow(deny | {"Action": "s3:GetObjectVersionTagging"})
+        self.refused("AccessDenied", self.alice.get_object_tagging, **get, VersionId="null")

@@ -12,9 +12,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use http::{Extensions, HeaderMap, Uri};
+use http::{HeaderMap, Uri};
 use ozone_client::{Bucket, OzoneClient};
-use ozone_http::OverTls;
 use s3s::dto::{
     CopySource, ObjectOwnership, OwnershipControls, Permission, PublicAccessBlockConfiguration,
     Setting,
@@ -23,13 +22,13 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::access::Caller;
 use crate::configuration::{self, OWNERSHIP, PUBLIC_ACCESS};
+use crate::context::context_of;
 use crate::failures;
 use crate::grants::{self, Owners};
 use crate::keys::OwnPolicies;
 use crate::place::Place;
-use crate::policy::{ARN, Policy, Question, Verdict};
 use crate::service::Service;
-use crate::tags::tags_of;
+use s3_policy::{ARN, Policy, Question, Verdict};
 
 /// Property of a bucket with its policy, as it came.
 pub const POLICY: &str = "s3.policy";
@@ -243,47 +242,6 @@ impl Openness {
     }
 }
 
-/// What conditions of policies can ask about a request.
-fn context_of(
-    headers: &HeaderMap,
-    uri: &Uri,
-    caller: Option<&str>,
-    extensions: &Extensions,
-) -> BTreeMap<String, Vec<String>> {
-    let mut context: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let mut add =
-        |name: String, value: &str| context.entry(name).or_default().push(value.to_owned());
-    for (name, value) in headers {
-        let Ok(value) = value.to_str() else { continue };
-        match name.as_str() {
-            "referer" => add("aws:referer".to_owned(), value),
-            "user-agent" => add("aws:useragent".to_owned(), value),
-            name if name.starts_with("x-amz-") => add(format!("s3:{name}"), value),
-            _ => {}
-        }
-    }
-    for (name, value) in form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()) {
-        if ["prefix", "delimiter", "max-keys", "versionId"].contains(&&*name) {
-            add(format!("s3:{}", name.to_ascii_lowercase()), &value);
-        }
-    }
-    if let Some(caller) = caller {
-        add("aws:username".to_owned(), caller);
-        add("aws:userid".to_owned(), caller);
-    }
-    let now = chrono::Utc::now();
-    add("aws:currenttime".to_owned(), &now.to_rfc3339());
-    add("aws:epochtime".to_owned(), &now.timestamp().to_string());
-    let is_secure = extensions.get::<OverTls>().is_some();
-    add("aws:securetransport".to_owned(), if is_secure { "true" } else { "false" });
-    let tags = headers.get("x-amz-tagging").and_then(|tags| tags.to_str().ok());
-    for (name, value) in tags_of(tags).unwrap_or_default() {
-        add("s3:requestobjecttagkeys".to_owned(), &name);
-        add(format!("s3:requestobjecttag/{name}"), &value);
-    }
-    context
-}
-
 /// One thing that a request wants to do.
 struct Wish<'a> {
     own: &'a OwnPolicies,
@@ -412,7 +370,8 @@ impl Service {
             self.add_tags(owner, &mut wish).await?;
         }
         let of_version = wish.version.is_some() && OF_VERSIONS.contains(action);
-        let action = format!("s3:{action}{}", if of_version { "Version" } else { "" });
+        let action = format!("s3:{action}");
+        let action = if of_version { action.replace("Object", "ObjectVersion") } else { action };
         let resource = match wish.place.key.as_str() {
             "" => format!("{ARN}{}", wish.place.bucket),
             key => format!("{ARN}{}/{key}", wish.place.bucket),

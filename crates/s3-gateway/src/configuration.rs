@@ -12,9 +12,9 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::admission::{Openness, POLICY};
 use crate::cors;
 use crate::failures;
-use crate::policy::Policy;
 use crate::service::Service;
 use crate::tags;
+use s3_policy::Policy;
 
 /// The property that says which pages of other sites may call.
 pub const CORS: &str = "s3.cors";

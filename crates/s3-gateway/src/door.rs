@@ -18,6 +18,7 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 use crate::access::{Caller, identify};
 use crate::audit;
 use crate::chunked::{Trailers, decode};
+use crate::context::Signing;
 use crate::cors::Visitors;
 use crate::forms;
 use crate::guarded::{self, ChunkGuard, Refused};
@@ -133,6 +134,10 @@ impl Door {
             Some(_) => signature::of(parts, &self.domains, now)?,
             None => None,
         };
+        if let Some(signed) = &signed {
+            let signing = Signing::of(parts, signed);
+            parts.extensions.insert(signing);
+        }
         let token = sessions::token_of(parts);
         if let Some(caller) = identify(parts, now)? {
             parts.extensions.insert(caller);

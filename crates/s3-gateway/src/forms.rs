@@ -77,6 +77,7 @@ where
         let token = fields.get("x-amz-security-token").map(String::as_str);
         let policies = keys.check(&signed, token).await?.policies;
         parts.extensions.insert(policies);
+        parts.extensions.insert(crate::context::Signing::of_form(&signed));
     }
     if let Some(name) = file.file_name()
         && let Some(key) = fields.get_mut("key")

@@ -16,10 +16,11 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 use sha2::{Digest, Sha256};
 
 use crate::access::Caller;
+use crate::context::context_of;
 use crate::failures;
 use crate::keys::{Keys, OwnPolicies};
-use crate::policy::{Policy, Question, Verdict};
 use crate::sessions::{SECONDS, Session};
+use s3_policy::{Policy, Question, Verdict};
 
 /// More than all policies of a user, as a form writes them.
 const BYTES_MAX: usize = 256 << 10;
@@ -97,7 +98,7 @@ fn client_of(
         action: &format!("iam:{action}"),
         resource: &format!("{USERS}{user}"),
         caller: Some(&caller.id),
-        context: &BTreeMap::new(),
+        context: &context_of(&parts.headers, &parts.uri, Some(&caller.id), &parts.extensions),
     };
     match own.judge(&question) {
         Verdict::Allow => Ok(client.clone()),

@@ -15,9 +15,9 @@ use sha1::Sha1;
 use sha2::Sha256;
 
 use crate::failures;
-use crate::policy::{Policy, Question, Verdict};
 use crate::sessions::{self, Session};
 use crate::signature::{Kind, Scope, Signed};
+use s3_policy::{Policy, Question, Verdict};
 
 /// For so long a key that was revoked goes on working.
 const KEPT: Duration = Duration::from_secs(10);

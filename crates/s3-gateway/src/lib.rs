@@ -22,6 +22,7 @@ mod chunked;
 mod cipher;
 mod conditions;
 mod configuration;
+mod context;
 mod cors;
 mod customer_keys;
 mod door;
@@ -46,7 +47,6 @@ mod pages;
 pub mod parsers;
 mod part_sums;
 mod place;
-mod policy;
 mod properties;
 mod refusals;
 mod service;
@@ -85,7 +85,7 @@ use webhooks::Webhooks;
 /// # Errors
 /// It is malformed, or says something that is not done here; the text tells what.
 pub fn check_user_policy(text: &str) -> Result<(), String> {
-    policy::Policy::read(text, true).map(drop)
+    s3_policy::Policy::read(text, true).map(drop)
 }
 
 /// Clients keep many connections open, and some are slow.

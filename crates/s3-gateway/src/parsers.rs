@@ -12,10 +12,10 @@ use s3_lifecycle::Rules;
 use crate::access::identify;
 use crate::chunked::{Trailers, decode};
 use crate::grants::{self, Owners};
-use crate::policy::{Policy, Question};
 use crate::sessions::Session;
 use crate::signature;
 use crate::tags::tags_of;
+use s3_policy::{Policy, Question};
 
 /// A body in chunks, which comes in pieces of any length.
 pub fn body(data: &[u8], piece: usize) {

@@ -130,7 +130,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // namespace
     ("om-proto", &["hdds-proto", "proto-build"]),
     ("s3-lifecycle", &[]),
-    ("om-core", &["om-proto", "hdds-proto", "hdds-types", "ozone-db", "s3-lifecycle"]),
+    ("s3-policy", &[]),
+    ("om-core", &["om-proto", "hdds-proto", "hdds-types", "ozone-db", "s3-lifecycle", "s3-policy"]),
     (
         "om",
         &[
@@ -184,6 +185,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-daemon",
             "ozone-http",
             "s3-lifecycle",
+            "s3-policy",
         ],
     ),
     (
@@ -246,7 +248,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without clocks, sockets, files or threads, and what they must therefore not reach, by whatever way.
-const PURE: &[&str] = &["hdds-types", "ratis-core", "scm-core", "om-core", "s3-lifecycle"];
+const PURE: &[&str] =
+    &["hdds-types", "ratis-core", "scm-core", "om-core", "s3-lifecycle", "s3-policy"];
 const IMPURE: &[&str] = &["tokio", "rust-rocksdb", "ozone-daemon", "rand", "getrandom", "chrono"];
 
 /// The crates of this workspace with what they name in their manifests.

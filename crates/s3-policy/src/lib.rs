@@ -106,6 +106,33 @@ pub enum Verdict {
     Silent,
 }
 
+impl Verdict {
+    /// What this and that of another policy say together.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Deny, _) | (_, Self::Silent) => self,
+            _ => other,
+        }
+    }
+}
+
+/// What conditions can ask about a request, by their names in small letters.
+pub type Context = BTreeMap<String, Vec<String>>;
+
+/// What is known of every request: who asks, and when, in milliseconds since 1970.
+pub fn context(caller: Option<&str>, now_ms: i64) -> Context {
+    let now = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
+    let facts = [
+        ("aws:username", caller.map(str::to_owned)),
+        ("aws:userid", caller.map(str::to_owned)),
+        ("aws:principaltype", Some(caller.map_or("Anonymous", |_| "User").to_owned())),
+        ("aws:currenttime", Some(now.to_rfc3339())),
+        ("aws:epochtime", Some(now.timestamp().to_string())),
+    ];
+    facts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), vec![value?]))).collect()
+}
+
 /// What somebody wants to do.
 pub struct Question<'a> {
     /// `s3:GetObject`.
@@ -176,6 +203,25 @@ impl Patterns {
             (None, Some(value)) => Ok(Some(Self { patterns: texts(value, &not)?, all_but: true })),
             (None, None) => Ok(None),
         }
+    }
+
+    /// Whether it may include a text that begins so.
+    fn may_include_below(&self, begin: &str, caller: Option<&str>) -> bool {
+        if self.all_but {
+            return !self.cover(begin, caller);
+        }
+        self.patterns.iter().any(|pattern| {
+            let pattern = with_variables(pattern, caller);
+            let fixed = pattern.split(['*', '?']).next().unwrap_or_default();
+            fixed.starts_with(begin) || (fixed != pattern && begin.starts_with(fixed))
+        })
+    }
+
+    /// Whether one pattern fits all texts that begin so.
+    fn cover(&self, begin: &str, caller: Option<&str>) -> bool {
+        self.patterns
+            .iter()
+            .any(|pattern| pattern.ends_with('*') && fits(&with_variables(pattern, caller), begin))
     }
 
     fn include(&self, text: &str, caller: Option<&str>) -> bool {
@@ -401,7 +447,9 @@ impl Statement {
         if allows && matches!(principals, Principals::AllBut(_)) {
             return Err("NotPrincipal goes with the Effect Deny alone".to_owned());
         }
-        let actions = Patterns::read(statement, "Action")?.ok_or("a statement has an Action")?;
+        let mut actions =
+            Patterns::read(statement, "Action")?.ok_or("a statement has an Action")?;
+        actions.patterns.iter_mut().for_each(|action| action.make_ascii_lowercase());
         let resources =
             Patterns::read(statement, "Resource")?.ok_or("a statement has a Resource")?;
         if let Some(other) =
@@ -421,10 +469,18 @@ impl Statement {
     }
 
     fn is_about(&self, question: &Question<'_>) -> bool {
+        self.resources.include(question.resource, question.caller) && self.holds_somewhere(question)
+    }
+
+    fn verdict(&self) -> Verdict {
+        if self.allows { Verdict::Allow } else { Verdict::Deny }
+    }
+
+    /// Whether all fits but the resource.
+    fn holds_somewhere(&self, question: &Question<'_>) -> bool {
         let caller = question.caller;
         self.principals.include(caller)
-            && self.actions.include(question.action, caller)
-            && self.resources.include(question.resource, caller)
+            && self.actions.include(&question.action.to_ascii_lowercase(), caller)
             && self.conditions.iter().all(|condition| condition.holds(question))
     }
 }
@@ -482,10 +538,32 @@ impl Policy {
     /// What it says.
     pub fn judge(&self, question: &Question<'_>) -> Verdict {
         let about = self.statements.iter().filter(|statement| statement.is_about(question));
-        about.fold(Verdict::Silent, |verdict, statement| match (verdict, statement.allows) {
-            (Verdict::Deny, _) | (_, false) => Verdict::Deny,
-            _ => Verdict::Allow,
-        })
+        about.map(Statement::verdict).fold(Verdict::Silent, Verdict::and)
+    }
+
+    /// What it says of all resources that begin with that of the question: denied if any may be, allowed if all are.
+    pub fn judge_all_below(&self, question: &Question<'_>) -> Verdict {
+        let Question { resource, caller, .. } = *question;
+        let about = self.statements.iter().filter(|statement| {
+            let resources = &statement.resources;
+            let is_meant = match statement.allows {
+                true => !resources.all_but && resources.cover(resource, caller),
+                false => resources.may_include_below(resource, caller),
+            };
+            is_meant && statement.holds_somewhere(question)
+        });
+        about.map(Statement::verdict).fold(Verdict::Silent, Verdict::and)
+    }
+
+    /// Whether it may allow anything with a bucket or in it; without a name, with any.
+    pub fn opens(&self, bucket: Option<&str>, caller: Option<&str>) -> bool {
+        self.statements.iter().filter(|statement| statement.allows).any(
+            |Statement { resources, .. }| {
+                let Some(bucket) = bucket else { return resources.may_include_below(ARN, caller) };
+                resources.include(&format!("{ARN}{bucket}"), caller)
+                    || resources.may_include_below(&format!("{ARN}{bucket}/"), caller)
+            },
+        )
     }
 
     /// Whether it allows something to everybody.
