@@ -12,6 +12,8 @@ import urllib.request
 import uuid
 
 import boto3
+import urllib3
+from botocore import UNSIGNED
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.config import Config
@@ -263,3 +265,29 @@ class Access(unittest.TestCase):
             self.alice.get_object(**get)
         self.allow(deny | {"Action": "s3:GetObjectVersionTagging"})
         self.refused("AccessDenied", self.alice.get_object_tagging, **get, VersionId="null")
+
+    def test_a_form_counts_only_for_whose_signature_it_has(self):
+        form = client("bob", signature_version="s3").generate_presigned_post(self.bucket, "by-form", Conditions=[["starts-with", "$x-amz-credential", ""]])
+        mixed = form["fields"] | {"x-amz-credential": "alice/20260101/us-east-1/s3/aws4_request"}
+        for fields in (mixed, {name: value for name, value in mixed.items() if name != "AWSAccessKeyId"}):
+            body, kind = urllib3.encode_multipart_formdata(fields | {"file": ("a", b"1")})
+            with self.assertRaises(urllib.error.HTTPError) as caught:
+                urllib.request.urlopen(urllib.request.Request(form["url"], body, {"Content-Type": kind}))
+            self.assertIn(caught.exception.code, (400, 403))
+
+    def test_who_may_write_into_a_bucket_does_not_read_as_its_owner(self):
+        inbox = f"{self.bucket}-in"
+        self.alice.create_bucket(Bucket=inbox, ObjectOwnership="BucketOwnerEnforced")
+        writes = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{inbox}/*"}
+        self.alice.put_bucket_policy(Bucket=inbox, Policy=json.dumps({"Statement": writes}))
+        for writer in (self.bob, client("bob", signature_version=UNSIGNED)):
+            writer.put_object(Bucket=inbox, Key="own", Body=b"1")
+            self.refused("AccessDenied", writer.copy_object, Bucket=inbox, Key="a", CopySource=f"{self.bucket}/team/a")
+
+    def test_to_get_past_a_lock_is_a_right_of_its_own(self):
+        may = {"Effect": "Allow", "Principal": "bob", "Resource": f"arn:aws:s3:::{self.bucket}/*"}
+        delete = {"Bucket": self.bucket, "Key": "team/a", "BypassGovernanceRetention": True}
+        self.allow(may | {"Action": "s3:DeleteObject"})
+        self.refused("AccessDenied", self.bob.delete_object, **delete)
+        self.allow(may | {"Action": ["s3:DeleteObject", "s3:BypassGovernanceRetention"]})
+        self.bob.delete_object(**delete)

@@ -37,6 +37,20 @@ impl Caller {
     }
 }
 
+/// Where signatures count, a request names nobody but whose signature is checked.
+///
+/// # Errors
+/// It mixes fields of two kinds of signature, or lacks some.
+pub fn check_signer(caller: Option<&Caller>, signed: Option<&Signed>) -> S3Result<()> {
+    if caller.map(|caller| &*caller.id) == signed.map(|signed| signed.id.as_str()) {
+        return Ok(());
+    }
+    Err(S3Error::with_message(
+        S3ErrorCode::AccessDenied,
+        "the request has no whole signature of the access key that it names",
+    ))
+}
+
 /// A week, as at AWS.
 const PRESIGNED_SECONDS_MAX: i64 = 604_800;
 

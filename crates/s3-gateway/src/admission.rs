@@ -52,8 +52,30 @@ const LIST: Right = Right::Bucket(Permission::READ);
 const WRITE: Right = Right::Bucket(Permission::WRITE);
 const READ: Right = Right::Object(Permission::READ);
 
+/// No call: what a request needs besides that wants to get past a lock.
+const BYPASS: &str = "bypass_governance_retention";
+
+/// Why a wish is not refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ground {
+    Owner,
+    BucketPolicy,
+    UserPolicy,
+    Acl,
+    /// S3 says nothing, and the Ozone Manager will ask its ACLs.
+    OzoneAcls,
+}
+
+impl Ground {
+    /// Whether the call is made in the caller's own name, and not in that of the bucket's owner.
+    fn is_own(self) -> bool {
+        matches!(self, Self::Owner | Self::OzoneAcls)
+    }
+}
+
 /// Each call that is about a bucket, with its action in policies.
-const CALLS: [(&str, &str, Right); 64] = [
+const CALLS: [(&str, &str, Right); 65] = [
+    (BYPASS, "BypassGovernanceRetention", Right::Owner),
     ("head_bucket", "ListBucket", LIST),
     ("list_objects", "ListBucket", LIST),
     ("list_objects_v2", "ListBucket", LIST),
@@ -242,6 +264,10 @@ impl Openness {
     }
 }
 
+/// Who sent a request that goes on in the name of the bucket's owner; nobody without a key.
+#[derive(Clone)]
+struct Sender(Option<Arc<str>>);
+
 /// One thing that a request wants to do.
 struct Wish<'a> {
     own: &'a OwnPolicies,
@@ -303,18 +329,27 @@ impl Service {
         let openness = Openness::of(&bucket.metadata)?;
         let context = context_of(&request.headers, &request.uri, name, &request.extensions);
         let version = context.get("s3:versionid").and_then(|ids| ids.first()).cloned();
-        let mut is_own = true;
+        let bypass = request.headers.get("x-amz-bypass-governance-retention");
+        let bypass = bypass
+            .filter(|wanted| !wanted.as_bytes().eq_ignore_ascii_case(b"false"))
+            .map(|_| BYPASS);
+        // The owner's name would carry the whole request past Ozone's ACLs, also the parts that S3 does not grant.
+        let mut is_own = false;
         for place in &places {
-            let version = version.as_deref();
-            let own = &own;
-            let wish = Wish { own, call, place, version, caller: name, context: context.clone() };
-            is_own &= self.decide(&bucket, &openness, wish).await?;
+            for call in [call].into_iter().chain(bypass) {
+                let (own, version) = (&own, version.as_deref());
+                let wish =
+                    Wish { own, call, place, version, caller: name, context: context.clone() };
+                is_own |= self.decide(&bucket, &openness, wish).await?.is_own();
+            }
         }
         if !is_own {
             let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
             let owner = bucket.owner.as_deref().unwrap_or_default();
             let takes = openness.takes_ownership(acl.unwrap_or_default());
-            let writer = caller.map(|caller| caller.id).filter(|_| !takes);
+            let sender = caller.map(|caller| caller.id);
+            let writer = sender.clone().filter(|_| !takes);
+            request.extensions.insert(Sender(sender));
             request.extensions.insert(Caller { writer, ..Caller::new(owner) });
         }
         Ok(())
@@ -334,31 +369,33 @@ impl Service {
         if let Some(expected) = request.headers.get("x-amz-source-expected-bucket-owner") {
             self.expect_owner(bucket, expected.as_bytes()).await?;
         }
-        if !self.settings.access_control {
+        let name = request
+            .extensions
+            .get::<Sender>()
+            .map_or(Some(&*caller.id), |sender| sender.0.as_deref());
+        if name.is_some() && !self.settings.access_control {
             return Ok(self.client_of(caller));
         }
-        let name = caller.writer.as_deref().unwrap_or(&caller.id);
         let place = Place { bucket: bucket.to_string(), key: key.to_string() };
-        let context =
-            context_of(&HeaderMap::new(), &Uri::default(), Some(name), &request.extensions);
+        let context = context_of(&HeaderMap::new(), &Uri::default(), name, &request.extensions);
         let version = version_id.as_deref();
         let own = request.extensions.get::<OwnPolicies>().cloned().unwrap_or_default();
-        let (own, caller) = (&own, Some(name));
+        let (own, caller) = (&own, name);
         let wish = Wish { own, call: "get_object", place: &place, version, caller, context };
         let found = self.bucket_for_all(bucket).await?;
-        let is_own = self.decide(&found, &Openness::of(&found.metadata)?, wish).await?;
+        let is_own = self.decide(&found, &Openness::of(&found.metadata)?, wish).await?.is_own();
         let owner = found.owner.as_deref().unwrap_or_default();
-        let who = if is_own { name } else { owner };
+        let who = name.filter(|_| is_own).unwrap_or(owner);
         Ok(self.client_of(&Caller::new(who)))
     }
 
-    /// Whether a wish is granted in the caller's own name, and not in that of the bucket's owner.
+    /// Why a wish is granted; a refusal says why not.
     async fn decide(
         &self,
         bucket: &Bucket,
         openness: &Openness,
         mut wish: Wish<'_>,
-    ) -> S3Result<bool> {
+    ) -> S3Result<Ground> {
         let Some((_, action, right)) = CALLS.iter().find(|(name, ..)| *name == wish.call) else {
             return Err(refusal(S3ErrorCode::AccessDenied, "nobody may make this call"));
         };
@@ -388,16 +425,16 @@ impl Service {
             return Err(refusal(S3ErrorCode::AccessDenied, text));
         }
         if is_owner && ALWAYS_FOR_OWNER.contains(&wish.call) {
-            return Ok(true);
+            return Ok(Ground::Owner);
         }
         match openness.judge(&question) {
             Verdict::Deny => {
                 let text = format!("the policy of the bucket denies {action} on {resource}");
                 return Err(refusal(S3ErrorCode::AccessDenied, text));
             }
-            _ if is_owner => return Ok(true),
-            Verdict::Allow => return Ok(false),
-            Verdict::Silent if by_user == Verdict::Allow => return Ok(false),
+            _ if is_owner => return Ok(Ground::Owner),
+            Verdict::Allow => return Ok(Ground::BucketPolicy),
+            Verdict::Silent if by_user == Verdict::Allow => return Ok(Ground::UserPolicy),
             Verdict::Silent => {}
         }
         let owners = Owners { owner, bucket_owner: owner };
@@ -407,11 +444,10 @@ impl Service {
             Right::Object(right) => self.object_grants(openness, owner, &wish, right).await?,
         };
         if granted {
-            return Ok(false);
+            return Ok(Ground::Acl);
         }
         if wish.caller.is_some() && self.settings.ozone_acls {
-            // Ozone's own ACLs say what S3 does not.
-            return Ok(true);
+            return Ok(Ground::OzoneAcls);
         }
         let who = wish.caller.unwrap_or("everybody");
         let text =

@@ -15,7 +15,7 @@ use s3s::host::MultiDomain;
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
-use crate::access::{Caller, identify};
+use crate::access::{Caller, check_signer, identify};
 use crate::audit;
 use crate::chunked::{Trailers, decode};
 use crate::context::Signing;
@@ -141,6 +141,9 @@ impl Door {
         let token = sessions::token_of(parts);
         if let Some(caller) = identify(parts, now)? {
             parts.extensions.insert(caller);
+        }
+        if self.keys.is_some() {
+            check_signer(parts.extensions.get(), signed.as_ref())?;
         }
         match (&self.keys, signed) {
             (Some(keys), Some(signed)) => {

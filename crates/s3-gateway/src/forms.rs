@@ -24,7 +24,7 @@ use s3s::post_policy::{PostPolicy, PostPolicyCondition};
 use s3s::xml::{Deserialize, Deserializer};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
-use crate::access::{Caller, scope};
+use crate::access::{Caller, check_signer, scope};
 use crate::keys::Keys;
 use crate::signature;
 
@@ -72,8 +72,11 @@ where
     let (mut fields, file) = read_fields(&mut form).await?;
     let bucket = bucket_of(&parts);
     let (caller, policy) = signed_by(&fields)?;
-    if let (Some(keys), Some(signed)) = (keys, signature::of_form(|name| fields.get(name).cloned()))
-    {
+    let signed = signature::of_form(|name| fields.get(name).cloned());
+    if keys.is_some() {
+        check_signer(caller.as_ref(), signed.as_ref())?;
+    }
+    if let (Some(keys), Some(signed)) = (keys, signed) {
         let token = fields.get("x-amz-security-token").map(String::as_str);
         let policies = keys.check(&signed, token).await?.policies;
         parts.extensions.insert(policies);
