@@ -8,12 +8,12 @@
 //!  others                  what the ACLs of object, prefix, bucket and volume say, all four
 //! ```
 //! The leader asks, after a request was prepared and before it is logged: replicas only apply.
-//! [`needs()`] is the one table of what each request needs; what it does not name is open to everybody
-//! or checks for itself (secrets, lists of volumes) or takes part in the log only (what the OM sends
-//! itself). Who follows a link needs READ on it ([`check_links`]).
+//! `guards.rs` says for every type of request who decides, and [`needs()`] what ACLs have to grant.
+//! Who follows a link needs READ on it ([`check_links`]).
 
 mod explain;
 mod gate;
+mod guards;
 mod needs;
 
 use om_proto::{DeleteKeyArgs, OmRequest, RenameKeysArgs, Status, Type, VolumeInfo};
@@ -24,6 +24,7 @@ use crate::namespace::Namespace;
 
 pub(crate) use explain::explain;
 use gate::Gate;
+use guards::{Guard, guard};
 use needs::{Follow, Need, needs, on_name, on_volume};
 
 /// Rights, in the order of their bits.
@@ -102,6 +103,11 @@ fn check_reserved(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
+    if guard(request.cmd_type()) == Guard::Administrators {
+        let message =
+            format!("Only Ozone admins are allowed to send {}", request.cmd_type().as_str_name());
+        return Err(Failure::new(Status::PermissionDenied, message));
+    }
     if request.cmd_type == i32::from(Type::ListOpenFiles) {
         let message = "Only Ozone admins are allowed to list open files.";
         return Err(Failure::new(Status::PermissionDenied, message));

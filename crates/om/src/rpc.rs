@@ -362,11 +362,17 @@ impl Service {
         request: &OmRequest,
     ) -> Box<OmResponse> {
         let mut reply = command::reply_to(request);
+        if let Err(failure) =
+            self.look(|ns| om_core::rights::check(request, ns, &self.caller(&context.user)))
+        {
+            command::refuse(&mut reply, failure.into_error());
+            return reply;
+        }
         let done = match request.cmd_type() {
             Type::SetSafeMode => {
                 let body = request.set_safe_mode_request.as_deref();
                 let wanted = body.map_or(SafeMode::Enter, |body| body.safe_mode());
-                self.safe_mode(wanted).await.map(|response| {
+                self.safe_mode(context, wanted).await.map(|response| {
                     let response = Some(response);
                     reply.set_safe_mode_response = Some(Box::new(SetSafeModeResponse { response }));
                 })
@@ -446,10 +452,13 @@ impl Service {
         Err(OmError::new(Status::PermissionDenied, message))
     }
 
-    async fn safe_mode(&self, wanted: SafeMode) -> Result<bool, OmError> {
+    async fn safe_mode(&self, context: &CallContext, wanted: SafeMode) -> Result<bool, OmError> {
         let answer = match wanted {
             SafeMode::Get => self.scm.in_safe_mode().await,
-            SafeMode::ForceExit => self.scm.force_exit_safe_mode().await,
+            SafeMode::ForceExit => {
+                self.check_admin(context, "end safe mode")?;
+                self.scm.force_exit_safe_mode().await
+            }
             SafeMode::Enter => {
                 return Err(OmError::new(Status::InternalError, "Enter safe mode is unsupported"));
             }

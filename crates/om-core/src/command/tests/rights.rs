@@ -271,3 +271,20 @@ fn who_is_refused_learns_what_is_missing() {
         }
     }
 }
+
+#[test]
+fn only_administrators_send_what_removes_rows_or_tells_them_all() {
+    let om = strict(BucketLayoutProto::ObjectStore);
+    for request in [
+        Type::PurgeKeys,
+        Type::PurgeDirectories,
+        Type::DeleteOpenKeys,
+        Type::AbortExpiredMultiPartUploads,
+        Type::QuotaRepair,
+        Type::DbUpdates,
+    ] {
+        let check = |user| crate::rights::check(&kind(request), &om.ns(), &om.user(user));
+        assert_eq!(check("eve").unwrap_err().into_error().status, Status::PermissionDenied);
+        check(USER).unwrap();
+    }
+}

@@ -1,0 +1,132 @@
+//! What guards each type of request. There is no default: a new type does not compile until it stands here.
+
+use om_proto::Type;
+
+/// Who decides whether a caller may make a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Guard {
+    /// ACLs, as `needs.rs` says.
+    Acls,
+    /// Only administrators; mostly what the Ozone Manager sends to itself.
+    Administrators,
+    /// Its handler, key by key or in the words of Java Ozone.
+    Handler,
+    /// Everybody who has logged in.
+    Open,
+    /// It is refused whoever asks.
+    Unserved,
+}
+
+pub(super) fn guard(kind: Type) -> Guard {
+    use Type::*;
+    match kind {
+        CreateVolume
+        | SetVolumeProperty
+        | InfoVolume
+        | DeleteVolume
+        | CreateBucket
+        | InfoBucket
+        | SetBucketProperty
+        | DeleteBucket
+        | ListBuckets
+        | CreateKey
+        | LookupKey
+        | GetKeyInfo
+        | RenameKey
+        | DeleteKey
+        | ListKeys
+        | ListKeysLight
+        | ListVersions
+        | CommitKey
+        | AllocateBlock
+        | InitiateMultiPartUpload
+        | CommitMultiPartUpload
+        | CompleteMultiPartUpload
+        | AbortMultiPartUpload
+        | ListMultiPartUploadParts
+        | ListMultipartUploads
+        | GetFileStatus
+        | CreateDirectory
+        | CreateFile
+        | LookupFile
+        | ListStatus
+        | ListStatusLight
+        | RecoverLease
+        | SetTimes
+        | SetKeyProperties
+        | AddAcl
+        | RemoveAcl
+        | SetAcl
+        | GetAcl
+        | PutObjectTagging
+        | GetObjectTagging
+        | DeleteObjectTagging => Guard::Acls,
+
+        PurgeKeys
+        | PurgeDirectories
+        | DeleteOpenKeys
+        | AbortExpiredMultiPartUploads
+        | QuotaRepair
+        | DbUpdates => Guard::Administrators,
+
+        ListVolume
+        | DeleteKeys
+        | RenameKeys
+        | DeleteVersions
+        | ListOpenFiles
+        | ListSnapshot
+        | GetSnapshotInfo
+        | GetS3Secret
+        | SetS3Secret
+        | RevokeS3Secret
+        | SignForS3
+        | SetUserPolicy
+        | ListS3Users
+        | GetDelegationToken
+        | RenewDelegationToken
+        | CancelDelegationToken
+        | FinalizeUpgrade
+        | Prepare
+        | CancelPrepare
+        | TransferLeadership
+        | SetSafeMode
+        | GetQuotaRepairStatus
+        | StartQuotaRepair
+        | CreateTenant
+        | DeleteTenant
+        | ListTenant
+        | TenantListUser
+        | TenantAssignUserAccessId
+        | TenantRevokeUserAccessId
+        | TenantAssignAdmin
+        | TenantRevokeAdmin => Guard::Handler,
+
+        ServiceList
+        | EchoRpc
+        | PrepareStatus
+        | FinalizeUpgradeProgress
+        | RefetchSecretKey
+        | GetS3VolumeContext
+        | TenantGetUserInfo => Guard::Open,
+
+        UnknownCommand
+        | CheckVolumeAccess
+        | ListTrash
+        | RecoverTrash
+        | PurgePaths
+        | SetRangerServiceVersion
+        | RangerBgSync
+        | CreateSnapshot
+        | DeleteSnapshot
+        | RenameSnapshot
+        | SetSnapshotProperty
+        | SnapshotDiff
+        | SubmitSnapshotDiff
+        | CancelSnapshotDiff
+        | ListSnapshotDiffJobs
+        | SnapshotMoveDeletedKeys
+        | SnapshotMoveTableKeys
+        | SnapshotPurge
+        | PrintCompactionLogDag => Guard::Unserved,
+    }
+}
