@@ -18,6 +18,7 @@ pub mod multipart;
 mod old_clients;
 pub mod server;
 pub mod snapshot;
+pub mod tenant;
 mod unserved;
 pub mod volume;
 
@@ -249,7 +250,7 @@ pub fn is_read(request: &OmRequest) -> bool {
 }
 
 /// Requests that are answered here without the log.
-const READS: [Type; 48] = [
+const READS: [Type; 42] = [
     Type::RefetchSecretKey,
     Type::CheckVolumeAccess,
     Type::InfoVolume,
@@ -279,6 +280,8 @@ const READS: [Type; 48] = [
     Type::GetQuotaRepairStatus,
     Type::StartQuotaRepair,
     Type::ListTenant,
+    Type::TenantGetUserInfo,
+    Type::TenantListUser,
     Type::ListTrash,
     Type::DbUpdates,
     Type::ListSnapshot,
@@ -288,14 +291,6 @@ const READS: [Type; 48] = [
     Type::RenewDelegationToken,
     Type::CancelDelegationToken,
     Type::TransferLeadership,
-    Type::TenantGetUserInfo,
-    Type::TenantListUser,
-    Type::CreateTenant,
-    Type::DeleteTenant,
-    Type::TenantAssignUserAccessId,
-    Type::TenantRevokeUserAccessId,
-    Type::TenantAssignAdmin,
-    Type::TenantRevokeAdmin,
     Type::RangerBgSync,
     Type::SetRangerServiceVersion,
     Type::SetSafeMode,
@@ -348,11 +343,14 @@ fn prepare_one(
     if request.cmd_type == i32::from(Type::GetS3Secret) {
         let name = Type::GetS3Secret.as_str_name();
         let get = body(request.get_s3_secret_request.as_deref_mut(), name)?;
-        if server::s3_secret::prepare_get(get, caller)? {
+        if server::s3_secret::prepare_get(get, ns, caller)? {
             let drawn = server::s3_secret::draw(caller, &get.kerberos_id);
             request.update_get_s3_secret_request = Some(Box::new(drawn));
         }
         return Ok(None);
+    }
+    if tenant::is_write(request.cmd_type()) {
+        return tenant::prepare(request, ns, caller).map(|()| None);
     }
     macro_rules! prepare_one {
         ($($kind:ident $field:ident,)*) => {
@@ -417,6 +415,9 @@ fn apply_to(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(),
         return server::snapshot_property::apply(request, tx.ns);
     }
     if let Some(applied) = server::delegation_token::apply(request, tx) {
+        return applied;
+    }
+    if let Some(applied) = tenant::apply(request, tx) {
         return applied;
     }
     macro_rules! apply_one {
@@ -524,7 +525,7 @@ fn read_one(
         }
         Type::GetKeyInfo => {
             let body = body(request.get_key_info_request.as_deref(), name)?;
-            key::info::read(body, ns, caller, reply)
+            key::info::read(body, request, ns, caller, reply)
         }
         Type::ListKeys => {
             let body = body(request.list_keys_request.as_deref(), name)?;
@@ -589,21 +590,15 @@ fn read_one(
             let body = body(request.list_s3_users_request.as_deref(), name)?;
             server::s3_users::read(body, ns, caller, reply)
         }
-        Type::GetS3VolumeContext => server::s3_volume::read(ns, caller, reply),
+        Type::GetS3VolumeContext => server::s3_volume::read(request, ns, caller, reply),
         Type::EchoRpc => {
             server::echo::read(body(request.echo_rpc_request.as_deref(), name)?, reply)
         }
         Type::ListTenant
         | Type::TenantGetUserInfo
         | Type::TenantListUser
-        | Type::CreateTenant
-        | Type::DeleteTenant
-        | Type::TenantAssignUserAccessId
-        | Type::TenantRevokeUserAccessId
-        | Type::TenantAssignAdmin
-        | Type::TenantRevokeAdmin
         | Type::RangerBgSync
-        | Type::SetRangerServiceVersion => Err(server::tenants_are_off().into()),
+        | Type::SetRangerServiceVersion => tenant::read(request, ns, caller, reply),
         Type::GetDelegationToken => {
             // Without security there are none.
             reply.get_delegation_token_response = Some(Box::default());

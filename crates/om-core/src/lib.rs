@@ -30,6 +30,7 @@ pub mod rights;
 pub mod rules;
 pub mod snapshots;
 pub mod tables;
+pub mod tenants;
 pub mod trash;
 pub mod versions;
 

@@ -204,6 +204,21 @@ impl<'a> Namespace<'a> {
         Ok(found)
     }
 
+    /// All rows of a small table that begin so, with their keys.
+    pub(crate) fn rows_with_prefix<V: Message + Default>(
+        &self,
+        table: &Table<V>,
+        prefix: &str,
+    ) -> Result<Vec<(String, V)>, DbError> {
+        let mut rows = Vec::new();
+        self.scan_prefix(table.slot, prefix.as_bytes(), None, &mut |key, value| {
+            let value = table.decode(key, Bytes::copy_from_slice(value));
+            rows.push(value.map(|value| (String::from_utf8_lossy(key).into_owned(), value)));
+            ControlFlow::Continue(())
+        })?;
+        rows.into_iter().collect()
+    }
+
     /// Looks whether any row's key begins with `prefix`, so that apply need not go over what was removed
     /// there if it asks the same.
     ///

@@ -5,6 +5,7 @@
 //!  blacklisted             nothing, nor what reads where he is on the list of those; this comes first
 //!  administrator           everything             read-only administrator    what reads
 //!  owner of the volume     all below it           owner of the bucket        the bucket and all in it
+//!  a tenant's user         sees its volume, makes buckets there; its administrator is as the volume's owner
 //!  others                  what the ACLs of object, prefix, bucket and volume say, all four
 //! ```
 //! The leader asks, after a request was prepared and before it is logged: replicas only apply.
@@ -97,6 +98,53 @@ pub fn check(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Re
     Ok(())
 }
 
+/// Refuses to read a key whose volume the Ozone Manager has put in.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_read(
+    args: &om_proto::KeyArgs,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    Gate::new(ns, caller).map_or(Ok(()), |gate| gate.pass(&needs::on_path(args, Right::Read)))
+}
+
+/// An access id of a tenant counts for buckets and keys in its volume, and for nothing else. Administrators of a tenant get
+/// the secret for any user that they name, and must not become that user elsewhere.
+///
+/// # Errors
+/// PERMISSION_DENIED.
+pub fn confine_to_tenant(
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    rules: &crate::rules::Rules,
+) -> Result<(), Failure> {
+    let (home, Some(_)) = crate::tenants::s3_home(request, ns, rules)? else { return Ok(()) };
+    let r = request;
+    let deleted = r.delete_keys_request.as_ref().and_then(|body| body.delete_keys.as_ref());
+    let named = [
+        deleted.map(|args| &args.volume_name),
+        r.delete_versions_request.as_ref().map(|body| &body.volume_name),
+        r.set_bucket_property_request
+            .as_ref()
+            .and_then(|body| Some(&body.bucket_args.as_ref()?.volume_name)),
+        r.create_bucket_request.as_ref().and_then(|body| body.bucket_info.source_volume.as_ref()),
+    ];
+    let kind = r.cmd_type();
+    let is_inside = (matches!(guard(kind), Guard::Acls | Guard::Open)
+        || matches!(kind, Type::DeleteKeys | Type::DeleteVersions))
+        && named.into_iter().flatten().all(|volume| *volume == home)
+        && needs(r).iter().all(|need| need.object.volume == home);
+    if is_inside {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Status::PermissionDenied,
+        format!("This access id counts only for the buckets of volume {home}"),
+    ))
+}
+
 /// What is for administrators, or for them and the owner, whatever ACLs say.
 fn check_reserved(
     request: &OmRequest,
@@ -115,7 +163,10 @@ fn check_reserved(
     let args = request.set_bucket_property_request.as_ref().and_then(|b| b.bucket_args.as_ref());
     if let Some(args) = args.filter(|args| args.owner_name.is_none()) {
         let bucket = ns.bucket_row(&args.volume_name, &args.bucket_name)?;
-        if bucket.owner.as_deref() != Some(caller.user) {
+        let member = crate::tenants::member_of_volume(ns, caller, &args.volume_name)?;
+        if bucket.owner.as_deref() != Some(caller.user)
+            && !member.is_some_and(|member| member.is_admin())
+        {
             let message = "Bucket properties are allowed to changed by Admin and Owner";
             return Err(Failure::new(Status::PermissionDenied, message));
         }

@@ -147,6 +147,8 @@ pub struct Rules {
     pub buckets_max: u64,
     /// `ozone.s3g.volume.name`.
     pub s3_volume: String,
+    /// `ozone.om.multitenancy.enabled`.
+    pub tenants: bool,
     /// `ozone.om.volume.listall.allowed`: whether others than administrators may list all volumes where
     /// ACLs are asked.
     pub list_all_volumes: bool,
@@ -186,6 +188,7 @@ impl Default for Rules {
             list_status_rows_max: 5000,
             buckets_max: 100_000,
             s3_volume: "s3v".to_owned(),
+            tenants: false,
             list_all_volumes: true,
             admins: Admins::default(),
             s3_admins: Admins::default(),

@@ -5,8 +5,9 @@
 use bytes::Bytes;
 use om_proto::storage::PersistedUserVolumeInfo;
 use om_proto::{
-    BucketInfo, DirectoryInfo, KeyInfo, MultipartKeyInfo, PrefixInfo, RepeatedKeyInfo, S3Secret,
-    SnapshotInfo, UserPolicies, VolumeInfo,
+    BucketInfo, DirectoryInfo, ExtendedUserAccessIdInfo, KeyInfo, MultipartKeyInfo, PrefixInfo,
+    RepeatedKeyInfo, S3Secret, SnapshotInfo, TenantState, TenantUserPrincipalInfo, UserPolicies,
+    VolumeInfo,
 };
 use ozone_db::{DbError, TableDef, codec};
 use prost::Message;
@@ -109,6 +110,12 @@ pub const META_SLOT: usize = 16;
 pub const LAYOUT_VERSION_KEY: &[u8] = b"#LAYOUTVERSION";
 /// Its key of the sums over all changes; a text, as all values there.
 pub const DIGESTS_KEY: &[u8] = b"#DIGESTS";
+/// `<tenant>`.
+pub static TENANT: Table<TenantState> = Table::new(17);
+/// `<tenant>$<user>`.
+pub static TENANT_ACCESS_ID: Table<ExtendedUserAccessIdInfo> = Table::new(18);
+/// `<user>`: their access ids in all tenants.
+pub static TENANT_USER: Table<TenantUserPrincipalInfo> = Table::new(19);
 /// `/<volume>/<bucket>/<snapshot>`.
 pub const SNAPSHOT_INFO: &str = ALL[20];
 /// Slot of [`SNAPSHOT_INFO`].

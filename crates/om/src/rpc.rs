@@ -24,7 +24,7 @@ use uuid::Uuid;
 use crate::ids::random_bytes;
 use crate::locations::Place;
 use crate::server::Service;
-use crate::submit::encode;
+use crate::submit::{encode, refusal};
 use crate::{audit, locations, metrics, updates};
 
 /// Name of the protocol in RPC headers.
@@ -34,6 +34,35 @@ pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProt
 pub struct OzoneManagerProtocol(pub Arc<Service>);
 
 impl OzoneManagerProtocol {
+    /// An S3 gateway asks for its users over connections of its own (`OMClientRequest.getUserInfo`).
+    fn identify(&self, context: &mut CallContext, request: &mut OmRequest) -> Result<(), OmError> {
+        request.s3_authentication.take_if(|signed| signed.access_id().is_empty());
+        let Some(signed) = request.s3_authentication.as_mut() else {
+            // Port 8981: nobody has proven anything there.
+            let is_stranger = self.0.security.is_some() && context.proof == Proof::Claimed;
+            return if is_stranger { Err(unsigned("nobody")) } else { Ok(()) };
+        };
+        let (access_id, rules): (Arc<str>, _) = (signed.access_id().into(), &self.0.settings.rules);
+        if self.0.security.is_some() && !(signed.proven() && self.is_gateway(context)) {
+            signed.proven = None;
+            if !self.0.look(|ns| s3_signature::is_signed(signed, ns)).unwrap_or(false) {
+                return Err(unsigned(&access_id));
+            }
+        }
+        let member = self.0.look(|ns| {
+            om_core::rights::confine_to_tenant(request, ns, rules)?;
+            om_core::tenants::member(ns, rules, &access_id)
+        });
+        let member = member.map_err(om_core::error::Failure::into_error)?;
+        let user = member.as_ref().map_or(&*access_id, |member| member.user_principal());
+        context.user = match &self.0.security {
+            Some(secured) => secured.tokens.short(user).into(),
+            None => user.into(),
+        };
+        context.principal = access_id;
+        Ok(())
+    }
+
     /// Whether somebody asks who may see the secrets of all S3 users, and so has them sign by himself.
     fn is_gateway(&self, context: &CallContext) -> bool {
         let Service { settings, .. } = &*self.0;
@@ -58,24 +87,8 @@ impl Protocol for OzoneManagerProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let mut request = parse(request)?;
-        // An S3 gateway asks for its users over connections of its own (`OMClientRequest.getUserInfo`).
-        let signed = request.s3_authentication.as_ref();
-        if let Some(signed) = signed.filter(|signed| !signed.access_id().is_empty()) {
-            let access_id: Arc<str> = signed.access_id().into();
-            if let Some(secured) = &self.0.security {
-                let is_proven = signed.proven() && self.is_gateway(&context)
-                    || self.0.look(|ns| s3_signature::is_signed(signed, ns)).unwrap_or(false);
-                if !is_proven {
-                    return Ok(unsigned(&request, &access_id));
-                }
-                context.user = secured.tokens.short(&access_id).into();
-            } else {
-                context.user = access_id.clone();
-            }
-            context.principal = access_id;
-        } else if self.0.security.is_some() && context.proof == Proof::Claimed {
-            // Port 8981: nobody has proven anything there.
-            return Ok(unsigned(&request, "nobody"));
+        if let Err(error) = self.identify(&mut context, &mut request) {
+            return Ok(refusal(&request, error));
         }
         if let Some(message) = command::volume::malformed(&request) {
             return Err(RpcError::new("java.lang.IllegalStateException", message));
@@ -124,11 +137,9 @@ impl Protocol for OzoneManagerProtocol {
 }
 
 /// The answer to a gateway whose user has not signed.
-fn unsigned(request: &OmRequest, user: &str) -> Bytes {
+fn unsigned(user: &str) -> OmError {
     let message = format!("User {user} request authorization failure: signatures do NOT match");
-    let mut reply = command::reply_to(request);
-    command::refuse(&mut reply, OmError::new(Status::InvalidToken, message));
-    encode(&reply)
+    OmError::new(Status::InvalidToken, message)
 }
 
 /// The name of a type of request.

@@ -309,6 +309,7 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
             .integer("ozone.fs.listing.page.size.max", default.list_status_rows_max)?,
         buckets_max: conf.integer("ozone.om.max.buckets", default.buckets_max)?,
         s3_volume: conf.string("ozone.s3g.volume.name", &default.s3_volume)?,
+        tenants: conf.boolean("ozone.om.multitenancy.enabled", default.tenants)?,
         list_all_volumes: conf
             .boolean("ozone.om.volume.listall.allowed", default.list_all_volumes)?,
         admins: admins(conf, "ozone.administrators", "ozone.administrators.groups")?,

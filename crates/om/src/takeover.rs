@@ -76,7 +76,7 @@ mod tests {
         let of = |cmd_type: i32| {
             served(&OmRequest { cmd_type, ..OmRequest::default() }.encode_to_vec()).err()
         };
-        for kind in [Type::CreateSnapshot, Type::SnapshotPurge, Type::CreateTenant] {
+        for kind in [Type::CreateSnapshot, Type::SnapshotPurge, Type::RenameSnapshot] {
             assert_eq!(of(kind.into()).as_deref(), Some(kind.as_str_name()));
         }
         assert!(of(9999).is_some_and(|what| what.contains("9999")));

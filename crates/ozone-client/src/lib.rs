@@ -28,6 +28,7 @@ mod paging;
 pub mod replication;
 pub mod s3_secret;
 pub mod settings;
+pub mod tenant;
 mod trust;
 pub mod user;
 pub mod volume;
@@ -105,6 +106,12 @@ impl OzoneClient {
     #[must_use]
     pub fn for_signed_text(&self, id: &str, text: &str, signature: &str) -> Self {
         self.for_s3_user(id, self.om.for_signed_text(id, text, signature))
+    }
+
+    /// The same access id, which stands for this user: one of a tenant is not named like its user.
+    #[must_use]
+    pub fn standing_for(&self, user: &str) -> Self {
+        self.for_s3_user(user, self.om.clone())
     }
 
     fn for_s3_user(&self, id: &str, om: OmClient) -> Self {

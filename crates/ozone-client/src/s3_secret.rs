@@ -91,14 +91,7 @@ impl OzoneClient {
     /// # Errors
     /// `INVALID_TOKEN` for a signature that is not his, or see [`ClientError`].
     pub async fn s3_user(&self) -> Result<String, ClientError> {
-        let request = OmRequest {
-            cmd_type: Type::GetS3VolumeContext.into(),
-            get_s3_volume_context_request: Some(Box::default()),
-            ..Default::default()
-        };
-        let answer = self.om.submit(request).await?.get_s3_volume_context_response;
-        let answer = answer.ok_or(ClientError::Malformed("getS3VolumeContextResponse"))?;
-        Ok(answer.user_principal.unwrap_or_default())
+        Ok(self.s3_context().await?.user)
     }
 
     /// A page of those who have a secret, behind `after`, each with the policies by their names; an empty one is the last.
@@ -154,7 +147,22 @@ impl OzoneClient {
     /// `S3_SECRET_ALREADY_EXISTS`, `USER_MISMATCH` for another user's unless an administrator asks,
     /// or see [`ClientError`].
     pub async fn get_s3_secret(&self, access_id: &str) -> Result<S3Secret, ClientError> {
-        let get = GetS3SecretRequest { kerberos_id: access_id.to_owned(), ..Default::default() };
+        self.ask_for_s3_secret(access_id, true).await
+    }
+
+    /// The same; without `create` no secret is made.
+    ///
+    /// # Errors
+    /// `ACCESS_ID_NOT_FOUND`, or see [`Self::get_s3_secret`].
+    pub async fn ask_for_s3_secret(
+        &self,
+        access_id: &str,
+        create: bool,
+    ) -> Result<S3Secret, ClientError> {
+        let get = GetS3SecretRequest {
+            kerberos_id: access_id.to_owned(),
+            create_if_not_exist: Some(create),
+        };
         let request = OmRequest {
             cmd_type: Type::GetS3Secret.into(),
             get_s3_secret_request: Some(Box::new(get)),

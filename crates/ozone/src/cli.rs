@@ -96,6 +96,8 @@ pub enum Command {
     Sh(ShArgs),
     /// Secrets of S3 users
     S3(S3Args),
+    /// Tenants: volumes with S3 users and administrators of their own
+    Tenant(crate::tenant::TenantArgs),
     /// Commands one after the other, with completion
     Interactive,
     /// Load generators
@@ -307,7 +309,7 @@ fn unmatched(words: &[String], arguments: &[OsString]) -> String {
     let Some(first) = words.first().filter(|first| !first.starts_with('-')) else {
         return format!("Unknown option{plural}: {quoted}");
     };
-    const TOOLS: [&str; 7] = ["sh", "shell", "s3", "freon", "getconf", "admin", "repair"];
+    const TOOLS: [&str; 8] = ["sh", "shell", "s3", "tenant", "freon", "getconf", "admin", "repair"];
     let is_tool = |argument: &OsString| argument.to_str().is_some_and(|a| TOOLS.contains(&a));
     let tool = arguments.iter().position(is_tool);
     let begin = tool.map_or(1, |index| index + 1);

@@ -41,6 +41,7 @@ mod progress;
 pub mod repair;
 pub mod s3;
 pub mod sh;
+pub mod tenant;
 pub mod version;
 
 use cli::{Cli, Command};
@@ -68,6 +69,7 @@ fn execute(cli: Cli) -> ExitCode {
             Some(command) => leave(s3::run(&global, &command), global.verbose),
             None => interactive::run(&global, Tool::S3, &args.many.execute),
         },
+        Command::Tenant(args) => leave(tenant::run(&global, args), global.verbose),
         Command::Interactive => interactive::run(&global, Tool::All, &[]),
         Command::Freon(args) => load(&global, args),
         Command::Fs(args) => fs::run(&global, args),

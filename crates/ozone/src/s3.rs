@@ -136,7 +136,7 @@ pub fn run(global: &GlobalArgs, command: &S3Command) -> Result<(), Failure> {
 }
 
 /// Which Ozone Managers (`OzoneAddress.createClientForS3Commands`).
-fn address(session: &Session, service: Option<&str>) -> Result<OmAddress, Failure> {
+pub(crate) fn address(session: &Session, service: Option<&str>) -> Result<OmAddress, Failure> {
     let Some(service) = service else { return Ok(OmAddress::Configured) };
     let known = session.conf.list("ozone.om.service.ids")?;
     if known.iter().any(|id| id == service) {
@@ -156,6 +156,8 @@ fn address(session: &Session, service: Option<&str>) -> Result<OmAddress, Failur
 pub fn show(session: &Session, secret: &S3Secret, export: bool) -> Result<(), Failure> {
     let S3Secret { access_id, secret } = secret;
     if export {
+        // A shell will read these lines.
+        let [access_id, secret] = [access_id, secret].map(|text| text.replace('\'', r"'\''"));
         session.print(&format!("export AWS_ACCESS_KEY_ID='{access_id}'"))?;
         return session.print(&format!("export AWS_SECRET_ACCESS_KEY='{secret}'"));
     }

@@ -31,7 +31,9 @@ impl Caller {
     /// A client in his name.
     pub fn client(&self, client: &OzoneClient) -> OzoneClient {
         match &self.signed {
-            Some(signed) => client.for_signed_text(&self.id, &signed.text, &signed.signature),
+            Some(signed) => client
+                .for_signed_text(&signed.id, &signed.text, &signed.signature)
+                .standing_for(&self.id),
             None => client.for_access_id(&self.id),
         }
     }

@@ -59,6 +59,7 @@ const BYPASS: &str = "bypass_governance_retention";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ground {
     Owner,
+    TenantAdmin,
     BucketPolicy,
     UserPolicy,
     Acl,
@@ -433,6 +434,7 @@ impl Service {
                 return Err(refusal(S3ErrorCode::AccessDenied, text));
             }
             _ if is_owner => return Ok(Ground::Owner),
+            _ if wish.own.is_tenant_admin => return Ok(Ground::TenantAdmin),
             Verdict::Allow => return Ok(Ground::BucketPolicy),
             Verdict::Silent if by_user == Verdict::Allow => return Ok(Ground::UserPolicy),
             Verdict::Silent => {}

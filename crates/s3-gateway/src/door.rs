@@ -29,10 +29,26 @@ use crate::place::Place;
 use crate::service::{RequestId, Service};
 use crate::sessions;
 use crate::signature::{self, Kind, Signed};
+use crate::tenants::Tenants;
+
+/// A service with s3s in front of it.
+fn routed(service: Service) -> anyhow::Result<S3Service> {
+    let settings = Arc::clone(&service.settings);
+    let mut builder = S3ServiceBuilder::new(service);
+    if !settings.domains.is_empty() {
+        let host = MultiDomain::new(&settings.domains)
+            .map_err(|error| anyhow::anyhow!("ozone.s3g.domain.name: {error}"))?;
+        builder.set_host(host);
+    }
+    Ok(builder.build())
+}
 
 /// Everything that a request needs.
 pub struct Door {
     service: S3Service,
+    /// What is behind it.
+    usual: Service,
+    tenants: Tenants,
     visitors: Visitors,
     pub(crate) client: OzoneClient,
     pub(crate) domains: Vec<String>,
@@ -58,15 +74,10 @@ impl Door {
         let visitors = Visitors::new(client.clone(), settings);
         let has_policies = settings.access_control;
         let keys = settings.signatures.then(|| Keys::new(client.clone()));
-        let mut builder = S3ServiceBuilder::new(service);
-        if !domains.is_empty() {
-            let names = domains.iter().map(String::as_str);
-            let host = MultiDomain::new(names)
-                .map_err(|error| anyhow::anyhow!("ozone.s3g.domain.name: {error}"))?;
-            builder.set_host(host);
-        }
         Ok(Self {
-            service: builder.build(),
+            service: routed(service.clone())?,
+            usual: service,
+            tenants: Tenants::default(),
             visitors,
             client,
             domains,
@@ -86,9 +97,14 @@ impl Door {
         })
     }
 
-    pub(crate) async fn call(&self, request: Request<Body>) -> S3Result<Response<Body>> {
+    pub(crate) async fn call(&self, mut request: Request<Body>) -> S3Result<Response<Body>> {
         tracing::debug!(method = %request.method(), uri = %request.uri(), "request");
-        self.service.call(request).await.map_err(|error| {
+        let of_tenant = self.tenants.enter(&self.usual, request.extensions_mut()).await?;
+        let of_tenant = of_tenant
+            .map(routed)
+            .transpose()
+            .map_err(|_| S3Error::new(S3ErrorCode::InternalError))?;
+        of_tenant.as_ref().unwrap_or(&self.service).call(request).await.map_err(|error| {
             tracing::error!(?error, "a request has no answer");
             S3Error::new(S3ErrorCode::InternalError)
         })

@@ -52,6 +52,8 @@ pub struct OwnPolicies {
     policies: Arc<[Policy]>,
     /// Whether the key is a temporary one.
     pub is_session: bool,
+    /// Whether the user may do everything with the buckets of their tenant.
+    pub is_tenant_admin: bool,
     /// What that may do at most.
     most: Option<Arc<Policy>>,
 }

@@ -1,7 +1,7 @@
-//! Buckets that were looked at a moment ago: who may do what is asked for every request.
+//! What was looked at a moment ago: who may do what is asked for every request.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ozone_client::Bucket;
@@ -10,31 +10,69 @@ use ozone_client::Bucket;
 const KEPT: Duration = Duration::from_secs(1);
 const KEPT_MAX: usize = 10_000;
 
-/// Remembers them for a second.
-#[derive(Default)]
-pub struct KnownBuckets(Mutex<HashMap<String, (Instant, Arc<Bucket>)>>);
+/// Remembers things by name for a while.
+pub struct Recent<T> {
+    kept: Duration,
+    known: Mutex<HashMap<String, (Instant, Arc<T>)>>,
+}
+
+impl<T> Recent<T> {
+    /// For so long.
+    pub fn new(kept: Duration) -> Self {
+        Self { kept, known: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Instant, Arc<T>)>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// One that is known.
+    pub fn get(&self, name: &str) -> Option<Arc<T>> {
+        let known = self.lock();
+        let (since, value) = known.get(name)?;
+        (since.elapsed() < self.kept).then(|| Arc::clone(value))
+    }
+
+    /// Remembers one.
+    pub fn keep(&self, name: String, value: T) -> Arc<T> {
+        let (mut known, value) = (self.lock(), Arc::new(value));
+        if known.len() >= KEPT_MAX {
+            known.clear();
+        }
+        known.insert(name, (Instant::now(), Arc::clone(&value)));
+        value
+    }
+}
+
+/// Remembers the buckets of a volume for a second.
+#[derive(Clone)]
+pub struct KnownBuckets {
+    pub volume: Arc<str>,
+    of_all_volumes: Arc<Recent<Bucket>>,
+}
 
 impl KnownBuckets {
+    /// None is known yet.
+    pub fn new(volume: &str) -> Self {
+        Self { volume: volume.into(), of_all_volumes: Arc::new(Recent::new(KEPT)) }
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.volume)
+    }
+
     /// One that is known.
     pub fn get(&self, name: &str) -> Option<Arc<Bucket>> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, bucket) = known.get(name)?;
-        (since.elapsed() < KEPT).then(|| Arc::clone(bucket))
+        self.of_all_volumes.get(&self.path(name))
     }
 
     /// Remembers one.
     pub fn keep(&self, bucket: Bucket) -> Arc<Bucket> {
-        let bucket = Arc::new(bucket);
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= KEPT_MAX {
-            known.clear();
-        }
-        known.insert(bucket.name.clone(), (Instant::now(), Arc::clone(&bucket)));
-        bucket
+        self.of_all_volumes.keep(self.path(&bucket.name), bucket)
     }
 
     /// It changes.
     pub fn forget(&self, name: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.of_all_volumes.lock().remove(&self.path(name));
     }
 }

@@ -56,6 +56,7 @@ mod signature;
 mod storage;
 mod sums;
 mod tags;
+mod tenants;
 mod uploads;
 mod versions;
 mod webhooks;

@@ -26,15 +26,16 @@ use crate::webhooks::Webhooks;
 #[derive(Clone, Default, Debug)]
 pub struct RequestId(pub Arc<str>);
 
-/// Answers S3 calls.
+/// Answers S3 calls about the buckets of one volume.
+#[derive(Clone)]
 pub struct Service {
     client: OzoneClient,
-    pub settings: Settings,
+    pub settings: Arc<Settings>,
     pub buckets: KnownBuckets,
-    pub masters: Masters,
+    pub masters: Arc<Masters>,
     audit: Option<Arc<AuditLog>>,
     metrics: Arc<Metrics>,
-    pub webhooks: Webhooks,
+    pub webhooks: Arc<Webhooks>,
 }
 
 impl Service {
@@ -47,7 +48,8 @@ impl Service {
         metrics: Arc<Metrics>,
         webhooks: Webhooks,
     ) -> Self {
-        let buckets = KnownBuckets::default();
+        let buckets = KnownBuckets::new(&settings.volume);
+        let (settings, masters, webhooks) = (settings.into(), masters.into(), webhooks.into());
         Self { client, settings, buckets, masters, audit, metrics, webhooks }
     }
 
@@ -71,7 +73,14 @@ impl Service {
 
     /// The volume of all buckets.
     pub fn volume(&self) -> &str {
-        &self.settings.volume
+        &self.buckets.volume
+    }
+
+    /// The same for another volume.
+    pub fn in_volume(&self, volume: &str) -> Self {
+        let mut other = self.clone();
+        other.buckets.volume = volume.into();
+        other
     }
 
     /// The cluster in the name of the gateway itself.

@@ -28,12 +28,3 @@ fn check_superuser(caller: &Caller<'_>, purpose: &str) -> Result<(), OmError> {
     );
     Err(OmError::new(Status::AccessDenied, message))
 }
-
-/// Tenants need Ranger and Kerberos.
-pub(crate) fn tenants_are_off() -> OmError {
-    OmError::new(
-        Status::FeatureNotEnabled,
-        "S3 multi-tenancy feature is not enabled. Please set ozone.om.multitenancy.enabled to true \
-         and restart all OMs.",
-    )
-}

@@ -33,13 +33,6 @@ pub fn unserved(request: &OmRequest) -> Option<String> {
             | Type::SnapshotMoveDeletedKeys
             | Type::SnapshotMoveTableKeys
             | Type::SnapshotPurge
-            | Type::CreateTenant
-            | Type::DeleteTenant
-            | Type::TenantAssignUserAccessId
-            | Type::TenantRevokeUserAccessId
-            | Type::TenantAssignAdmin
-            | Type::TenantRevokeAdmin
-            | Type::SetRangerServiceVersion
     );
     is_unserved.then(|| name.to_owned())
 }

@@ -91,7 +91,7 @@ pub fn s3_volume_rows(
 }
 
 /// The owner's list with one volume more.
-fn with_volume(
+pub(super) fn with_volume(
     ns: &Namespace<'_>,
     owner: &str,
     volume: &str,
@@ -132,7 +132,7 @@ fn without_volume(
     Ok(list)
 }
 
-fn put_user(ns: &mut Namespace<'_>, owner: &str, list: &PersistedUserVolumeInfo) {
+pub(super) fn put_user(ns: &mut Namespace<'_>, owner: &str, list: &PersistedUserVolumeInfo) {
     let key = owner.to_owned().into_bytes();
     if list.volume_names.is_empty() {
         ns.remove(&tables::USER, key);
@@ -143,7 +143,7 @@ fn put_user(ns: &mut Namespace<'_>, owner: &str, list: &PersistedUserVolumeInfo)
 
 /// The order in which a Java `HashSet` of these strings, filled in this order, is walked: the genuine
 /// OM stores an owner's volumes so, and lists them as stored.
-fn in_java_set_order(names: Vec<String>) -> Vec<String> {
+pub(super) fn in_java_set_order(names: Vec<String>) -> Vec<String> {
     let mut buckets = 16_u32;
     while names.len() as u32 > buckets / 4 * 3 {
         buckets *= 2;

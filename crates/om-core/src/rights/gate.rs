@@ -17,6 +17,7 @@ use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::rules::Rules;
 use crate::tables::{self, Table};
+use crate::tenants::{self, Member};
 
 /// One caller before the namespace.
 pub(super) struct Gate<'a> {
@@ -112,7 +113,16 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) fn owns_volume(&self, volume: &str) -> Result<bool, Failure> {
-        Ok(self.ns.volume(volume)?.owner_name == self.caller.user)
+        Ok(self.ns.volume(volume)?.owner_name == self.caller.user
+            || self.member(volume)?.is_some_and(|member| member.is_admin()))
+    }
+
+    /// The caller in the tenant of a volume.
+    pub(super) fn member(&self, volume: &str) -> Result<Option<Member>, Failure> {
+        if !self.rules.tenants || self.ns.volume(volume)?.ref_count() == 0 {
+            return Ok(None);
+        }
+        tenants::member_of_volume(self.ns, self.caller, volume)
     }
 
     fn pass_at(&self, need: &Need<'_>) -> Result<(), Failure> {
@@ -121,6 +131,13 @@ impl<'a> Gate<'a> {
         let owns_volume = !creates_volume && self.owns_volume(volume)?;
         if kind == ObjectType::Volume || owns_volume {
             return self.grant(need, owns_volume);
+        }
+        if kind == ObjectType::Bucket
+            && need.right == Right::Create
+            && need.object.key.is_none()
+            && self.member(volume)?.is_some()
+        {
+            return self.grant(need, true);
         }
         let above =
             if kind == ObjectType::Bucket { need.right.above_bucket() } else { Right::Read };
@@ -237,7 +254,8 @@ impl<'a> Gate<'a> {
     }
 
     fn volume_grants(&self, volume: &str, right: Right) -> Result<bool, Failure> {
-        Ok(self.granted(&self.ns.volume(volume)?.volume_acls, right))
+        Ok(self.granted(&self.ns.volume(volume)?.volume_acls, right)
+            || right.reads() && self.member(volume)?.is_some())
     }
 
     /// A prefix without ACLs grants everything.

@@ -73,7 +73,7 @@ fn with_all_below(args: &KeyArgs) -> Need<'_> {
 }
 
 /// A key, or the bucket itself where the name is empty.
-fn on_path(args: &KeyArgs, right: Right) -> Need<'_> {
+pub(super) fn on_path(args: &KeyArgs, right: Right) -> Need<'_> {
     if args.key_name.is_empty() {
         in_bucket(&args.volume_name, &args.bucket_name, Some(""), right)
     } else {
@@ -187,6 +187,12 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         Type::SetTimes => args!(set_times_request, |args| on_key(args, Right::WriteAcl)),
         Type::DeleteKey => args!(delete_key_request, with_all_below),
         Type::LookupKey => args!(lookup_key_request, read),
+        // Its volume is not the one that it names: see `check_read`.
+        Type::GetKeyInfo
+            if r.get_key_info_request.as_ref().is_some_and(|body| body.assume_s3_context()) =>
+        {
+            Vec::new()
+        }
         Type::GetKeyInfo => args!(get_key_info_request, read),
         Type::GetFileStatus => args!(get_file_status_request, read),
         Type::LookupFile => args!(lookup_file_request, read),

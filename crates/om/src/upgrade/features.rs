@@ -7,6 +7,7 @@ use om_proto::{BucketLayoutProto, KeyArgs, OmRequest, Status, Type};
 /// Layout versions that brought a feature (`OMLayoutFeature`).
 const ERASURE_CODING: u32 = 1;
 const BUCKET_LAYOUTS: u32 = 2;
+const TENANTS: u32 = 3;
 const LEASES: u32 = 7;
 
 /// Refuses what a directory of the version `layout` does not know yet. New buckets get the layout that
@@ -25,6 +26,9 @@ pub(super) fn check(request: &mut OmRequest, layout: u32) -> Result<(), OmError>
         if *create.bucket_info.bucket_layout.get_or_insert(legacy) != legacy {
             return Err(refusal("Bucket Layout", "a non LEGACY bucket type"));
         }
+    }
+    if layout < TENANTS && om_core::command::tenant::is_write(request.cmd_type()) {
+        return Err(refusal("Multi-Tenancy", "a tenant"));
     }
     if layout < LEASES {
         if let Some(commit) = &request.commit_key_request {

@@ -187,7 +187,7 @@ pub fn run(session: &Session, command: BucketCommand) -> Result<(), Failure> {
         C::List(args) => list(session, &args),
         C::Create(args) => create(session, args),
         C::Setquota(args) => set_quota(session, &args),
-        C::Link(args) => link(session, &args),
+        C::Link(args) => link(session, &args, None),
         C::Delete(args) => delete(session, &args),
         C::Clrquota(args) => clear_quota(session, &args),
         C::SetReplicationConfig(args) => set_replication(session, &args),
@@ -291,10 +291,15 @@ async fn make(
     Ok(())
 }
 
-fn link(session: &Session, args: &LinkArgs) -> Result<(), Failure> {
+/// Makes a link, with `client` or one of the cluster that the source names.
+pub(crate) fn link(
+    session: &Session,
+    args: &LinkArgs,
+    client: Option<&OzoneClient>,
+) -> Result<(), Failure> {
     let source = session.address(&args.source, Kind::Bucket, 0)?;
     let target = session.address(&args.target, Kind::Bucket, 1)?;
-    let client = session.client(&source)?;
+    let client = client.cloned().map_or_else(|| session.client(&source), Ok)?;
     let new = NewBucket { source: Some((source.volume, source.bucket)), ..Default::default() };
     session.block_on(make(session, &client, &target, new))
 }

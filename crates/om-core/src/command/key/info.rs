@@ -15,6 +15,7 @@ const PLACE: Place = Place { response: 111, key: 1 };
 
 pub(crate) fn read(
     request: &GetKeyInfoRequest,
+    whole: &om_proto::OmRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
     reply: &mut OmResponse,
@@ -22,7 +23,8 @@ pub(crate) fn read(
     let mut response = GetKeyInfoResponse::default();
     if request.assume_s3_context.unwrap_or(false) {
         let mut args = request.key_args.clone();
-        args.volume_name.clone_from(&caller.rules.s3_volume);
+        (args.volume_name, _) = crate::tenants::s3_home(whole, ns, caller.rules)?;
+        crate::rights::check_read(&args, ns, caller)?;
         response.volume_info = Some(Arc::unwrap_or_clone(ns.volume(&args.volume_name)?));
         response.user_principal = Some(caller.user.to_owned());
         response.key_info = Some(lookup::find(&args, ns)?);

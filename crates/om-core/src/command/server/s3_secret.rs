@@ -9,22 +9,35 @@ use om_proto::{
 use sha2::{Digest, Sha256};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
-use crate::error::{Failure, OmError};
+use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::{tables, tenants};
 
 /// Shortest secret, in characters (`OzoneConsts.S3_SECRET_KEY_MIN_LENGTH`).
 const SECRET_CHARS_MIN: usize = 8;
 
 /// Everybody sees to his own secret, an administrator to all.
-fn check_caller(caller: &Caller<'_>, access_id: &str) -> Result<(), OmError> {
+fn check_caller(ns: &Namespace<'_>, caller: &Caller<'_>, access_id: &str) -> Result<(), Failure> {
     if access_id.is_empty() {
-        return Err(OmError::new(Status::InvalidRequest, "The access id is empty"));
+        return Err(Failure::new(Status::InvalidRequest, "The access id is empty"));
+    }
+    if let Some(member) = tenants::member(ns, caller.rules, access_id)? {
+        if member.user_principal() == caller.user
+            || tenants::administers(ns, caller, member.tenant_id(), false)?
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "Requested accessId '{access_id}' doesn't belong to current user '{}', nor does \
+             current user have Ozone or tenant administrator privilege",
+            caller.user
+        );
+        return Err(Failure::new(Status::UserMismatch, message));
     }
     if caller.principal == access_id || caller.rules.is_s3_admin(caller) {
         return Ok(());
     }
-    Err(OmError::new(
+    Err(Failure::new(
         Status::UserMismatch,
         format!(
             "Requested accessId '{access_id}' doesn't match current user '{}', nor does current \
@@ -44,13 +57,14 @@ pub(crate) fn draw(caller: &Caller<'_>, access_id: &str) -> UpdateGetS3SecretReq
 /// Early checks of `GetS3Secret`; whether a new secret is needed.
 pub(crate) fn prepare_get(
     request: &mut GetS3SecretRequest,
+    ns: &Namespace<'_>,
     caller: &Caller<'_>,
-) -> Result<bool, OmError> {
-    check_caller(caller, &request.kerberos_id)?;
+) -> Result<bool, Failure> {
+    check_caller(ns, caller, &request.kerberos_id)?;
     Ok(*request.create_if_not_exist.get_or_insert(true))
 }
 
-/// Gives a secret out once, when it is made.
+/// Gives a secret out once, when it is made; that of a tenant's member whenever it is asked for.
 pub(crate) fn apply_get(
     request: GetS3SecretRequest,
     drawn: Option<UpdateGetS3SecretRequest>,
@@ -58,7 +72,11 @@ pub(crate) fn apply_get(
     reply: &mut OmResponse,
 ) -> Result<(), Failure> {
     let id = request.kerberos_id;
-    if ns.has(&tables::S3_SECRET, id.as_bytes())? {
+    if let Some(s3_secret) = ns.get(&tables::S3_SECRET, id.as_bytes())? {
+        if ns.has(&tables::TENANT_ACCESS_ID, id.as_bytes())? {
+            reply.get_s3_secret_response = Some(Box::new(GetS3SecretResponse { s3_secret }));
+            return Ok(());
+        }
         let message = format!("Secret for '{id}' already exists");
         return Err(Failure::new(Status::S3SecretAlreadyExists, message));
     }
@@ -94,7 +112,7 @@ impl Write for SetS3SecretRequest {
                 "Secret key length should be at least {SECRET_CHARS_MIN} characters"
             ));
         }
-        check_caller(caller, self.access_id())?;
+        check_caller(ns, caller, self.access_id())?;
         Ok(None)
     }
 
@@ -116,10 +134,10 @@ impl Write for SetS3SecretRequest {
 impl Write for RevokeS3SecretRequest {
     fn prepare(
         &mut self,
-        _: &Namespace<'_>,
+        ns: &Namespace<'_>,
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        check_caller(caller, &self.kerberos_id)?;
+        check_caller(ns, caller, &self.kerberos_id)?;
         Ok(None)
     }
 

@@ -9,12 +9,15 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 
 pub(crate) fn read(
+    request: &om_proto::OmRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
+    let (volume, member) = crate::tenants::s3_home(request, ns, caller.rules)?;
     let response = GetS3VolumeContextResponse {
-        volume_info: Some(Arc::unwrap_or_clone(ns.volume(&caller.rules.s3_volume)?)),
+        tenant_admin: member.and_then(|member| member.is_admin),
+        volume_info: Some(Arc::unwrap_or_clone(ns.volume(&volume)?)),
         user_principal: Some(caller.user.to_owned()),
     };
     reply.get_s3_volume_context_response = Some(Box::new(response));

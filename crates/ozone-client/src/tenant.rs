@@ -1,0 +1,201 @@
+//! Tenants: what `ozone tenant` asks for.
+
+use om_proto::{
+    CreateTenantRequest, DeleteTenantRequest, DeleteTenantResponse, ExtendedUserAccessIdInfo,
+    ListTenantRequest, OmRequest, TenantAssignAdminRequest, TenantAssignUserAccessIdRequest,
+    TenantGetUserInfoRequest, TenantListUserRequest, TenantRevokeAdminRequest,
+    TenantRevokeUserAccessIdRequest, TenantState, Type, UserAccessIdInfo,
+};
+
+use crate::s3_secret::S3Secret;
+use crate::{ClientError, OzoneClient, names};
+
+/// Between tenant and user in an access id.
+pub const DELIMITER: char = '$';
+
+/// What an S3 access id stands for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct S3Context {
+    /// Where its buckets are.
+    pub volume: String,
+    /// Who owns what it makes.
+    pub user: String,
+    /// It administers the tenant of the volume; Ozone Managers of Java do not tell.
+    pub is_tenant_admin: bool,
+}
+
+macro_rules! request {
+    ($kind:ident, $field:ident, $body:expr) => {
+        OmRequest {
+            cmd_type: Type::$kind.into(),
+            $field: Some(Box::new($body)),
+            ..Default::default()
+        }
+    };
+}
+
+/// All of these but the first fail with `FEATURE_NOT_ENABLED` without `ozone.om.multitenancy.enabled`, and with `PERMISSION_DENIED` for
+/// who administers neither the cluster nor the tenant.
+impl OzoneClient {
+    /// What the access id stands for in whose name this client asks.
+    ///
+    /// # Errors
+    /// `INVALID_TOKEN` for a wrong signature, or see [`ClientError`].
+    pub async fn s3_context(&self) -> Result<S3Context, ClientError> {
+        let answer = self
+            .om
+            .submit(request!(
+                GetS3VolumeContext,
+                get_s3_volume_context_request,
+                om_proto::GetS3VolumeContextRequest {}
+            ))
+            .await?;
+        let found = answer
+            .get_s3_volume_context_response
+            .ok_or(ClientError::Malformed("getS3VolumeContextResponse"))?;
+        Ok(S3Context {
+            is_tenant_admin: found.tenant_admin(),
+            volume: found.volume_info.unwrap_or_default().volume,
+            user: found.user_principal.unwrap_or_default(),
+        })
+    }
+
+    /// Makes a tenant and a volume of its name; with `force` it takes one that is there.
+    ///
+    /// # Errors
+    /// `TENANT_ALREADY_EXISTS`, `VOLUME_ALREADY_EXISTS`, or see [`ClientError`].
+    pub async fn create_tenant(&self, tenant: &str, force: bool) -> Result<(), ClientError> {
+        names::check_volume(tenant)?;
+        let create = CreateTenantRequest {
+            tenant_id: Some(tenant.to_owned()),
+            volume_name: Some(tenant.to_owned()),
+            force_creation_when_volume_exists: Some(force),
+            ..Default::default()
+        };
+        self.om.submit(request!(CreateTenant, create_tenant_request, create)).await.map(drop)
+    }
+
+    /// Deletes a tenant, and tells of its volume, which stays.
+    ///
+    /// # Errors
+    /// `TENANT_NOT_EMPTY`, or see [`ClientError`].
+    pub async fn delete_tenant(&self, tenant: &str) -> Result<DeleteTenantResponse, ClientError> {
+        let delete = DeleteTenantRequest { tenant_id: Some(tenant.to_owned()) };
+        let answer = self.om.submit(request!(DeleteTenant, delete_tenant_request, delete)).await?;
+        Ok(*answer.delete_tenant_response.unwrap_or_default())
+    }
+
+    /// All tenants.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn tenants(&self) -> Result<Vec<TenantState>, ClientError> {
+        let answer =
+            self.om.submit(request!(ListTenant, list_tenant_request, ListTenantRequest {})).await?;
+        Ok(answer.list_tenant_response.unwrap_or_default().tenant_state)
+    }
+
+    /// The users of a tenant whose names begin with `prefix`.
+    ///
+    /// # Errors
+    /// `TENANT_NOT_FOUND`, or see [`ClientError`].
+    pub async fn tenant_users(
+        &self,
+        tenant: &str,
+        prefix: Option<String>,
+    ) -> Result<Vec<UserAccessIdInfo>, ClientError> {
+        let list = TenantListUserRequest { tenant_id: Some(tenant.to_owned()), prefix };
+        let answer =
+            self.om.submit(request!(TenantListUser, tenant_list_user_request, list)).await?;
+        Ok(answer.tenant_list_user_response.unwrap_or_default().user_access_id_info)
+    }
+
+    /// A user in all their tenants; everybody may ask.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn tenants_of(
+        &self,
+        user: &str,
+    ) -> Result<Vec<ExtendedUserAccessIdInfo>, ClientError> {
+        let get = TenantGetUserInfoRequest { user_principal: Some(user.to_owned()) };
+        let answer =
+            self.om.submit(request!(TenantGetUserInfo, tenant_get_user_info_request, get)).await?;
+        Ok(answer.tenant_get_user_info_response.unwrap_or_default().access_id_info)
+    }
+
+    /// Gives a user an access id in a tenant, which has to be `<tenant>$<user>` and is so if none is named.
+    ///
+    /// # Errors
+    /// `TENANT_USER_ACCESS_ID_ALREADY_EXISTS`, or see [`ClientError`].
+    pub async fn assign_to_tenant(
+        &self,
+        tenant: &str,
+        user: &str,
+        access_id: Option<String>,
+    ) -> Result<S3Secret, ClientError> {
+        let assign = TenantAssignUserAccessIdRequest {
+            user_principal: Some(user.to_owned()),
+            tenant_id: Some(tenant.to_owned()),
+            access_id: access_id.or_else(|| Some(format!("{tenant}{DELIMITER}{user}"))),
+        };
+        let answer = self
+            .om
+            .submit(request!(
+                TenantAssignUserAccessId,
+                tenant_assign_user_access_id_request,
+                assign
+            ))
+            .await?;
+        let found = answer
+            .tenant_assign_user_access_id_response
+            .and_then(|found| found.s3_secret)
+            .ok_or(ClientError::Malformed("s3Secret"))?;
+        Ok(S3Secret { access_id: found.kerberos_id, secret: found.aws_secret })
+    }
+
+    /// Takes an access id of a tenant away.
+    ///
+    /// # Errors
+    /// `ACCESS_ID_NOT_FOUND`, or see [`ClientError`].
+    pub async fn revoke_from_tenant(&self, access_id: &str) -> Result<(), ClientError> {
+        let revoke = TenantRevokeUserAccessIdRequest {
+            access_id: Some(access_id.to_owned()),
+            tenant_id: None,
+        };
+        self.om
+            .submit(request!(
+                TenantRevokeUserAccessId,
+                tenant_revoke_user_access_id_request,
+                revoke
+            ))
+            .await
+            .map(drop)
+    }
+
+    /// Makes an access id an administrator of its tenant, a delegated one or not; with `None`, a user again.
+    ///
+    /// # Errors
+    /// `ACCESS_ID_NOT_FOUND`, or see [`ClientError`].
+    pub async fn set_tenant_admin(
+        &self,
+        access_id: &str,
+        tenant_id: Option<String>,
+        delegated: Option<bool>,
+    ) -> Result<(), ClientError> {
+        let access_id = Some(access_id.to_owned());
+        let request = match delegated {
+            Some(_) => request!(
+                TenantAssignAdmin,
+                tenant_assign_admin_request,
+                TenantAssignAdminRequest { access_id, tenant_id, delegated }
+            ),
+            None => request!(
+                TenantRevokeAdmin,
+                tenant_revoke_admin_request,
+                TenantRevokeAdminRequest { access_id, tenant_id }
+            ),
+        };
+        self.om.submit(request).await.map(drop)
+    }
+}
