@@ -151,7 +151,9 @@ fn check_reserved(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    if guard(request.cmd_type()) == Guard::Administrators {
+    let is_recon =
+        request.cmd_type() == Type::DbUpdates && caller.rules.recon.as_deref() == Some(caller.user);
+    if guard(request.cmd_type()) == Guard::Administrators && !is_recon {
         let message =
             format!("Only Ozone admins are allowed to send {}", request.cmd_type().as_str_name());
         return Err(Failure::new(Status::PermissionDenied, message));

@@ -158,6 +158,8 @@ pub struct Rules {
     pub s3_admins: Admins,
     /// `ozone.readonly.administrators` and groups: who may see everything.
     pub read_only_admins: Admins,
+    /// The user of `ozone.recon.kerberos.principal`, who may follow all changes of the database.
+    pub recon: Option<String>,
     /// `ozone.blacklist.users` and groups: who may do nothing, administrators too.
     pub blacklist: Admins,
     /// `ozone.read.blacklist.users` and groups: who may see nothing.
@@ -193,6 +195,7 @@ impl Default for Rules {
             admins: Admins::default(),
             s3_admins: Admins::default(),
             read_only_admins: Admins::default(),
+            recon: None,
             blacklist: Admins::default(),
             read_blacklist: Admins::default(),
             acls_enforced: false,
