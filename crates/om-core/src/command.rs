@@ -48,6 +48,8 @@ pub struct Caller<'a> {
     pub user: &'a str,
     /// Full name, under which S3 secrets are kept; the same where there is no Kerberos.
     pub principal: &'a str,
+    /// Our S3 gateway asks, which has held the call against the user's policies.
+    pub is_judged: bool,
     /// What the configuration of this host lets callers do.
     pub rules: &'a Rules,
     /// The groups that this host knows.

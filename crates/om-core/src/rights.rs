@@ -4,6 +4,7 @@
 //! ```text
 //!  blacklisted             nothing, nor what reads where he is on the list of those; this comes first
 //!  administrator           everything             read-only administrator    what reads
+//!  policies of the user    what they deny or allow, in the user's volume of S3
 //!  owner of the volume     all below it           owner of the bucket        the bucket and all in it
 //!  a tenant's user         sees its volume, makes buckets there; its administrator is as the volume's owner
 //!  others                  what the ACLs of object, prefix, bucket and volume say, all four
@@ -16,6 +17,7 @@ mod explain;
 mod gate;
 mod guards;
 mod needs;
+mod policies;
 
 use om_proto::{DeleteKeyArgs, OmRequest, RenameKeysArgs, Status, Type, VolumeInfo};
 
@@ -239,6 +241,7 @@ pub fn denied_renames(
     let mut denied = Vec::new();
     for (at, pair) in (0..).zip(&args.rename_keys_map) {
         let from = on_name(volume, bucket, &pair.from_key_name, Right::Delete);
+        let from = Need { purpose: needs::Purpose::Renaming, ..from };
         let to = on_name(volume, bucket, &pair.to_key_name, Right::Create);
         match gate.pass(&from).and_then(|()| gate.pass(&to)) {
             Ok(()) => {}

@@ -131,6 +131,8 @@ pub static VERSION: Table<KeyInfo> = Table::new(23);
 
 /// `<access id>`: what users of S3 may do. Ours, too.
 pub static USER_POLICY: Table<UserPolicies> = Table::new(24);
+/// What the rows of groups begin with there, before their names.
+pub const GROUP_PREFIX: &str = "\0group/";
 
 /// Tables in which new names are looked for before they are made.
 pub(crate) fn is_often_absent(slot: usize) -> bool {

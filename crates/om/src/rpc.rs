@@ -282,7 +282,7 @@ impl Service {
         request: &OmRequest,
     ) -> Result<Bytes, RpcError> {
         let answer = {
-            let caller = self.caller(&context.user);
+            let caller = self.sender(request, &context.user, &context.principal);
             let namespace = Namespace::new(tables, &self.settings.rules.agreed);
             command::read(request, &namespace, &caller)
         };

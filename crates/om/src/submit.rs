@@ -175,8 +175,9 @@ impl Service {
         request.layout_version = Some(Box::new(LayoutVersion { version: LAYOUT_VERSION }));
         self.upgrade.check(request)?;
         agreement::check_versions(self, request).await?;
+        let caller = self.sender(request, user, principal);
         let wanted = self
-            .look(|ns| command::prepare(request, ns, &Caller { principal, ..self.caller(user) }))
+            .look(|ns| command::prepare(request, ns, &caller))
             .map_err(om_core::error::Failure::into_error)?;
         self.upgrade.prepared.check(kind_of(request))?;
         self.provide_keys(request).await?;
@@ -269,10 +270,22 @@ impl Service {
         }
     }
 
+    /// The caller of a request that a client sent.
+    pub(crate) fn sender<'a>(
+        &'a self,
+        request: &OmRequest,
+        user: &'a str,
+        principal: &'a str,
+    ) -> Caller<'a> {
+        let is_judged = request.s3_authentication.as_ref().is_some_and(|signed| signed.proven());
+        Caller { principal, is_judged, ..self.caller(user) }
+    }
+
     pub(crate) fn caller<'a>(&'a self, user: &'a str) -> Caller<'a> {
         Caller {
             user,
             principal: user,
+            is_judged: false,
             rules: &self.settings.rules,
             groups: &*self.groups,
             now: crate::ids::now_ms(),

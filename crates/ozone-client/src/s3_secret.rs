@@ -7,6 +7,7 @@ use om_proto::{
     SetUserPolicyRequest, SignForS3Request, Type,
 };
 
+use crate::volume::metadata;
 use crate::{ClientError, OzoneClient};
 
 /// What an S3 client signs its requests with.
@@ -16,6 +17,29 @@ pub struct S3Secret {
     pub access_id: String,
     /// `AWS_SECRET_ACCESS_KEY`.
     pub secret: String,
+}
+
+/// Documents by their names.
+pub type Policies = BTreeMap<String, String>;
+
+/// A user of S3, or a group.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Identity {
+    /// Access id, or name of the group.
+    pub name: String,
+    /// Its own policies.
+    pub policies: Policies,
+    /// The groups of a user.
+    pub groups: Vec<String>,
+    /// Their policies, each named `<group>/<policy>`; listings do not tell them.
+    pub group_policies: Policies,
+}
+
+impl Identity {
+    fn from_wire(name: String, row: Option<om_proto::UserPolicies>) -> Self {
+        let row = row.unwrap_or_default();
+        Self { name, policies: metadata(row.policies), groups: row.groups, ..Self::default() }
+    }
 }
 
 /// What a secret shall sign, without being told.
@@ -56,6 +80,18 @@ impl OzoneClient {
         access_id: &str,
         what: SignFor,
     ) -> Result<(Vec<u8>, BTreeMap<String, String>), ClientError> {
+        self.s3_identity(access_id, what).await.map(|(signature, user)| (signature, user.policies))
+    }
+
+    /// The same with the groups of the user.
+    ///
+    /// # Errors
+    /// See [`Self::sign_for_s3`].
+    pub async fn s3_identity(
+        &self,
+        access_id: &str,
+        what: SignFor,
+    ) -> Result<(Vec<u8>, Identity), ClientError> {
         let mut sign = SignForS3Request { access_id: access_id.to_owned(), ..Default::default() };
         match what {
             SignFor::Scope { day, region, service } => {
@@ -70,8 +106,11 @@ impl OzoneClient {
         };
         let answer = self.om.submit(request).await?.sign_for_s3_response;
         let answer = answer.ok_or(ClientError::Malformed("signForS3Response"))?;
-        let policies = answer.policies.unwrap_or_default().policies;
-        Ok((answer.signature.to_vec(), crate::volume::metadata(policies)))
+        let user = Identity::from_wire(access_id.to_owned(), answer.policies);
+        Ok((
+            answer.signature.to_vec(),
+            Identity { group_policies: metadata(answer.group_policies), ..user },
+        ))
     }
 
     /// The policies of a user by their names.
@@ -102,7 +141,35 @@ impl OzoneClient {
         &self,
         after: Option<&str>,
     ) -> Result<Vec<(String, BTreeMap<String, String>)>, ClientError> {
-        let list = ListS3UsersRequest { after: after.map(str::to_owned), count: None };
+        let page = self.identities(false, after).await?;
+        Ok(page.into_iter().map(|user| (user.name, user.policies)).collect())
+    }
+
+    /// Everybody who has a secret; with `groups`, all groups that have policies.
+    ///
+    /// # Errors
+    /// See [`Self::list_s3_users`].
+    pub async fn all_s3_identities(&self, groups: bool) -> Result<Vec<Identity>, ClientError> {
+        let mut all: Vec<Identity> = Vec::new();
+        loop {
+            let page = self.identities(groups, all.last().map(|last| last.name.as_str())).await?;
+            if page.is_empty() {
+                return Ok(all);
+            }
+            all.extend(page);
+        }
+    }
+
+    async fn identities(
+        &self,
+        groups: bool,
+        after: Option<&str>,
+    ) -> Result<Vec<Identity>, ClientError> {
+        let list = ListS3UsersRequest {
+            after: after.map(str::to_owned),
+            count: None,
+            groups: Some(groups),
+        };
         let request = OmRequest {
             cmd_type: Type::ListS3Users.into(),
             list_s3_users_request: Some(Box::new(list)),
@@ -110,11 +177,10 @@ impl OzoneClient {
         };
         let answer = self.om.submit(request).await?.list_s3_users_response;
         let users = answer.ok_or(ClientError::Malformed("listS3UsersResponse"))?.users;
-        let user = |user: om_proto::S3User| {
-            let policies = user.policies.unwrap_or_default().policies;
-            (user.access_id, crate::volume::metadata(policies))
-        };
-        Ok(users.into_iter().map(user).collect())
+        Ok(users
+            .into_iter()
+            .map(|user| Identity::from_wire(user.access_id, user.policies))
+            .collect())
     }
 
     /// Sets a policy of a user, or takes it away.
@@ -128,11 +194,54 @@ impl OzoneClient {
         name: &str,
         document: Option<String>,
     ) -> Result<(), ClientError> {
-        let set = SetUserPolicyRequest {
-            access_id: access_id.to_owned(),
-            name: name.to_owned(),
-            document,
-        };
+        self.set_identity(access_id, name, SetUserPolicyRequest { document, ..Default::default() })
+            .await
+    }
+
+    /// The same for a group.
+    ///
+    /// # Errors
+    /// See [`Self::set_s3_user_policy`].
+    pub async fn set_s3_group_policy(
+        &self,
+        group: &str,
+        name: &str,
+        document: Option<String>,
+    ) -> Result<(), ClientError> {
+        self.set_identity(
+            group,
+            name,
+            SetUserPolicyRequest { document, of_group: Some(true), ..Default::default() },
+        )
+        .await
+    }
+
+    /// Puts a user into a group, or takes them out.
+    ///
+    /// # Errors
+    /// See [`Self::set_s3_user_policy`].
+    pub async fn set_s3_group_member(
+        &self,
+        group: &str,
+        access_id: &str,
+        joins: bool,
+    ) -> Result<(), ClientError> {
+        self.set_identity(
+            access_id,
+            group,
+            SetUserPolicyRequest { joins: Some(joins), ..Default::default() },
+        )
+        .await
+    }
+
+    async fn set_identity(
+        &self,
+        whose: &str,
+        name: &str,
+        change: SetUserPolicyRequest,
+    ) -> Result<(), ClientError> {
+        let set =
+            SetUserPolicyRequest { access_id: whose.to_owned(), name: name.to_owned(), ..change };
         let request = OmRequest {
             cmd_type: Type::SetUserPolicy.into(),
             set_user_policy_request: Some(Box::new(set)),

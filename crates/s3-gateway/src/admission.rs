@@ -245,7 +245,8 @@ impl Openness {
         Ok(())
     }
 
-    fn judge(&self, question: &Question<'_>) -> Verdict {
+    /// What its policy says.
+    pub fn judge(&self, question: &Question<'_>) -> Verdict {
         let Some(policy) = &self.policy else { return Verdict::Silent };
         let verdict = policy.judge(question);
         let is_closed = is_on(self.block.restrict_public_buckets) && policy.is_public();
@@ -270,13 +271,19 @@ impl Openness {
 struct Sender(Option<Arc<str>>);
 
 /// One thing that a request wants to do.
-struct Wish<'a> {
-    own: &'a OwnPolicies,
-    call: &'a str,
-    place: &'a Place,
-    version: Option<&'a str>,
-    caller: Option<&'a str>,
-    context: BTreeMap<String, Vec<String>>,
+pub struct Wish<'a> {
+    pub own: &'a OwnPolicies,
+    pub call: &'a str,
+    pub place: &'a Place,
+    pub version: Option<&'a str>,
+    pub caller: Option<&'a str>,
+    pub context: BTreeMap<String, Vec<String>>,
+}
+
+/// A call that needs this action, `GetObject` or `s3:GetObject`.
+pub fn call_for(action: &str) -> Option<&'static str> {
+    let action = action.strip_prefix("s3:").unwrap_or(action);
+    CALLS.iter().find(|(_, known, _)| known.eq_ignore_ascii_case(action)).map(|(call, ..)| *call)
 }
 
 /// Whether the policies of a user let him make a call that is about no bucket that is there.
@@ -391,7 +398,7 @@ impl Service {
     }
 
     /// Why a wish is granted; a refusal says why not.
-    async fn decide(
+    pub(crate) async fn decide(
         &self,
         bucket: &Bucket,
         openness: &Openness,
@@ -410,10 +417,7 @@ impl Service {
         let of_version = wish.version.is_some() && OF_VERSIONS.contains(action);
         let action = format!("s3:{action}");
         let action = if of_version { action.replace("Object", "ObjectVersion") } else { action };
-        let resource = match wish.place.key.as_str() {
-            "" => format!("{ARN}{}", wish.place.bucket),
-            key => format!("{ARN}{}/{key}", wish.place.bucket),
-        };
+        let resource = wish.place.resource();
         let question = Question {
             action: &action,
             resource: &resource,
@@ -457,7 +461,7 @@ impl Service {
         Err(refusal(S3ErrorCode::AccessDenied, text))
     }
 
-    async fn add_tags(&self, owner: &str, wish: &mut Wish<'_>) -> S3Result<()> {
+    pub(crate) async fn add_tags(&self, owner: &str, wish: &mut Wish<'_>) -> S3Result<()> {
         let client = self.client_of(&Caller::new(owner));
         let place = (&*wish.place.bucket, &*wish.place.key);
         if let Ok((version, _)) = self.find_version(&client, place, wish.version).await {

@@ -1,14 +1,14 @@
 //! Holds signatures against the secrets of users, which the Ozone Manager keeps. The gateway never sees one: it asks for what signs for one
 //! day, and keeps that for a while.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
 use hmac::{Hmac, KeyInit, Mac};
 use om_proto::Status;
-use ozone_client::s3_secret::SignFor;
+use ozone_client::s3_secret::{Identity, SignFor};
 use ozone_client::{ClientError, OzoneClient};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use sha1::Sha1;
@@ -69,16 +69,18 @@ impl OwnPolicies {
         if self.most.as_ref().is_some_and(|most| most.judge(question) != Verdict::Allow) {
             return Verdict::Deny;
         }
-        let verdicts: Vec<_> = self.policies.iter().map(|policy| policy.judge(question)).collect();
-        let wanted = [Verdict::Deny, Verdict::Allow];
-        wanted.into_iter().find(|v| verdicts.contains(v)).unwrap_or(Verdict::Silent)
+        self.policies
+            .iter()
+            .map(|policy| policy.judge(question))
+            .fold(Verdict::Silent, Verdict::and)
     }
 }
 
 /// Policies that cannot be read any more allow nothing, and deny what they did not allow.
-fn read(id: &str, policies: BTreeMap<String, String>) -> S3Result<OwnPolicies> {
-    let read = policies.into_iter().map(|(name, text)| {
-        Policy::read(&text, true).map_err(|error| {
+pub fn read(user: &Identity) -> S3Result<OwnPolicies> {
+    let id = &user.name;
+    let read = user.policies.iter().chain(&user.group_policies).map(|(name, text)| {
+        Policy::read(text, true).map_err(|error| {
             let text = format!("the policy {name} of {id} cannot be read: {error}");
             S3Error::with_message(S3ErrorCode::AccessDenied, text)
         })
@@ -112,8 +114,8 @@ impl Keys {
     }
 
     async fn ask(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, OwnPolicies)> {
-        let answer = self.client.look_up_s3_user(id, what).await;
-        let (signature, policies) = answer.map_err(|error| match error.status() {
+        let answer = self.client.s3_identity(id, what).await;
+        let (signature, user) = answer.map_err(|error| match error.status() {
             Some(Status::AccessIdNotFound) => {
                 let text = "there is no such access key; `ozone s3 getsecret` makes one";
                 S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, text)
@@ -125,7 +127,7 @@ impl Keys {
             }
             _ => failures::of(error),
         })?;
-        Ok((signature, read(id, policies)?))
+        Ok((signature, read(&user)?))
     }
 
     /// The policies of a user have changed.

@@ -28,6 +28,7 @@ mod customer_keys;
 mod door;
 mod encryption;
 mod events;
+pub mod explain;
 mod failures;
 mod forms;
 mod grants;

@@ -120,6 +120,12 @@ impl Verdict {
 /// What conditions can ask about a request, by their names in small letters.
 pub type Context = BTreeMap<String, Vec<String>>;
 
+/// A key of conditions as a [`Context`] has it. Tags are told apart by the case of their names.
+pub fn condition_key(name: &str) -> String {
+    let (kind, tag) = name.split_at(name.find('/').unwrap_or(name.len()));
+    kind.to_ascii_lowercase() + tag
+}
+
 /// What is known of every request: who asks, and when, in milliseconds since 1970.
 pub fn context(caller: Option<&str>, now_ms: i64) -> Context {
     let now = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
@@ -360,11 +366,7 @@ impl Condition {
         if !is_known {
             return Err(format!("conditions about {key} are not supported"));
         }
-        // Tags are told apart by the case of their names.
-        let key = match lower.split_once('/') {
-            Some((begin, _)) => format!("{begin}/{}", key.split_once('/').unwrap_or_default().1),
-            None => lower,
-        };
+        let key = condition_key(key);
         let values = texts(value, key.as_str())?;
         let is_malformed = |value: &String| match kind {
             Kind::Number => value.parse::<f64>().is_err(),

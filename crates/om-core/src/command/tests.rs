@@ -77,6 +77,7 @@ impl Om {
         let unique_id = 77_000 + self.index;
         Caller {
             user: USER,
+            is_judged: false,
             principal: USER,
             rules: &self.rules,
             groups: &OnlyRoot,

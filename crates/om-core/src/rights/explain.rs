@@ -160,6 +160,9 @@ fn judge(
         Err(Failure::Refused(error)) if error.status == Status::PermissionDenied => false,
         Err(failure) => return Err(failure),
     };
+    if gate.by_policies(need)?.is_some_and(|decided| decided.is_ok() == allowed) {
+        return Ok((allowed, "a policy of the user, or of one of their groups".to_owned()));
+    }
     let reason = match allowed {
         true => granting(&gate, need)?,
         // To write something, one has to read what is above.

@@ -1,5 +1,6 @@
 //! What ACLs and lists of users grant to one caller (`OzoneNativeAuthorizer`, `OzoneAclUtils`).
 
+use std::cell::OnceCell;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -7,9 +8,10 @@ use om_proto::ozone_acl_info::OzoneAclType;
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{OmRequest, OzoneAclInfo, Status};
 use prost::Message;
+use s3_policy::Verdict;
 
-use super::Right;
 use super::needs::{Follow, Need, Object, on_bucket};
+use super::{Right, policies};
 use crate::command::Caller;
 use crate::command::file::status;
 use crate::error::Failure;
@@ -24,6 +26,8 @@ pub(super) struct Gate<'a> {
     ns: &'a Namespace<'a>,
     caller: &'a Caller<'a>,
     rules: &'a Rules,
+    /// The caller's groups of `ozone admin group`, once an ACL asks for one.
+    groups: OnceCell<Vec<String>>,
 }
 
 impl<'a> Gate<'a> {
@@ -33,7 +37,7 @@ impl<'a> Gate<'a> {
         let is_listed = rules.blacklist.name(caller) || rules.read_blacklist.name(caller);
         let asked = rules.acls_enforced && rules.native_authorizer;
         let passes = !asked || rules.is_admin(caller) && !is_listed;
-        (!passes).then_some(Self { ns, caller, rules })
+        (!passes).then_some(Self { ns, caller, rules, groups: OnceCell::new() })
     }
 
     /// What lists of users say before any ACL is asked; nothing about most users.
@@ -52,7 +56,7 @@ impl<'a> Gate<'a> {
     pub(super) fn pass(&self, need: &Need<'_>) -> Result<(), Failure> {
         let follows = need.object.follows;
         let Some(name) = need.object.bucket.filter(|_| follows != Follow::No) else {
-            return self.pass_at(need);
+            return self.by_policies(need)?.unwrap_or_else(|| self.pass_at(need));
         };
         if follows == Follow::Reading {
             self.follow(need.object.volume, name)?;
@@ -61,12 +65,51 @@ impl<'a> Gate<'a> {
         let (volume, bucket) = real.names();
         let object = Object { volume, bucket: Some(bucket), ..need.object.clone() };
         let need = Need { object, ..need.clone() };
+        if let Some(decided) = self.by_policies(&need)? {
+            return decided;
+        }
         if need.whole && real.layout.is_tree() {
             // Asked at once, without the volume before it (`checkACLsWithFSO`).
             let is_owner = self.owns_volume(volume)? || self.owns_bucket(&need)?;
             return self.grant(&need, is_owner);
         }
         self.pass_at(&need)
+    }
+
+    /// What the caller's policies decide, if they do. Lists of users come before them.
+    pub(super) fn by_policies(
+        &self,
+        need: &Need<'_>,
+    ) -> Result<Option<Result<(), Failure>>, Failure> {
+        let creates_volume = need.object.kind == ObjectType::Volume && need.right == Right::Create;
+        if self.caller.is_judged || creates_volume || self.standing(need.right).is_some() {
+            return Ok(None);
+        }
+        let member = self.member(need.object.volume)?;
+        let access_id = match &member {
+            Some(member) => member.access_id(),
+            None if need.object.volume == self.rules.s3_volume => self.caller.principal,
+            None => return Ok(None),
+        };
+        Ok(match policies::judge(self.ns, self.caller, access_id, need)? {
+            Verdict::Allow => Some(Ok(())),
+            Verdict::Deny => Some(Err(self.refusal(need))),
+            Verdict::Silent => None,
+        })
+    }
+
+    fn is_in(&self, group: &str) -> bool {
+        // A row that cannot be read grants nothing.
+        let read = || {
+            self.ns
+                .get(&tables::USER_POLICY, self.caller.principal.as_bytes())
+                .ok()
+                .flatten()
+                .unwrap_or_default()
+                .groups
+        };
+        self.caller.groups.include(self.caller.user, group)
+            || self.groups.get_or_init(read).iter().any(|own| own == group)
     }
 
     /// Who creates a key sees its bucket, or the link to it, first (`OMKeyCreateRequest.preExecute`).
@@ -217,7 +260,7 @@ impl<'a> Gate<'a> {
     }
 
     fn allows(&self, need: &Need<'_>, is_owner: bool) -> Result<bool, Failure> {
-        let Need { object, right, whole } = need;
+        let Need { object, right, whole, .. } = need;
         if let Some(allowed) = self.standing(*right) {
             return Ok(allowed);
         }
@@ -336,7 +379,7 @@ impl<'a> Gate<'a> {
         acls.iter().any(|acl| {
             let is_meant = match acl.r#type() {
                 OzoneAclType::User => acl.name == self.caller.user,
-                OzoneAclType::Group => self.caller.groups.include(self.caller.user, &acl.name),
+                OzoneAclType::Group => self.is_in(&acl.name),
                 OzoneAclType::World | OzoneAclType::Anonymous | OzoneAclType::ClientIp => true,
             };
             is_meant

@@ -33,11 +33,26 @@ pub(super) struct Need<'a> {
     pub(super) right: Right,
     /// In a tree, all below the key must grant it, too.
     pub(super) whole: bool,
+    pub(super) purpose: Purpose,
+}
+
+/// What policies tell apart where ACLs have one right.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Purpose {
+    Plain,
+    /// The key is a folder whose entries are listed, maybe with the places of their data.
+    Listing {
+        located: bool,
+    },
+    /// The name of the key ends with the session that writes it.
+    OpenKey,
+    /// The key gets another name.
+    Renaming,
 }
 
 impl<'a> Need<'a> {
     pub(super) fn new(object: Object<'a>, right: Right) -> Self {
-        Self { object, right, whole: false }
+        Self { object, right, whole: false, purpose: Purpose::Plain }
     }
 }
 
@@ -84,7 +99,10 @@ pub(super) fn on_path(args: &KeyArgs, right: Right) -> Need<'_> {
 /// The open key of a client, whose ACLs are those of its row.
 fn on_open_key(args: &KeyArgs, client: u64) -> Need<'_> {
     let key = format!("{}/{}", args.key_name, client.cast_signed());
-    on_name(&args.volume_name, &args.bucket_name, &key, Right::Write)
+    Need {
+        purpose: Purpose::OpenKey,
+        ..on_name(&args.volume_name, &args.bucket_name, &key, Right::Write)
+    }
 }
 
 pub(super) fn on_object(object: &OzoneObj, right: Right) -> Option<Need<'_>> {
@@ -196,7 +214,10 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         Type::GetKeyInfo => args!(get_key_info_request, read),
         Type::GetFileStatus => args!(get_file_status_request, read),
         Type::LookupFile => args!(lookup_file_request, read),
-        Type::ListStatus | Type::ListStatusLight => args!(list_status_request, read),
+        Type::ListStatus | Type::ListStatusLight => {
+            let purpose = Purpose::Listing { located: kind == Type::ListStatus };
+            args!(list_status_request, |args| Need { purpose, ..read(args) })
+        }
         Type::GetObjectTagging => args!(get_object_tagging_request, read),
         Type::AllocateBlock => {
             let body = r.allocate_block_request.iter();
@@ -231,7 +252,7 @@ fn needs_of_names(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
                 "" => in_bucket(volume, bucket, Some(""), Right::Create),
                 to => on_name(volume, bucket, to, Right::Create),
             };
-            vec![with_all_below(args), target]
+            vec![Need { purpose: Purpose::Renaming, ..with_all_below(args) }, target]
         }
         // Keys of a batch are asked one by one, see `denied_keys` and `denied_renames`.
         Type::DeleteKeys | Type::DeleteVersions | Type::RenameKeys => Vec::new(),

@@ -5,6 +5,7 @@ pub mod container;
 pub mod datanode;
 mod disk_balancer;
 mod explain;
+pub mod group;
 mod items;
 mod leaving;
 pub mod om;
@@ -67,6 +68,8 @@ pub enum AdminCommand {
     PrintTopology(topology::TopologyArgs),
     /// Users of S3 and their keys
     User(user::UserArgs),
+    /// Groups of such users
+    Group(group::GroupArgs),
     /// What users of S3 may do in all buckets
     #[cfg(feature = "daemons")]
     Policy(policy::PolicyArgs),
@@ -88,6 +91,7 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Datanode(args) => datanode::run(&session, args.command),
         AdminCommand::Pipeline(args) => pipeline::run(&session, args.command),
         AdminCommand::PrintTopology(args) => topology::run(&session, &args),
+        AdminCommand::Group(args) => group::run(&session, args),
         AdminCommand::User(args) => user::run(&session, args.command),
         #[cfg(feature = "daemons")]
         AdminCommand::Policy(args) => policy::run(&session, args),

@@ -1,9 +1,7 @@
 //! `ozone admin user`: who has a key for S3.
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
-use ozone_client::OzoneClient;
+use ozone_client::s3_secret::{Identity, SignFor};
 use serde_json::{Value, json};
 
 use super::Service;
@@ -60,24 +58,6 @@ pub enum UserCommand {
     },
 }
 
-/// Everybody with a key, and the policies of each.
-///
-/// # Errors
-/// See [`OzoneClient::list_s3_users`].
-async fn everybody(
-    client: &OzoneClient,
-) -> Result<Vec<(String, BTreeMap<String, String>)>, Failure> {
-    let mut users: Vec<(String, BTreeMap<String, String>)> = Vec::new();
-    loop {
-        let after = users.last().map(|(name, _)| name.as_str());
-        let page = client.list_s3_users(after).await?;
-        if page.is_empty() {
-            return Ok(users);
-        }
-        users.extend(page);
-    }
-}
-
 /// Runs `ozone admin user …`.
 ///
 /// # Errors
@@ -90,14 +70,15 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
     let client = session.client_of(&service.address(session)?)?;
     match command {
         UserCommand::List { json, .. } => {
-            let users = session.block_on(everybody(&client))?;
+            let users = session.block_on(async { Ok(client.all_s3_identities(false).await?) })?;
             if json {
-                let rows = users.iter().map(|(user, policies)| {
-                    json!({"user": user, "policies": policies.keys().collect::<Vec<_>>()})
+                let rows = users.iter().map(|Identity { name, policies, groups, .. }| {
+                    let policies: Vec<_> = policies.keys().collect();
+                    json!({"user": name, "policies": policies, "groups": groups})
                 });
                 return session.print_json(&rows.collect::<Value>());
             }
-            for (name, policies) in &users {
+            for Identity { name, policies, .. } in &users {
                 let policies: Vec<&str> = policies.keys().map(String::as_str).collect();
                 let policies = policies.join(", ");
                 let gap = if policies.is_empty() { "" } else { "\t" };
@@ -121,7 +102,11 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
         }
         UserCommand::Remove { user, .. } => session.block_on(async {
             // Policies first: a user who is made again under this name must not have them.
-            for policy in client.s3_user_policies(&user).await?.into_keys() {
+            let (_, found) = client.s3_identity(&user, SignFor::Text(String::new())).await?;
+            for group in &found.groups {
+                client.set_s3_group_member(group, &user, false).await?;
+            }
+            for policy in found.policies.into_keys() {
                 client.set_s3_user_policy(&user, &policy, None).await?;
             }
             Ok(client.revoke_s3_secret(&user).await?)

@@ -80,7 +80,9 @@ pub(crate) fn read(
         return Err(Failure::new(Status::InvalidRequest, message));
     };
     let policies = ns.get(&tables::USER_POLICY, id.as_bytes())?;
-    let response = SignForS3Response { signature: signature.into(), policies };
+    let group_policies =
+        policies.as_ref().map_or(Ok(Vec::new()), |user| super::user_policy::of_groups(ns, user))?;
+    let response = SignForS3Response { signature: signature.into(), policies, group_policies };
     reply.sign_for_s3_response = Some(Box::new(response));
     Ok(Read::Reply)
 }

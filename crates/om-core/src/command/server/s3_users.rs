@@ -23,9 +23,13 @@ pub(crate) fn read(
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     let count = request.count.unwrap_or(USERS_MAX).min(USERS_MAX) as usize;
-    let after = request.after.as_deref().unwrap_or_default().as_bytes();
+    let (slot, prefix) = match request.groups() {
+        true => (tables::USER_POLICY.slot, tables::GROUP_PREFIX.as_bytes()),
+        false => (tables::S3_SECRET.slot, &b""[..]),
+    };
+    let after = [prefix, request.after().as_bytes()].concat();
     let mut ids = Vec::new();
-    ns.scan_prefix(tables::S3_SECRET.slot, b"", Some(after), &mut |id, _| {
+    ns.scan_prefix(slot, prefix, Some(&after), &mut |id, _| {
         if id != after {
             ids.push(id.to_vec());
         }
@@ -34,7 +38,10 @@ pub(crate) fn read(
     let mut users = Vec::with_capacity(ids.len());
     for id in ids {
         let policies = ns.get(&tables::USER_POLICY, &id)?;
-        users.push(S3User { access_id: String::from_utf8_lossy(&id).into_owned(), policies });
+        users.push(S3User {
+            access_id: String::from_utf8_lossy(&id[prefix.len()..]).into_owned(),
+            policies,
+        });
     }
     reply.list_s3_users_response = Some(Box::new(ListS3UsersResponse { users }));
     Ok(Read::Reply)

@@ -1,15 +1,47 @@
-//! `SetUserPolicy`, ours: what a user of S3 may do, beside what buckets say. The gateways read and obey it.
+//! `SetUserPolicy`, ours: what a user of S3 or a group may do, beside what buckets say, and who is in which group.
 
 use hdds_proto::hdds::KeyValue;
-use om_proto::{SetUserPolicyRequest, Status};
+use om_proto::{SetUserPolicyRequest, Status, UserPolicies};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// Of all policies of a user: every request that is signed reads them.
+/// Of all policies of a user or group: every request that is signed reads them.
 const BYTES_MAX: usize = 32 << 10;
+/// Of a user.
+const GROUPS_MAX: usize = 32;
+const GROUP_CHARS_MAX: usize = 128;
+
+fn group_row(group: &str) -> Vec<u8> {
+    format!("{}{group}", tables::GROUP_PREFIX).into_bytes()
+}
+
+/// The policies of all groups of a user, each named `<group>/<policy>`.
+pub(crate) fn of_groups(ns: &Namespace<'_>, user: &UserPolicies) -> Result<Vec<KeyValue>, Failure> {
+    let mut all = Vec::new();
+    for group in &user.groups {
+        let found = ns.get(&tables::USER_POLICY, &group_row(group))?.unwrap_or_default();
+        all.extend(
+            found
+                .policies
+                .into_iter()
+                .map(|pair| KeyValue { key: format!("{group}/{}", pair.key), ..pair }),
+        );
+    }
+    Ok(all)
+}
+
+fn check_group(name: &str) -> Result<(), Failure> {
+    let is_allowed = |letter: char| letter.is_alphanumeric() || "+=.@_-".contains(letter);
+    if (1..=GROUP_CHARS_MAX).contains(&name.chars().count()) && name.chars().all(is_allowed) {
+        return Ok(());
+    }
+    let message =
+        format!("The name of a group has 1 to {GROUP_CHARS_MAX} letters, digits and +=.@_-");
+    Err(Failure::new(Status::InvalidRequest, message))
+}
 
 impl Write for SetUserPolicyRequest {
     fn prepare(
@@ -21,9 +53,18 @@ impl Write for SetUserPolicyRequest {
             let message = format!("Only administrators may set policies; {} is none", caller.user);
             return Err(Failure::new(Status::PermissionDenied, message));
         }
+        if self.of_group() {
+            self.joins = None;
+            return check_group(&self.access_id).map(|()| None);
+        }
+        if self.joins() {
+            check_group(&self.name)?;
+        }
         // Policies of a user who has no secret any more can still be taken away.
         let is_known = ns.has(&tables::S3_SECRET, self.access_id.as_bytes())?;
-        if !is_known && self.document.is_some() {
+        if self.access_id.starts_with(tables::GROUP_PREFIX)
+            || !is_known && (self.document.is_some() || self.joins())
+        {
             let message = format!("accessId '{}' not found.", self.access_id);
             return Err(Failure::new(Status::AccessIdNotFound, message));
         }
@@ -31,33 +72,58 @@ impl Write for SetUserPolicyRequest {
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let row = self.access_id.into_bytes();
+        let row =
+            if self.of_group() { group_row(&self.access_id) } else { self.access_id.into_bytes() };
         let mut found = tx.ns.get(&tables::USER_POLICY, &row)?.unwrap_or_default();
-        let before = found.policies.len();
-        found.policies.retain(|pair| pair.key != self.name);
-        match self.document {
-            Some(document) => {
-                found.policies.push(KeyValue { key: self.name, value: Some(document) });
-                let sizes = found
-                    .policies
-                    .iter()
-                    .map(|pair| pair.key.len() + pair.value.as_ref().map_or(0, String::len));
-                if sizes.sum::<usize>() > BYTES_MAX {
-                    let message = format!("The policies of a user have up to {BYTES_MAX} bytes");
-                    return Err(Failure::new(Status::InvalidRequest, message));
-                }
-            }
-            None if before == found.policies.len() => {
-                let message = format!("There is no policy {}", self.name);
-                return Err(Failure::new(Status::KeyNotFound, message));
-            }
-            None => {}
+        match self.joins {
+            Some(joins) => set_group(&mut found.groups, self.name, joins)?,
+            None => set_policy(&mut found.policies, self.name, self.document)?,
         }
-        if found.policies.is_empty() {
+        if found == UserPolicies::default() {
             tx.ns.remove(&tables::USER_POLICY, row);
         } else {
             tx.ns.put(&tables::USER_POLICY, row, &found);
         }
         Ok(())
     }
+}
+
+fn set_group(groups: &mut Vec<String>, name: String, joins: bool) -> Result<(), Failure> {
+    match (groups.binary_search(&name), joins) {
+        (Ok(_), true) => {}
+        (Ok(at), false) => drop(groups.remove(at)),
+        (Err(at), true) if groups.len() < GROUPS_MAX => groups.insert(at, name),
+        (Err(_), true) => {
+            return Err(Failure::new(
+                Status::InvalidRequest,
+                format!("A user is in up to {GROUPS_MAX} groups"),
+            ));
+        }
+        (Err(_), false) => {
+            return Err(Failure::new(
+                Status::KeyNotFound,
+                format!("The user is not in group {name}"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn set_policy(
+    policies: &mut Vec<KeyValue>,
+    name: String,
+    document: Option<String>,
+) -> Result<(), Failure> {
+    let before = policies.len();
+    policies.retain(|pair| pair.key != name);
+    if document.is_some() {
+        policies.push(KeyValue { key: name, value: document });
+    } else if before == policies.len() {
+        return Err(Failure::new(Status::KeyNotFound, format!("There is no policy {name}")));
+    }
+    if policies.iter().map(|pair| pair.key.len() + pair.value().len()).sum::<usize>() > BYTES_MAX {
+        let message = format!("The policies of a user or group have up to {BYTES_MAX} bytes");
+        return Err(Failure::new(Status::InvalidRequest, message));
+    }
+    Ok(())
 }

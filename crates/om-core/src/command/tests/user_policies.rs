@@ -5,6 +5,7 @@ fn set(name: &str, document: Option<&str>) -> OmRequest {
         access_id: "bob".into(),
         name: name.into(),
         document: document.map(str::to_owned),
+        ..Default::default()
     };
     OmRequest { set_user_policy_request: Some(Box::new(body)), ..kind(Type::SetUserPolicy) }
 }
@@ -66,7 +67,8 @@ fn administrators_see_who_has_a_secret_page_by_page() {
     let mut om = Om::new();
     om.rules.admins.users.push(USER.into());
     let list = |after: Option<&str>| {
-        let body = ListS3UsersRequest { after: after.map(str::to_owned), count: Some(2) };
+        let body =
+            ListS3UsersRequest { after: after.map(str::to_owned), count: Some(2), groups: None };
         OmRequest { list_s3_users_request: Some(Box::new(body)), ..kind(Type::ListS3Users) }
     };
     assert_eq!(om.read(list(None)).status, i32::from(Status::PermissionDenied));

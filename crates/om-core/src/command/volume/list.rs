@@ -34,7 +34,11 @@ pub(crate) fn read(
             rights::check_list_all(ns, caller)?;
         }
         // A page of all volumes, of which he gets to see what his rights show him.
-        let whose = Caller { user, ..*caller };
+        let whose = Caller {
+            user,
+            principal: if user == caller.user { caller.principal } else { user },
+            ..*caller
+        };
         let mut volumes = of_cluster(ns, prefix, after, max)?;
         volumes.retain(|volume| rights::lists(ns, &whose, volume));
         volumes
