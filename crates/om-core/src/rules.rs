@@ -10,11 +10,11 @@ use bytes::Bytes;
 use hdds_proto::convert;
 use hdds_proto::hdds::DefaultReplicationConfig;
 use hdds_types::ReplicationConfig;
-use om_proto::BucketLayoutProto;
+use om_proto::{BucketLayoutProto, Status};
 use prost::Message;
 
 use crate::command::Caller;
-use crate::replication;
+use crate::{OmError, replication};
 
 /// Users and groups with rights of their own.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +38,34 @@ impl Admins {
     }
 }
 
+/// What a stored secret begins with that a [`Vault`] has encrypted.
+pub const SEALED: &str = "ozonide-sealed:";
+
+/// Encrypts the secrets of S3 users.
+pub trait Vault: std::fmt::Debug + Send + Sync {
+    /// A secret as it is stored, behind [`SEALED`].
+    fn seal(&self, access_id: &str, secret: &str) -> Option<String>;
+
+    /// The secret again; `None` without its key.
+    fn open(&self, access_id: &str, sealed: &str) -> Option<String>;
+}
+
 impl Rules {
+    /// A stored secret as its user knows it.
+    ///
+    /// # Errors
+    /// It is encrypted with a key that is not here.
+    pub fn open_secret(&self, access_id: &str, stored: String) -> Result<String, OmError> {
+        let Some(sealed) = stored.strip_prefix(SEALED) else { return Ok(stored) };
+        self.vault.as_ref().and_then(|vault| vault.open(access_id, sealed)).ok_or_else(|| {
+            let message = format!(
+                "The secret of '{access_id}' is encrypted with a key that is not in \
+                 ozonide.om.s3.secret.keys.file: put it back, or renew the secret"
+            );
+            OmError::new(Status::InternalError, message)
+        })
+    }
+
     /// Whether the caller may do everything.
     pub fn is_admin(&self, caller: &Caller<'_>) -> bool {
         self.admins.include(caller)
@@ -149,6 +176,8 @@ pub struct Rules {
     pub s3_volume: String,
     /// `ozone.om.multitenancy.enabled`.
     pub tenants: bool,
+    /// `ozonide.om.s3.secret.keys.file`.
+    pub vault: Option<std::sync::Arc<dyn Vault>>,
     /// `ozone.om.volume.listall.allowed`: whether others than administrators may list all volumes where
     /// ACLs are asked.
     pub list_all_volumes: bool,
@@ -191,6 +220,7 @@ impl Default for Rules {
             buckets_max: 100_000,
             s3_volume: "s3v".to_owned(),
             tenants: false,
+            vault: None,
             list_all_volumes: true,
             admins: Admins::default(),
             s3_admins: Admins::default(),

@@ -45,6 +45,7 @@ mod takeover;
 mod updates;
 mod upgrade;
 mod users;
+mod vault;
 
 pub use init::{Initialized, init};
 pub use server::{Om, Start};

@@ -25,7 +25,7 @@ use crate::ids::random_bytes;
 use crate::locations::Place;
 use crate::server::Service;
 use crate::submit::{encode, refusal};
-use crate::{audit, locations, metrics, updates};
+use crate::{audit, locations, metrics, updates, vault};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
@@ -45,7 +45,7 @@ impl OzoneManagerProtocol {
         let (access_id, rules): (Arc<str>, _) = (signed.access_id().into(), &self.0.settings.rules);
         if self.0.security.is_some() && !(signed.proven() && self.is_gateway(context)) {
             signed.proven = None;
-            if !self.0.look(|ns| s3_signature::is_signed(signed, ns)).unwrap_or(false) {
+            if !self.0.look(|ns| s3_signature::is_signed(signed, ns, rules)).unwrap_or(false) {
                 return Err(unsigned(&access_id));
             }
         }
@@ -112,8 +112,12 @@ impl Protocol for OzoneManagerProtocol {
             let answer = if command::is_read(&request) && !is_logged {
                 self.0.read(&context, &request).await
             } else {
+                let has_secret = vault::has_secret(&request);
                 // Boxed: reads, which nearly never wait, do not pay for its size.
-                Box::pin(self.0.write(&context, request)).await
+                let reply = Box::pin(self.0.write(&context, request)).await;
+                reply.map(|reply| {
+                    if has_secret { vault::open(&self.0.settings.rules, reply) } else { reply }
+                })
             };
             tracing::debug!(
                 op = operation(kind),

@@ -310,6 +310,7 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         buckets_max: conf.integer("ozone.om.max.buckets", default.buckets_max)?,
         s3_volume: conf.string("ozone.s3g.volume.name", &default.s3_volume)?,
         tenants: conf.boolean("ozone.om.multitenancy.enabled", default.tenants)?,
+        vault: crate::vault::load(conf)?,
         recon: conf
             .get("ozone.recon.kerberos.principal")?
             .and_then(|principal| principal.split(['/', '@']).next().map(str::to_owned)),

@@ -181,6 +181,7 @@ impl Service {
             .map_err(om_core::error::Failure::into_error)?;
         self.upgrade.prepared.check(kind_of(request))?;
         self.provide_keys(request).await?;
+        crate::vault::seal(&self.settings.rules, request)?;
         if let Some(commit) = &request.commit_key_request {
             self.blocks.committed(&commit.key_args.key_locations);
         }

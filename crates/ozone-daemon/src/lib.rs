@@ -19,6 +19,7 @@ pub mod exchange;
 pub mod limits;
 pub mod location;
 pub mod logging;
+pub mod master_keys;
 pub mod outvoted;
 pub mod properties;
 pub mod racks;

@@ -1,15 +1,11 @@
 //! Keys from which those of objects are made: of a file that all gateways have, or of a key management server.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
-use anyhow::{Context, bail, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use hadoop_kms::{EncryptedKey, KmsAddress, KmsClient, KmsSettings};
 use hmac::{Hmac, KeyInit, Mac};
 use ozone_config::Configuration;
+use ozone_daemon::master_keys::MasterKeys;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use sha2::Sha256;
 
@@ -49,30 +45,10 @@ fn derive(master: &[u8], beginning: &[u8; 16]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-/// `name = Base64 of 32 bytes`, one on each line; the first is the usual one.
-fn read(text: &str) -> anyhow::Result<Masters> {
-    let (mut keys, mut usual) = (BTreeMap::new(), None);
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let (name, key) = line
-            .split_once('=')
-            .map(|(name, key)| (name.trim(), key.trim()))
-            .with_context(|| format!("line {number} is not of the form name = key"))?;
-        let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
-        let key = key.with_context(|| {
-            format!("line {number}: a key has 32 bytes, in Base64 (openssl rand -base64 32)")
-        })?;
-        ensure!(
-            keys.insert(name.to_owned(), key).is_none(),
-            "line {number}: {name} is there twice"
-        );
-        usual.get_or_insert_with(|| name.to_owned());
+impl From<MasterKeys> for Masters {
+    fn from(MasterKeys { keys, usual }: MasterKeys) -> Self {
+        Self::File { keys, usual }
     }
-    let usual = usual.context("there is no key")?;
-    Ok(Masters::File { keys, usual })
 }
 
 impl Masters {
@@ -81,15 +57,8 @@ impl Masters {
     /// # Errors
     /// The file cannot be read, is open to others, or holds no keys.
     pub fn load(conf: &Configuration) -> anyhow::Result<Self> {
-        if let Some(path) = conf.get(FILE)?.filter(|path| !path.trim().is_empty()) {
-            let path = Path::new(path.trim());
-            let context = || format!("{FILE}: {}", path.display());
-            let mode = std::fs::metadata(path).with_context(context)?.permissions().mode();
-            if mode & 0o077 != 0 {
-                bail!("{}: others may read it; chmod 600 it", context());
-            }
-            let text = std::fs::read_to_string(path).with_context(context)?;
-            return read(&text).with_context(context);
+        if let Some(keys) = MasterKeys::load(conf, FILE)? {
+            return Ok(keys.into());
         }
         let Some(path) = KmsAddress::configured(conf)? else { return Ok(Self::None) };
         let user = ozone_client::user::current();
@@ -177,7 +146,14 @@ fn kms_failure(error: hadoop_kms::KmsError) -> S3Error {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
+
+    fn read(text: &str) -> anyhow::Result<Masters> {
+        MasterKeys::read(text).map(Masters::from)
+    }
 
     #[tokio::test]
     async fn a_file_of_keys_gives_each_object_one_that_is_found_again() {

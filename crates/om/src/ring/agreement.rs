@@ -41,7 +41,9 @@ fn is_about_versions(request: &OmRequest) -> bool {
 /// # Errors
 /// `NOT_SUPPORTED_OPERATION`.
 pub(crate) async fn check_versions(service: &Service, request: &OmRequest) -> Result<(), OmError> {
-    if !is_about_versions(request) {
+    // A Java member would take an encrypted secret for the secret itself.
+    let is_sealed = service.settings.rules.vault.is_some() && crate::vault::has_secret(request);
+    if !is_about_versions(request) && !is_sealed {
         return Ok(());
     }
     let silent = digests::silent(&service.pages, others(service)).await;
@@ -49,7 +51,7 @@ pub(crate) async fn check_versions(service: &Service, request: &OmRequest) -> Re
         return Ok(());
     }
     let message = format!(
-        "versions, lifecycle rules and policies of users can be kept once all Ozone Managers run and know how to; {} does not answer, or is of Java Ozone",
+        "versions, lifecycle rules, encrypted secrets and policies of users can be kept once all Ozone Managers run and know how to; {} does not answer, or is of Java Ozone",
         silent.join(", ")
     );
     Err(OmError::new(Status::NotSupportedOperation, message))

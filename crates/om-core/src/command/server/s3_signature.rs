@@ -4,14 +4,19 @@ use hmac::{Hmac, KeyInit, Mac};
 use om_proto::{
     OmResponse, S3Authentication, S3Secret, SignForS3Request, SignForS3Response, Status,
 };
-use ozone_db::DbError;
 use sha1::Sha1;
 use sha2::Sha256;
 
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::rules::Rules;
 use crate::tables;
+
+fn secret_of(ns: &Namespace<'_>, rules: &Rules, id: &str) -> Result<Option<S3Secret>, Failure> {
+    let Some(stored) = ns.get(&tables::S3_SECRET, id.as_bytes())? else { return Ok(None) };
+    Ok(Some(S3Secret { aws_secret: rules.open_secret(id, stored.aws_secret)?, ..stored }))
+}
 
 fn sha256(key: &[u8], text: &str) -> Vec<u8> {
     // Keys of any length will do.
@@ -40,8 +45,12 @@ fn sign(secret: &S3Secret, request: &SignForS3Request) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// The store failed.
-pub fn is_signed(signed: &S3Authentication, ns: &Namespace<'_>) -> Result<bool, DbError> {
-    let Some(secret) = ns.get(&tables::S3_SECRET, signed.access_id().as_bytes())? else {
+pub fn is_signed(
+    signed: &S3Authentication,
+    ns: &Namespace<'_>,
+    rules: &Rules,
+) -> Result<bool, Failure> {
+    let Some(secret) = secret_of(ns, rules, signed.access_id())? else {
         return Ok(false);
     };
     let mut scope = signed.string_to_sign().lines().nth(2).unwrap_or_default().split('/');
@@ -71,7 +80,7 @@ pub(crate) fn read(
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     let id = &request.access_id;
-    let Some(secret) = ns.get(&tables::S3_SECRET, id.as_bytes())? else {
+    let Some(secret) = secret_of(ns, caller.rules, id)? else {
         let message = format!("accessId '{id}' not found.");
         return Err(Failure::new(Status::AccessIdNotFound, message));
     };

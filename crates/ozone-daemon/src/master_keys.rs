@@ -1,0 +1,66 @@
+//! A file of master keys that only its owner reads: `name = Base64 of 32 bytes`, one on each line.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
+
+use anyhow::{Context, anyhow, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ozone_config::{Configuration, decode_text};
+
+/// The keys of such a file.
+pub struct MasterKeys {
+    /// By their names.
+    pub keys: BTreeMap<String, [u8; 32]>,
+    /// The name of the first, with which new things are encrypted.
+    pub usual: String,
+}
+
+impl MasterKeys {
+    /// Of the file that a setting names, if it names one.
+    ///
+    /// # Errors
+    /// The file cannot be read, is open to others, or holds no keys.
+    pub fn load(conf: &Configuration, setting: &str) -> anyhow::Result<Option<Self>> {
+        let Some(path) = conf.get(setting)?.filter(|path| !path.trim().is_empty()) else {
+            return Ok(None);
+        };
+        let path = path.trim();
+        let load = || {
+            ensure!(
+                std::fs::metadata(path)?.permissions().mode() & 0o077 == 0,
+                "others may read it; chmod 600 it"
+            );
+            Self::read(&decode_text(&std::fs::read(path)?).map_err(|error| anyhow!(error))?)
+        };
+        load().map(Some).with_context(|| format!("{setting}: {path}"))
+    }
+
+    /// Of the text of a file.
+    ///
+    /// # Errors
+    /// A line is no key; the message has its number, and nothing of the key.
+    pub fn read(text: &str) -> anyhow::Result<Self> {
+        let (mut keys, mut usual) = (BTreeMap::new(), None);
+        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+            let line = line.trim();
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let (name, key) = line
+                .split_once('=')
+                .map(|(name, key)| (name.trim(), key.trim()))
+                .with_context(|| format!("line {number} is not of the form name = key"))?;
+            let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
+            let key = key.with_context(|| {
+                format!("line {number}: a key has 32 bytes, in Base64 (openssl rand -base64 32)")
+            })?;
+            ensure!(
+                keys.insert(name.to_owned(), key).is_none(),
+                "line {number}: {name} is there twice"
+            );
+            usual.get_or_insert_with(|| name.to_owned());
+        }
+        Ok(Self { keys, usual: usual.context("there is no key")? })
+    }
+}
