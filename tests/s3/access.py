@@ -7,6 +7,7 @@ import pathlib
 import tempfile
 import time
 import unittest
+import unittest.mock
 import urllib.error
 import urllib.request
 import uuid
@@ -267,7 +268,9 @@ class Access(unittest.TestCase):
         self.refused("AccessDenied", self.alice.get_object_tagging, **get, VersionId="null")
 
     def test_a_form_counts_only_for_whose_signature_it_has(self):
-        form = client("bob", signature_version="s3").generate_presigned_post(self.bucket, "by-form", Conditions=[["starts-with", "$x-amz-credential", ""]])
+        form = client("bob", signature_version="s3").generate_presigned_post(
+            self.bucket, "by-form", Conditions=[["starts-with", "$x-amz-credential", ""]]
+        )
         mixed = form["fields"] | {"x-amz-credential": "alice/20260101/us-east-1/s3/aws4_request"}
         for fields in (mixed, {name: value for name, value in mixed.items() if name != "AWSAccessKeyId"}):
             body, kind = urllib3.encode_multipart_formdata(fields | {"file": ("a", b"1")})
@@ -291,3 +294,11 @@ class Access(unittest.TestCase):
         self.refused("AccessDenied", self.bob.delete_object, **delete)
         self.allow(may | {"Action": ["s3:DeleteObject", "s3:BypassGovernanceRetention"]})
         self.bob.delete_object(**delete)
+
+    def test_a_signature_counts_neither_for_more_headers_nor_for_ever(self):
+        url = client("alice", signature_version="s3v4").generate_presigned_url("put_object", Params={"Bucket": self.bucket, "Key": "upload"})
+        with self.assertRaises(urllib.error.HTTPError) as caught:
+            urllib.request.urlopen(urllib.request.Request(url, b"", {"x-amz-copy-source": f"{self.bucket}/team/a"}, method="PUT"))
+        self.assertIn(b"is not signed", caught.exception.read())
+        with unittest.mock.patch("botocore.auth.HmacV1Auth._get_date", return_value="Thu, 01 Jan 2015 00:00:00 GMT"):
+            self.refused("RequestTimeTooSkewed", client("alice", signature_version="s3").list_buckets)

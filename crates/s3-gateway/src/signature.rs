@@ -176,6 +176,20 @@ fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
     Ok(())
 }
 
+/// Headers of S3 change what a request does: with one more, a URL that was signed for an upload would copy any object.
+fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
+    let mut own = headers
+        .keys()
+        .map(|name| name.as_str())
+        .filter(|name| name.starts_with("x-amz-") && *name != "x-amz-content-sha256");
+    match own.find(|name| !names.split(';').any(|signed| signed.eq_ignore_ascii_case(name))) {
+        Some(name) => {
+            Err(refusal(S3ErrorCode::AccessDenied, &format!("the header {name} is not signed")))
+        }
+        None => Ok(()),
+    }
+}
+
 fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Result<Signed> {
     let malformed = || {
         refusal(S3ErrorCode::AuthorizationHeaderMalformed, "the header Authorization is malformed")
@@ -185,6 +199,7 @@ fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Re
         let (id, signature) = rest.rsplit_once(':').ok_or_else(malformed)?;
         let date =
             header(&parts.headers, "date").filter(|_| !parts.headers.contains_key("x-amz-date"));
+        check_clock(&time_of(&parts.headers)?, now)?;
         let text = text_of_v2(parts, path, date.unwrap_or_default());
         let (id, signature) = (id.trim().to_owned(), signature.trim().to_owned());
         return Ok(Signed { id, kind: Kind::V2, text, signature, payload: None });
@@ -199,6 +214,7 @@ fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Re
     let signature = field("Signature").ok_or_else(malformed)?.to_owned();
     let time = time_of(&parts.headers)?;
     check_clock(&time, now)?;
+    check_all_signed(&parts.headers, names)?;
     let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
     let text = text_of(parts, &time, &scope_of_key, names, payload);
     Ok(Signed {
@@ -223,6 +239,7 @@ fn of_query(parts: &Parts, path: &str) -> S3Result<Option<Signed>> {
         let scope_of_key = Scope::of(&credential).ok_or_else(malformed)?;
         let time = get("X-Amz-Date").ok_or_else(malformed)?;
         let names = get("X-Amz-SignedHeaders").ok_or_else(malformed)?;
+        check_all_signed(&parts.headers, &names)?;
         let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
         let text = text_of(parts, &time, &scope_of_key, &names, payload);
         return Ok(Some(Signed {
