@@ -18,10 +18,33 @@ use crate::https::{self, Policy};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Sends requests with bodies of this type.
+pub type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
+
+/// A client that, if `is_secure`, trusts what `ssl-client.xml` or the machine does.
+///
+/// # Errors
+/// The files of HTTPS cannot be read.
+pub fn http_client<B>(conf: &Configuration, is_secure: bool) -> anyhow::Result<HttpClient<B>>
+where
+    B: hyper::body::Body<Data: Send> + Send,
+{
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    connector.set_nodelay(true);
+    connector.enforce_http(false);
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(https::client(is_secure.then_some(conf))?)
+        .https_or_http()
+        .enable_http1()
+        .wrap_connector(connector);
+    Ok(Client::builder(TokioExecutor::new()).build(connector))
+}
+
 /// Reaches pages by the way that is open, and says who asks where that is wanted.
 #[derive(Clone)]
 pub struct PageClient {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpClient<Full<Bytes>>,
     is_secure: bool,
     login: Option<Arc<Login>>,
 }
@@ -50,16 +73,7 @@ impl PageClient {
         is_secure: bool,
         login: Option<Arc<Login>>,
     ) -> anyhow::Result<Self> {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        connector.enforce_http(false);
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(https::client(is_secure.then_some(conf))?)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(connector);
-        let client = Client::builder(TokioExecutor::new()).build(connector);
-        Ok(Self { client, is_secure, login })
+        Ok(Self { client: http_client(conf, is_secure)?, is_secure, login })
     }
 
     /// Whether it goes to the ports of HTTPS.

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 pub use axum;
 use axum::Router;
-pub use client::PageClient;
+pub use client::{HttpClient, PageClient, http_client};
 pub use guard::{Guard, Visitor};
 pub use https::{Https, Policy};
 use ozone_config::Configuration;

@@ -96,6 +96,9 @@ pub enum Command {
     Sh(ShArgs),
     /// Secrets of S3 users
     S3(S3Args),
+    /// Copy a bucket from another S3 store, with metadata, tags and versions
+    #[cfg(feature = "daemons")]
+    Import(crate::import::ImportArgs),
     /// Tenants: volumes with S3 users and administrators of their own
     Tenant(crate::tenant::TenantArgs),
     /// Commands one after the other, with completion

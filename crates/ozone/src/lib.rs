@@ -28,6 +28,8 @@ pub mod daemonlog;
 pub mod failure;
 pub mod fs;
 pub mod getconf;
+#[cfg(feature = "daemons")]
+pub mod import;
 mod infile;
 pub mod interactive;
 pub mod json;
@@ -70,6 +72,8 @@ fn execute(cli: Cli) -> ExitCode {
             None => interactive::run(&global, Tool::S3, &args.many.execute),
         },
         Command::Tenant(args) => leave(tenant::run(&global, args), global.verbose),
+        #[cfg(feature = "daemons")]
+        Command::Import(args) => leave(import::run(&global, args), global.verbose),
         Command::Interactive => interactive::run(&global, Tool::All, &[]),
         Command::Freon(args) => load(&global, args),
         Command::Fs(args) => fs::run(&global, args),

@@ -30,6 +30,14 @@ const JAVAS_FOR: Duration = Duration::from_secs(60);
 pub struct SigningKey(Vec<u8>);
 
 impl SigningKey {
+    /// That of a secret.
+    pub fn of(secret: &str, scope: &Scope) -> Self {
+        let steps = [scope.day.as_str(), &scope.region, &scope.service, "aws4_request"];
+        steps
+            .into_iter()
+            .fold(Self(format!("AWS4{secret}").into_bytes()), |key, step| Self(key.sign(step)))
+    }
+
     /// The signature of a text.
     pub fn sign(&self, text: &str) -> Vec<u8> {
         // Keys of any length will do.
@@ -163,10 +171,7 @@ impl Keys {
         scope: &Scope,
     ) -> S3Result<(SigningKey, OwnPolicies)> {
         let (secret, policies) = self.session(id, token).await?;
-        let key = SigningKey(format!("AWS4{secret}").into_bytes());
-        let steps = [scope.day.as_str(), &scope.region, &scope.service, "aws4_request"];
-        let key = steps.into_iter().fold(key, |key, step| SigningKey(key.sign(step)));
-        Ok((key, policies))
+        Ok((SigningKey::of(&secret, scope), policies))
     }
 
     async fn signing_key(

@@ -80,6 +80,7 @@ use masters::Masters;
 use metrics::Metrics;
 use service::Service;
 use settings::Settings;
+pub use signature::sign;
 use webhooks::Webhooks;
 
 /// Whether a text is a policy that a user can have.

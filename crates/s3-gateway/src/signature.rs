@@ -312,6 +312,41 @@ pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Opt
     }
 }
 
+/// Signs a request with all its headers, but not its body, as a client does with version 4.
+///
+/// # Errors
+/// Access key or region cannot stand in a header.
+pub fn sign(
+    parts: &mut Parts,
+    id: &str,
+    secret: &str,
+    region: &str,
+) -> Result<(), http::header::InvalidHeaderValue> {
+    const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+    let now = Utc::now();
+    let time = now.format(TIME).to_string();
+    let scope = Scope {
+        day: now.format("%Y%m%d").to_string(),
+        region: region.to_owned(),
+        service: "s3".to_owned(),
+    };
+    parts.headers.insert("x-amz-date", time.parse()?);
+    parts.headers.insert("x-amz-content-sha256", PAYLOAD.parse()?);
+    let mut names: Vec<&str> = parts.headers.keys().map(|name| name.as_str()).collect();
+    names.sort_unstable();
+    let names = names.join(";");
+    let signature = hex::encode(
+        crate::keys::SigningKey::of(secret, &scope)
+            .sign(&text_of(parts, &time, &scope, &names, PAYLOAD)),
+    );
+    let given = format!(
+        "{ALGORITHM} Credential={id}/{}, SignedHeaders={names}, Signature={signature}",
+        scope.text()
+    );
+    parts.headers.insert(http::header::AUTHORIZATION, given.parse()?);
+    Ok(())
+}
+
 /// What a form is signed for: its policy, as it came.
 pub fn of_form(get: impl Fn(&str) -> Option<String>) -> Option<Signed> {
     let text = get("policy")?;
@@ -404,7 +439,9 @@ mod tests {
             .header("authorization", "AWS AKIAIOSFODNN7EXAMPLE:qgk2+6Sv9/oM7G3qLEjTH1a1l1g=");
         let parts = request.body(()).unwrap().into_parts().0;
         let domains = ["us-west-1.s3.amazonaws.com".to_owned()];
-        let signed = of(&parts, &domains, now()).unwrap().unwrap();
+        assert!(of(&parts, &domains, now()).is_err(), "it is too old by now");
+        let signed =
+            of(&parts, &domains, "2007-03-27T19:40:00Z".parse().unwrap()).unwrap().unwrap();
         assert_eq!(
             signed.text,
             "GET\n\n\nTue, 27 Mar 2007 19:36:42 +0000\nx-amz-meta-a:1\nx-amz-meta-b:2\n\

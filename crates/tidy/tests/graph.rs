@@ -171,6 +171,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
         ],
     ),
+    ("s3-import", &["s3-gateway", "ozone-config", "ozone-http"]),
     (
         "s3-gateway",
         &[
@@ -231,6 +232,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-http",
             "freon",
             "hadoop-auth",
+            "s3-import",
             "s3-gateway",
             "om",
             "scm",

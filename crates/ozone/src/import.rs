@@ -1,0 +1,78 @@
+//! `ozone import`: a bucket of another S3 store, through the gateway.
+
+use clap::Args;
+use indicatif::ProgressBar;
+use s3_import::{Credentials, Import, Store, Tally};
+
+use crate::cli::GlobalArgs;
+use crate::failure::Failure;
+use crate::output::tell;
+use crate::sh::Session;
+
+const KEYS: &str = "Keys come from the environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the target, with \
+    AWS_SESSION_TOKEN and AWS_REGION if needed; the same with SOURCE_ in front for the source. Run it again to go on.";
+
+/// `ozone import`.
+#[derive(Args, Debug)]
+#[command(after_help = KEYS)]
+pub struct ImportArgs {
+    /// The bucket to read, e.g. https://minio.example.com:9000/photos
+    source: String,
+    /// The bucket to write, e.g. http://127.0.0.1:9878/photos; it is made if need be
+    target: String,
+    /// Only keys whose names begin so
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Keys at once
+    #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=512))]
+    parallel: u16,
+}
+
+fn credentials(front: &str) -> Result<Credentials, Failure> {
+    let get = |name: &str| {
+        std::env::var(format!("{front}AWS_{name}"))
+            .ok()
+            .map(|text| text.trim().to_owned())
+            .filter(|text| !text.is_empty())
+    };
+    let needed = |name| {
+        get(name).ok_or_else(|| Failure::usage(format!("{front}AWS_{name} is not set. {KEYS}")))
+    };
+    Ok(Credentials {
+        id: needed("ACCESS_KEY_ID")?,
+        secret: needed("SECRET_ACCESS_KEY")?,
+        token: get("SESSION_TOKEN"),
+        region: get("REGION").unwrap_or_else(|| "us-east-1".to_owned()),
+    })
+}
+
+fn line(Tally { copied, bytes, present, failed }: &Tally) -> String {
+    format!("{copied} copied ({bytes} bytes), {present} there already, {failed} failed")
+}
+
+/// Runs `ozone import …`.
+///
+/// # Errors
+/// What to print, and the exit code.
+pub fn run(global: &GlobalArgs, args: ImportArgs) -> Result<(), Failure> {
+    let session = Session::new(global.configuration()?, global.verbose);
+    let failed = |error: anyhow::Error| Failure::new(format!("{error:#}"));
+    let import = Import {
+        source: Store::new(&session.conf, &args.source, credentials("SOURCE_")?).map_err(failed)?,
+        target: Store::new(&session.conf, &args.target, credentials("")?).map_err(failed)?,
+        prefix: args.prefix,
+        parallel: args.parallel.into(),
+    };
+    let spinner = ProgressBar::new_spinner();
+    let report = |tally: &Tally, error: Option<anyhow::Error>| {
+        spinner.set_message(line(tally));
+        if let Some(error) = error {
+            spinner.suspend(|| tell!("{error:#}"));
+        }
+    };
+    let tally =
+        session.block_on_transfer(async { Box::pin(import.run(report)).await.map_err(failed) })?;
+    spinner.finish_and_clear();
+    session.print(&line(&tally))?;
+    if tally.failed == 0 { Ok(()) } else { Err(Failure::Said) }
+}
