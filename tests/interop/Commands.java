@@ -26,6 +26,7 @@ public final class Commands {
   private static final Map<String, String> CLASSES = Map.of(
       "sh", "org.apache.hadoop.ozone.shell.OzoneShell",
       "s3", "org.apache.hadoop.ozone.shell.s3.S3Shell",
+      "tenant", "org.apache.hadoop.ozone.shell.tenant.TenantShell",
       "admin", "org.apache.hadoop.ozone.admin.OzoneAdmin",
       "debug", "org.apache.hadoop.ozone.debug.OzoneDebug",
       "getconf", "org.apache.hadoop.ozone.conf.OzoneGetConf");

@@ -142,11 +142,11 @@ def own_step(step, work):
     return ""
 
 
-def replay(*transcripts):
+def replay(*transcripts, settings=None):
     """The case of some transcripts, one after the other on one cluster."""
 
     def case(setting):
-        with setting.cluster() as cluster:
+        with setting.cluster(settings) as cluster:
             for name in transcripts:
                 replay_one(setting, cluster, name)
 
@@ -464,6 +464,23 @@ SERVICES = [
 ]
 
 
+def streams(setting):
+    """Keys that the Java client writes with Ratis streaming come back: along a chain of datanodes, and from the first to both others."""
+    settings = {"hdds.container.ratis.datastream.enabled": "true", "ozone.scm.block.size": "32MB"}
+    with setting.cluster(settings) as cluster, setting.client(cluster) as client:
+        await_ready(setting, cluster, client)
+        setting.must(client, "sh volume create streams")
+        setting.must(client, "sh bucket create streams/keys")
+        for size, copies, is_chain in ((5 * MIB + 1, "ONE", "true"), (16 * MIB, "THREE", "false"), (70 * MIB + 3, "THREE", "true")):
+            name = f"streamed-{size}"
+            random_file(client.work / name, size)
+            options = f"-D ozone.client.datastream.pipeline.mode={is_chain} --verbose"
+            told = setting.must(client, f"sh {options} key put --stream -t RATIS -r {copies} streams/keys/{name} {name}")
+            setting.report.check(f"{name} is streamed", "API: streaming" in told, told)
+            setting.must(client, f"sh key get streams/keys/{name} {name}.back")
+            setting.report.check(f"{name} comes back", (client.work / name).read_bytes() == (client.work / f"{name}.back").read_bytes())
+
+
 def services(setting):
     """Our daemons under service ids: one SCM of a service, two Ozone Managers of two services; `ozone admin om`."""
     with started(Services(setting.ozone, setting.root / "cluster", {})) as cluster, setting.client(cluster) as client:
@@ -572,10 +589,12 @@ CASES = (
         "checksums": checksums,
         "law": law,
         "beyond": beyond,
+        "tenant": replay("tenant", settings={"ozone.om.multitenancy.enabled": "true", "ozone.om.tenant.dev.skip.ranger": "true"}),
+        "streams": streams,
     }
 )
 # These judge by a Java tool, whichever client does the rest.
-NEEDS_JAVA = {"freon", "both-freons", "listing", "disk", "endpoints", "checksums", "law"}
+NEEDS_JAVA = {"streams", "freon", "both-freons", "listing", "disk", "endpoints", "checksums", "law"}
 
 
 # These judge our own commands.

@@ -22,6 +22,8 @@ from dataclasses import dataclass, field
 # A warning of a client's own logging, and the stack trace below it: not the command's words, and different in every client.
 LOG_LINE = re.compile(r"^\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]\d+Z? +(TRACE|DEBUG|INFO|WARN|ERROR|FATAL) ")
 STACK_LINE = re.compile(r"^(\s+at |Caused by: |\s+\.\.\. \d+ more)")
+# What our commands add with `--verbose`.
+TRACE_LINE = re.compile(r"^trace [0-9a-f]{32}$")
 
 MASKS = [
     (re.compile(r"\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z?"), "<time>"),
@@ -31,6 +33,9 @@ MASKS = [
     (re.compile(r"\b\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)?\b"), "<time>"),
     (re.compile(r"file:/\S*/work\b"), "file:<work>"),
     (re.compile(r"(?<=[ `])/\S*/work\b"), "<work>"),
+    (re.compile(r"(?<=AWS_SECRET_ACCESS_KEY=')[0-9a-f]{64}"), "<secret>"),
+    # Java's `tenant delete` prints the marks of its line ends.
+    (re.compile(r"(?<=To delete it, run)%n(.*)%n$"), r"\1"),
     # What the trash puts behind a name that is taken.
     (re.compile(r"(?<=[a-z])1\d{12}\b"), "<now>"),
     # Java looks for the name of an address, and what it finds depends on the machine.
@@ -113,7 +118,7 @@ def mask(text, names):
     lines, in_log = [], False
     for line in ACL_FIELDS.sub(r"\1\3,\n\1\2", text).splitlines():
         in_log = bool(LOG_LINE.match(line)) or in_log and bool(STACK_LINE.match(line))
-        if in_log:
+        if in_log or TRACE_LINE.match(line):
             continue
         if line.startswith("Usage: "):  # also what follows the first line of a wrong `fs` command
             # Help is each client's own wording, and the rest of what it prints.

@@ -164,6 +164,16 @@ fn check_reserved(
         let message = "Only Ozone admins are allowed to list open files.";
         return Err(Failure::new(Status::PermissionDenied, message));
     }
+    // Behind such a link, the administrators of the tenant would have the rights of any user that they assign.
+    if let Some(link) = request.create_bucket_request.as_ref().map(|body| &body.bucket_info)
+        && link.source_volume.as_ref().is_some_and(|source| *source != link.volume_name)
+        && ns.volume(&link.volume_name)?.ref_count() > 0
+    {
+        return Err(Failure::new(
+            Status::PermissionDenied,
+            "Only Ozone admins are allowed to link buckets into a tenant.",
+        ));
+    }
     let args = request.set_bucket_property_request.as_ref().and_then(|b| b.bucket_args.as_ref());
     if let Some(args) = args.filter(|args| args.owner_name.is_none()) {
         let bucket = ns.bucket_row(&args.volume_name, &args.bucket_name)?;

@@ -81,7 +81,7 @@ async fn delete(session: &Session, client: &OzoneClient, tenant: &str) -> Result
     let left = client.delete_tenant(tenant).await?;
     let (volume, uses) = (left.volume_name(), left.vol_ref_count());
     let advice = match uses {
-        0 => format!("To delete it, run\n    ozone sh volume delete {volume}"),
+        0 => format!("To delete it, run    ozone sh volume delete {volume}"),
         _ => {
             format!("And it is still referenced by some other Ozone features (refCount is {uses}).")
         }
