@@ -98,7 +98,7 @@ pub fn certificates(data: &[u8]) {
     let authority = AUTHORITY.get_or_init(|| {
         let key = KeyPair::generate(BITS).expect("a key");
         let life = Duration::from_secs(86_400);
-        Authority::root(key, "localhost", &[], "scm", "CID-1", life).expect("a root")
+        Authority::root((key, 1), "localhost", &[], "scm", "CID-1", life).expect("a root")
     });
     let text = String::from_utf8_lossy(data);
     for certificate in from_pem(&text).unwrap_or_default() {

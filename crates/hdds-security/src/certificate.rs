@@ -81,6 +81,12 @@ pub fn about(certificate: &CertificateDer<'_>) -> Result<About, CertificateError
     })
 }
 
+/// When the first of these certificates ends, in milliseconds since 1970; 0 if there is none, or one cannot be read.
+pub fn first_end(certificates: &[CertificateDer<'_>]) -> u64 {
+    let seconds = certificates.iter().map(|one| about(one).map_or(0, |about| about.ends)).min();
+    u64::try_from(seconds.unwrap_or(0)).unwrap_or(0).saturating_mul(1000)
+}
+
 /// As text: one PEM block each, an empty line between them, as Java writes chains.
 pub fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
     use base64::Engine as _;

@@ -33,3 +33,54 @@ impl KeyRotation {
 pub fn is_certificate_due(ends: u64, now: u64, before: Duration) -> bool {
     ends.saturating_sub(now) <= ms(before)
 }
+
+/// Of the root certificate. Everybody trusts a new one before anything is signed by it:
+///
+/// ```text
+///  two grace periods before the end   announced; SCMs and daemons learn it with their next look
+///  some looks later                   SCMs sign by it
+///  one grace period before the end    daemons that still depend on the old one renew
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RootRotation {
+    /// `hdds.x509.renew.grace.duration`.
+    pub grace: Duration,
+    /// `hdds.x509.rootca.certificate.polling.interval`.
+    pub poll: Duration,
+}
+
+/// How far the news of a root has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Announcement {
+    /// When it was made.
+    pub at: u64,
+    /// SCMs that trust it.
+    pub trusting: usize,
+    /// All SCMs.
+    pub members: usize,
+}
+
+impl RootRotation {
+    /// How often SCMs and daemons ask for roots.
+    pub fn look(&self) -> Duration {
+        self.poll.min(self.grace / 12).max(Duration::from_secs(1))
+    }
+
+    /// Whether the certificates of an SCM, the first of which `ends` then, need successors.
+    pub fn is_due(&self, ends: u64, now: u64) -> bool {
+        is_certificate_due(ends, now, self.grace.saturating_mul(2))
+    }
+
+    /// Whether the new root may sign. SCMs that are away are waited for as long as there is time, a majority always.
+    pub fn may_sign(&self, news: Announcement, ends: u64, now: u64) -> bool {
+        let is_late = is_certificate_due(ends, now, self.grace.saturating_add(self.grace / 4));
+        let needed = if is_late { news.members / 2 + 1 } else { news.members };
+        now.saturating_sub(news.at) >= 4 * ms(self.look()) && news.trusting >= needed
+    }
+
+    /// Whether a daemon renews because of those who signed for it, the first of whom `ends` then. That helps only if there
+    /// is a root which lasts longer.
+    pub fn is_outlived(&self, ends: u64, last_root_ends: u64, now: u64) -> bool {
+        ends <= now || (is_certificate_due(ends, now, self.grace) && last_root_ends > ends)
+    }
+}

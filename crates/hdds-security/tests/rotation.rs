@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hdds_security::rotation::{KeyRotation, is_certificate_due};
+use hdds_security::rotation::{Announcement, KeyRotation, RootRotation, is_certificate_due};
 use hdds_security::{SecretKey, SecretKeys};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -102,4 +102,58 @@ fn a_certificate_is_renewed_in_time_although_its_signer_is_away_for_weeks() {
         }
         assert!((18..=25).contains(&renewed), "seed {seed}: {renewed}");
     }
+}
+
+const ROOTS: RootRotation =
+    RootRotation { grace: Duration::from_millis(28 * DAY), poll: Duration::from_millis(2 * HOUR) };
+
+/// Roots are named by their ends.
+#[derive(Clone, Copy)]
+struct Daemon {
+    signed_by: u64,
+    trusts_up_to: u64,
+    ends: u64,
+}
+
+#[test]
+fn daemons_trust_each_other_through_twenty_years_of_new_roots() {
+    let life = 1865 * DAY;
+    for seed in 0..20 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let (mut signing, mut announced) = (life, None::<u64>);
+        let mut daemon = || Daemon {
+            signed_by: life,
+            trusts_up_to: life,
+            ends: random.random_range(DAY..365 * DAY),
+        };
+        let mut daemons: [Daemon; 8] = std::array::from_fn(|_| daemon());
+        for hour in 0..20 * 365 * 24 {
+            let now = hour * HOUR;
+            if ROOTS.is_due(signing, now) {
+                let at = *announced.get_or_insert(now);
+                // With every second seed, one SCM of three never answers.
+                let news = Announcement { at, trusting: 2 + seed as usize % 2, members: 3 };
+                if ROOTS.may_sign(news, signing, now) {
+                    (signing, announced) = (at + life, None);
+                }
+            }
+            for daemon in daemons.iter_mut().skip(hour as usize % 2).step_by(2) {
+                daemon.trusts_up_to = announced.map_or(signing, |at| at + life);
+                if is_certificate_due(daemon.ends, now, ROOTS.grace)
+                    || ROOTS.is_outlived(daemon.signed_by, daemon.trusts_up_to, now)
+                {
+                    (daemon.signed_by, daemon.ends) = (signing, now + 365 * DAY);
+                }
+            }
+            let is_sound =
+                |daemon: &Daemon| now < daemon.signed_by && signing <= daemon.trusts_up_to;
+            assert!(daemons.iter().all(is_sound), "seed {seed}: day {}", now / DAY);
+        }
+    }
+}
+
+#[test]
+fn a_root_that_most_scms_do_not_trust_signs_nothing() {
+    let news = Announcement { at: 0, trusting: 1, members: 3 };
+    assert!(!ROOTS.may_sign(news, 56 * DAY, 55 * DAY));
 }

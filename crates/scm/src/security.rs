@@ -1,32 +1,28 @@
 //! What an SCM has in a secure cluster: it signs certificates, and makes the keys of tokens.
 //!
-//! ```text
-//!  scm/ca       the root's key, on the SCM that began the cluster
-//!  scm/sub-ca   the key with which this SCM signs for Ozone Managers and datanodes
-//!  scm/keys     secret keys, the same on all SCMs: the log brings them
-//! ```
+//! The secret keys in `scm/keys` are the same on all SCMs: the log brings them.
 
-use std::collections::BTreeMap;
+mod root_rotation;
+mod signers;
+
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
 use hadoop_auth::{NameRules, ServicePrincipal};
 use hadoop_rpc::class;
 use hadoop_rpc::server::{CallContext, RpcError};
-use hdds_client::addresses::ScmPort;
+
 use hdds_client::security::{ScmSecurityClient, SecuritySettings, Service as Daemon};
 use hdds_proto::block::Type as BlockType;
 use hdds_proto::common::TokenProto;
 use hdds_proto::container::Type;
-use hdds_proto::hdds::ScmNodeDetailsProto;
-use hdds_security::certificate::{Authority, Files, Role, Store, Subject, own_names, request};
+
 use hdds_security::{SecretKey, SecretKeys, read_secret_keys, token, write_secret_keys};
 use hdds_types::ContainerId;
 use ozone_config::Configuration;
-use ozone_daemon::{directories, properties};
+use ozone_daemon::directories;
 use ozone_transport::Credentials;
 use parking_lot::Mutex;
 use scm_core::Identity;
@@ -35,14 +31,8 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::wall_now;
 use crate::rpc::Service;
 use crate::settings::ScmSettings;
+use signers::{Own, Signers, serial};
 
-/// Number of the certificate in `VERSION`.
-const SERIAL: &str = "scmCertSerialId";
-/// Numbers of the first two certificates of a cluster.
-const ROOT_SERIAL: u64 = 1;
-const FIRST_SERIAL: u64 = 2;
-/// Java looks for the own certificate under this name, too.
-const CERTIFICATE: &str = "certificate";
 /// Pause between tries while the root cannot be asked.
 const PAUSE: Duration = Duration::from_secs(2);
 
@@ -177,22 +167,8 @@ pub struct Security {
     admins: Vec<String>,
     /// Full name of the SCM.
     principal: String,
-    /// TLS of the ports for other SCMs.
-    pub credentials: Credentials,
-    /// Signs for others.
-    pub authority: Authority,
-    /// Signs for SCMs; where the cluster began.
-    pub root: Option<Authority>,
-    /// Under which these stand in the tables.
-    pub serial: u64,
-}
-
-/// What this SCM is, for its certificates.
-struct Own<'a> {
-    conf: &'a Configuration,
-    settings: &'a SecuritySettings,
-    host: &'a str,
-    identity: &'a Identity,
+    pub signers: Signers,
+    rotates_root: bool,
 }
 
 impl Security {
@@ -205,20 +181,8 @@ impl Security {
         version_file: &Path,
     ) -> anyhow::Result<Option<Arc<Self>>> {
         let Some(settings) = SecuritySettings::read(conf)? else { return Ok(None) };
-        let own = Own { conf, settings: &settings, host: &scm.host, identity };
-        let files = Files::read(conf)?;
-        let folder = folder(conf)?;
-        let root = if is_first { Some(own.root(&folder, &files)?) } else { None };
-        let mut pairs = properties::read(version_file)?.unwrap_or_default();
-        let store = Store::new(&folder.join("sub-ca"), files);
-        let (authority, serial) = own.sub(&store, root.as_ref(), scm, &mut pairs).await?;
-        if pairs.get(SERIAL) != Some(&serial) {
-            pairs.insert(SERIAL.to_owned(), serial.clone());
-            properties::write(version_file, &pairs)?;
-        }
-        let credentials = Credentials::default();
-        let roots = store.roots()?;
-        Store::show(&credentials, authority.key(), authority.chain(), &roots)?;
+        let own = Own::read(conf, settings.clone(), scm, identity, version_file)?;
+        let signers = Signers::open(own, is_first).await?;
         let mut admins = conf.list("ozone.administrators")?;
         let (principal, _) = SecuritySettings::principal(conf, Daemon::Scm, &scm.host)?;
         admins.push(NameRules::read(conf)?.short(&principal)?);
@@ -226,10 +190,8 @@ impl Security {
             daemons: Daemons::read(conf)?,
             admins,
             principal,
-            credentials,
-            authority,
-            root,
-            serial: serial.parse().unwrap_or(FIRST_SERIAL),
+            signers,
+            rotates_root: root_rotation::is_enabled(conf)?,
             settings,
         })))
     }
@@ -279,93 +241,13 @@ impl Security {
 
     /// TLS of the Raft ring; `None` where there is none.
     pub fn tls(&self) -> Option<Credentials> {
-        self.settings.tls.then(|| self.credentials.clone())
+        self.settings.tls.then(|| self.signers.credentials.clone())
     }
 }
 
-impl Own<'_> {
-    fn root(&self, folder: &Path, files: &Files) -> anyhow::Result<Authority> {
-        let Identity { scm_id, cluster_id, .. } = self.identity;
-        let store = Store::new(&folder.join("ca"), files.clone());
-        let key = store.key()?;
-        match (key, store.chain(CERTIFICATE)?) {
-            (Some(key), Some(chain)) => Ok(Authority::new(key, chain, scm_id, cluster_id)),
-            (None, None) => {
-                let key = store.key_or_new(self.settings.key_bits)?;
-                let names = own_names(self.host);
-                let life = self.settings.authority_life;
-                let host = ozone_daemon::host_name();
-                let root = Authority::root(key, &host, &names, scm_id, cluster_id, life)?;
-                store.write(CERTIFICATE, root.chain())?;
-                tracing::info!("this cluster has a root certificate now");
-                Ok(root)
-            }
-            (key, _) => bail!(
-                "{} has no {} of the cluster's root any more: restore it from a copy",
-                folder.join("ca").display(),
-                if key.is_some() { "certificate" } else { "private key" }
-            ),
-        }
-    }
-
-    /// The key with which this SCM signs, and the number of its certificate.
-    async fn sub(
-        &self,
-        store: &Store,
-        root: Option<&Authority>,
-        scm: &ScmSettings,
-        pairs: &mut BTreeMap<String, String>,
-    ) -> anyhow::Result<(Authority, String)> {
-        let Identity { scm_id, cluster_id, .. } = self.identity;
-        let key = store.key_or_new(self.settings.key_bits)?;
-        if let Some(serial) = pairs.get(SERIAL)
-            && let Some(chain) = store.chain(serial)?
-        {
-            return Ok((Authority::new(key, chain, scm_id, cluster_id), serial.clone()));
-        }
-        let subject = Subject {
-            common_name: format!("scm-sub@{}", self.host),
-            scm_id: Some(scm_id.clone()),
-            cluster_id: Some(cluster_id.clone()),
-        };
-        let csr = request(&key, &subject, &own_names(self.host), true)?;
-        let SecuritySettings { key_bits, authority_life, .. } = *self.settings;
-        let chain = match root {
-            Some(root) => root.sign(&csr, FIRST_SERIAL, Role::Scm, key_bits, authority_life)?,
-            None => self.ask_root(scm, csr).await?,
-        };
-        let serial = store.keep(&chain)?;
-        store.write(CERTIFICATE, &chain)?;
-        Ok((Authority::new(key, chain, scm_id, cluster_id), serial))
-    }
-
-    /// Has another SCM sign: only where the cluster began is the root.
-    async fn ask_root(
-        &self,
-        scm: &ScmSettings,
-        csr: String,
-    ) -> anyhow::Result<Vec<ozone_transport::rustls::pki_types::CertificateDer<'static>>> {
-        let details = ScmNodeDetailsProto {
-            scm_node_id: self.identity.scm_id.clone(),
-            cluster_id: self.identity.cluster_id.clone(),
-            host_name: self.host.to_owned(),
-        };
-        loop {
-            let others = scm.members.iter().filter(|member| member.node.node != scm.own.node.node);
-            let mut last = None;
-            for other in others {
-                let address = other.node.require(ScmPort::Security)?;
-                let client = ScmSecurityClient::of_node(self.conf, address, Daemon::Scm)?;
-                match client.for_scm(details.clone(), csr.clone()).await {
-                    Ok(chain) => return Ok(chain),
-                    Err(error) => last = Some(error),
-                }
-            }
-            let last = last.context("no other SCM is there to sign the certificate of this one")?;
-            tracing::warn!(error = %last, "no SCM signs the certificate of this one yet");
-            tokio::time::sleep(PAUSE).await;
-        }
-    }
+/// Gives the root certificate a successor in time, until `stop`.
+pub async fn renew(service: Service, security: Arc<Security>, stop: CancellationToken) {
+    stop.run_until_cancelled(root_rotation::run(&service, &security)).await;
 }
 
 /// Makes keys while this SCM leads, and writes down the certificates that it began with; as a follower it asks for keys that an
@@ -410,11 +292,12 @@ pub async fn run(
 
 async fn turn(service: &Service, security: &Security, missing: &Mutex<bool>) -> anyhow::Result<()> {
     if *missing.lock() {
-        let mut own = vec![(security.serial, &security.authority)];
-        own.extend(security.root.as_ref().map(|root| (ROOT_SERIAL, root)));
-        for (serial, authority) in own {
+        let keys = security.signers.keys();
+        for authority in std::iter::once(&keys.own).chain(keys.root.as_deref()) {
             let Some(certificate) = authority.chain().first() else { continue };
-            service.note_certificate(serial, certificate, hdds_proto::hdds::NodeType::Scm).await?;
+            service
+                .note_certificate(serial(certificate), certificate, hdds_proto::hdds::NodeType::Scm)
+                .await?;
         }
         *missing.lock() = false;
     }

@@ -178,6 +178,11 @@ impl Scm {
                     conf,
                     stop_services.clone(),
                 ));
+                tasks.spawn(security::renew(
+                    service.clone(),
+                    security.clone(),
+                    stop_services.clone(),
+                ));
                 let protocols = rpc::security::protocols(&service, &security, &machine);
                 Some(RpcServer::start(settings.security, limits.clone(), protocols).await?)
             }

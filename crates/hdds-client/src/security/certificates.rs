@@ -1,9 +1,7 @@
 //! The certificate of a daemon: found on its disk, asked for, renewed.
 
-use std::time::Duration;
-
 use hdds_proto::hdds::{DatanodeDetailsProto, OzoneManagerDetailsProto};
-use hdds_security::certificate::{self, KeyPair, Store, Subject, own_names};
+use hdds_security::certificate::{self, KeyPair, Store, Subject, first_end, own_names};
 use hdds_security::rotation::is_certificate_due;
 use ozone_transport::Credentials;
 use ozone_transport::rustls::pki_types::CertificateDer;
@@ -11,9 +9,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::secret_keys::now_ms;
 use super::{ScmSecurityClient, SecurityError, SecuritySettings};
-
-/// How often the end of the certificate is looked at, at most; and new roots.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2 * 3600);
 
 /// Who asks for a certificate.
 #[derive(Clone, Debug)]
@@ -79,8 +74,8 @@ pub async fn keep_certificate(
         }),
         None => None,
     };
-    if let Some(chain) = known.filter(|chain| !is_due(chain, holder.settings.renew_before)) {
-        let roots = holder.store.roots().unwrap_or_default();
+    let roots = holder.store.roots().unwrap_or_default();
+    if let Some(chain) = known.filter(|chain| !is_due(chain, &roots, &holder.settings)) {
         match Store::show(&holder.credentials, &key, &chain, &roots) {
             Ok(()) => return Ok(serial.unwrap_or_default().to_owned()),
             Err(error) => tracing::warn!(%error, "asking for another certificate"),
@@ -105,13 +100,16 @@ async fn ask(holder: &Holder, key: &KeyPair) -> Result<String, SecurityError> {
     Ok(serial)
 }
 
-/// Whether a certificate ends so soon that another one should be had.
-fn is_due(chain: &[CertificateDer<'_>], before: Duration) -> bool {
-    let Some(about) = chain.first().and_then(|own| certificate::about(own).ok()) else {
-        return true;
-    };
-    let ends = u64::try_from(about.ends).unwrap_or(0).saturating_mul(1000);
-    is_certificate_due(ends, now_ms(), before)
+/// Whether a certificate, or one that signed it, ends so soon that another one should be had.
+fn is_due(
+    chain: &[CertificateDer<'_>],
+    roots: &[CertificateDer<'_>],
+    settings: &SecuritySettings,
+) -> bool {
+    let own_ends = first_end(chain.get(..1).unwrap_or_default());
+    let last_root_ends = roots.chunks(1).map(first_end).max().unwrap_or(0);
+    is_certificate_due(own_ends, now_ms(), settings.renew_before)
+        || settings.root_rotation().is_outlived(first_end(chain), last_root_ends, now_ms())
 }
 
 /// Renews the certificate before its end, and learns new roots, until `stop`. `changed` is told each new number.
@@ -121,9 +119,12 @@ pub async fn renew_certificates(
     changed: impl Fn(&str) + Send,
     stop: CancellationToken,
 ) {
-    let interval = LOOK_INTERVAL.min(holder.settings.renew_before / 2).max(Duration::from_secs(1));
-    while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
-        match holder.scm.roots().await {
+    // The first look is at once: there may be a new root since this daemon last ran.
+    let mut looks = tokio::time::interval(holder.settings.root_rotation().look());
+    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    while stop.run_until_cancelled(looks.tick()).await.is_some() {
+        let Some(roots) = stop.run_until_cancelled(holder.scm.roots()).await else { return };
+        match roots {
             Ok(roots) => {
                 for root in roots {
                     if let Err(error) = holder.store.keep_root(&root) {

@@ -196,10 +196,37 @@ impl ScmSecurityClient {
     /// # Errors
     /// SCM refuses or does not answer.
     pub async fn roots(&self) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
+        self.ask_for_roots(false).await
+    }
+
+    /// Those that this SCM trusts, also as a follower.
+    ///
+    /// # Errors
+    /// It refuses or does not answer.
+    pub async fn own_roots(&self) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
+        self.ask_for_roots(true).await
+    }
+
+    /// The certificate by which the leader signs, and those above it.
+    ///
+    /// # Errors
+    /// SCM refuses or does not answer.
+    pub async fn signers(&self) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
+        let request = ScmSecurityRequest {
+            cmd_type: Type::GetCaCertificate.into(),
+            ..ScmSecurityRequest::default()
+        };
+        Self::chain(self.certificate(request).await?)
+    }
+
+    async fn ask_for_roots(
+        &self,
+        own: bool,
+    ) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
         let request = ScmSecurityRequest {
             cmd_type: Type::GetAllRootCaCertificates.into(),
             get_all_root_ca_certificates_request_proto: Some(
-                ScmGetAllRootCaCertificatesRequestProto {},
+                ScmGetAllRootCaCertificatesRequestProto { announced: Some(true), own: Some(own) },
             ),
             ..ScmSecurityRequest::default()
         };

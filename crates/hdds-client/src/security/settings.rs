@@ -9,7 +9,7 @@ use hadoop_auth::{
     Acceptor, LOGIN_KEYTAB, LOGIN_PRINCIPAL, Method, NameRules, Protection, ServicePrincipal,
 };
 use hadoop_rpc::sasl::{Policy, Rule, ServerSecurity, TokenPasswords};
-use hdds_security::rotation::KeyRotation;
+use hdds_security::rotation::{KeyRotation, RootRotation};
 use ozone_config::{ConfigError, Configuration, Unit};
 
 use super::SecurityError;
@@ -69,6 +69,8 @@ pub struct SecuritySettings {
     pub authority_life: Duration,
     /// `hdds.x509.renew.grace.duration`: a certificate is renewed so long before its end.
     pub renew_before: Duration,
+    /// `hdds.x509.rootca.certificate.polling.interval`, 2 hours.
+    pub root_poll: Duration,
     /// `hdds.secret.key.algorithm`.
     pub secret_algorithm: String,
     /// `hdds.secret.key.expiry.duration`, 9 days.
@@ -83,6 +85,11 @@ impl SecuritySettings {
     /// When the keys that sign tokens change.
     pub fn key_rotation(&self) -> KeyRotation {
         KeyRotation { interval: self.secret_rotation, check: self.secret_check }
+    }
+
+    /// When the root certificate changes.
+    pub fn root_rotation(&self) -> RootRotation {
+        RootRotation { grace: self.renew_before, poll: self.root_poll }
     }
 
     /// `None` for an open cluster (`ozone.security.enabled`).
@@ -139,6 +146,10 @@ impl SecuritySettings {
             certificate_life: iso("hdds.x509.default.duration", 365)?,
             authority_life: iso("hdds.x509.max.duration", 1865)?,
             renew_before,
+            root_poll: conf.iso_duration(
+                "hdds.x509.rootca.certificate.polling.interval",
+                Duration::from_secs(2 * 3600),
+            )?,
             secret_algorithm: conf.string("hdds.secret.key.algorithm", "HmacSHA256")?,
             secret_life: duration("hdds.secret.key.expiry.duration", 9)?,
             secret_rotation: duration("hdds.secret.key.rotate.duration", 1)?,

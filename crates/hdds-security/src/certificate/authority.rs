@@ -46,12 +46,12 @@ impl Authority {
         Self { key, chain, scm_id: scm_id.to_owned(), cluster_id: cluster_id.to_owned() }
     }
 
-    /// The root of a new cluster: signs itself.
+    /// A root of a cluster: signs itself.
     ///
     /// # Errors
     /// A host name that no certificate can have.
     pub fn root(
-        key: KeyPair,
+        (key, serial): (KeyPair, u64),
         host: &str,
         names: &[SanType],
         scm_id: &str,
@@ -63,7 +63,7 @@ impl Authority {
             scm_id: Some(scm_id.to_owned()),
             cluster_id: Some(cluster_id.to_owned()),
         };
-        let mut params = params(&subject, 1, names, life)?;
+        let mut params = params(&subject, serial, names, life)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let root = params.self_signed(key.signer())?;

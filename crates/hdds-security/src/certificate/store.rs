@@ -144,8 +144,11 @@ impl Store {
     /// # Errors
     /// The folder cannot be written.
     pub fn keep_root(&self, root: &CertificateDer<'static>) -> Result<(), CertificateError> {
-        self.make(&self.files.certificates)?;
-        self.write(&format!("ROOTCA-{}", about(root)?.serial), std::slice::from_ref(root))
+        let name = format!("ROOTCA-{}", about(root)?.serial);
+        if self.chain(&name).ok().flatten().is_some_and(|kept| kept.contains(root)) {
+            return Ok(());
+        }
+        self.write(&name, std::slice::from_ref(root))
     }
 
     /// Writes certificates under a name of its own.

@@ -16,7 +16,7 @@ fn subject(name: &str) -> Subject {
 }
 
 fn root() -> Authority {
-    Authority::root(key(), "host1", &own_names("host1"), "scm-1", "CID-1", DAY).unwrap()
+    Authority::root((key(), 1), "host1", &own_names("host1"), "scm-1", "CID-1", DAY).unwrap()
 }
 
 #[test]

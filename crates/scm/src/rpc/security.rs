@@ -19,7 +19,7 @@ use hdds_proto::security::{
     ScmGetAllRootCaCertificatesResponseProto, ScmGetCertResponseProto,
     ScmListCertificateResponseProto, ScmSecurityRequest, ScmSecurityResponse, Status, Type,
 };
-use hdds_security::certificate::{Authority, Role, about, to_pem};
+use hdds_security::certificate::{Role, about, to_pem};
 use ozone_db::Range;
 use ozone_transport::rustls::pki_types::CertificateDer;
 use prost::Message;
@@ -83,7 +83,7 @@ const TRIES_MAX: usize = 100;
 
 impl Service {
     /// The next number of a certificate.
-    async fn next_serial(&self) -> Result<u64, RpcError> {
+    pub(crate) async fn next_serial(&self) -> Result<u64, RpcError> {
         for _ in 0..TRIES_MAX {
             let expected = self.shared.read(|core| core.ledger.last_id(sequence::CERTIFICATE_ID));
             let name = sequence::CERTIFICATE_ID.to_owned();
@@ -132,8 +132,9 @@ impl Protocol for CertificateProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let request: ScmSecurityRequest = decode(request)?;
-        // The root is where the cluster began, whoever leads.
-        if request.cmd_type != i32::from(Type::GetScmCertificate) {
+        let is_about_this_one = request.cmd_type() == Type::GetAllRootCaCertificates
+            && request.get_all_root_ca_certificates_request_proto.is_some_and(|asked| asked.own());
+        if !is_about_this_one {
             self.service.require_leader(ScmPort::Security)?;
         }
         let mut response = ScmSecurityResponse {
@@ -161,7 +162,7 @@ impl CertificateProtocol {
         request: ScmSecurityRequest,
         response: &mut ScmSecurityResponse,
     ) -> Result<Result<(), Refused>, RpcError> {
-        let daemons = &self.security.daemons;
+        let (daemons, signers) = (&self.security.daemons, &self.security.signers);
         let kind = Type::try_from(request.cmd_type);
         let signed = match kind {
             Ok(Type::GetOmCertificate) => {
@@ -182,13 +183,14 @@ impl CertificateProtocol {
                 let asked = missing(request.get_certificate_request)?;
                 self.stored(&asked.cert_serial_id)
             }
-            Ok(Type::GetCaCertificate) => Ok(self.security.authority.chain().to_vec()),
+            Ok(Type::GetCaCertificate) => Ok(signers.keys().own.chain().to_vec()),
             Ok(Type::GetRootCaCertificate) => {
-                Ok(self.security.authority.chain().last().cloned().into_iter().collect())
+                Ok(signers.keys().own.chain().last().cloned().into_iter().collect())
             }
             Ok(Type::GetAllRootCaCertificates) => {
-                let roots = self.security.authority.chain().last().into_iter();
-                let roots = roots.map(|root| to_pem(std::slice::from_ref(root)));
+                let asked = request.get_all_root_ca_certificates_request_proto.unwrap_or_default();
+                let roots = signers.roots(asked.announced());
+                let roots = roots.chunks(1).map(to_pem);
                 response.all_root_ca_certificates_response_proto =
                     Some(ScmGetAllRootCaCertificatesResponseProto {
                         all_x509_root_ca_certificates: roots.collect(),
@@ -239,13 +241,14 @@ impl CertificateProtocol {
             let message = format!("{} is no daemon of this kind", context.principal);
             return Ok(Err((Status::UnableToIssueCertificate, message)));
         }
-        let (authority, role, life): (&Authority, _, _) = match (kind, &security.root) {
-            (NodeType::Scm, Some(root)) => (root, Role::Scm, security.settings.authority_life),
-            (NodeType::Scm, None) => {
-                let message = "Get SCM Certificate can be run only primary SCM".to_owned();
-                return Ok(Err((Status::NotAPrimaryScm, message)));
-            }
-            _ => (&security.authority, Role::Daemon, security.settings.certificate_life),
+        let keys = security.signers.keys();
+        let (authority, role, life) = match kind {
+            NodeType::Scm => (
+                keys.root.as_deref().unwrap_or(&keys.own),
+                Role::Scm,
+                security.settings.authority_life,
+            ),
+            _ => (&keys.own, Role::Daemon, security.settings.certificate_life),
         };
         let serial = self.service.next_serial().await?;
         let chain = match authority.sign(csr, serial, role, security.settings.key_bits, life) {

@@ -1,0 +1,158 @@
+//! A new root certificate for a cluster in use; [`RootRotation`](hdds_security::rotation::RootRotation) has the times.
+//!
+//! The leader makes a root, waits until the others trust it, and has it sign a new key of its own. A follower whose
+//! certificates are due has the leader sign. There is no step that all take together, and nothing to undo: after a crash
+//! or an election, the leader begins with another root. The key of such a root is never on a disk.
+
+use std::sync::Arc;
+
+use anyhow::ensure;
+use futures_util::future::join_all;
+use hdds_proto::hdds::NodeType;
+use hdds_security::certificate::{Authority, KeyPair, first_end};
+use hdds_security::rotation::Announcement;
+use ozone_config::Configuration;
+use tokio::time::timeout;
+
+use super::Security;
+use super::signers::{Signers, serial};
+use crate::clock::wall_now;
+use crate::rpc::Service;
+
+const ENABLED: &str = "hdds.x509.ca.rotation.enabled";
+const DAY_MS: u64 = 86_400_000;
+
+/// Whether roots are replaced. Without Kerberos no SCM is of Java Ozone, which could not follow.
+pub(super) fn is_enabled(conf: &Configuration) -> anyhow::Result<bool> {
+    Ok(conf.boolean(ENABLED, hadoop_auth::method(conf)? == hadoop_auth::Method::Keys)?)
+}
+
+struct Rotation<'a> {
+    service: &'a Service,
+    security: &'a Arc<Security>,
+    /// The root that this SCM has announced, and when.
+    announced: Option<(Arc<Authority>, u64)>,
+}
+
+/// Never ends.
+pub(super) async fn run(service: &Service, security: &Arc<Security>) {
+    let mut rotation = Rotation { service, security, announced: None };
+    let look = security.settings.root_rotation().look();
+    loop {
+        if let Err(error) = rotation.step().await {
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "the certificates of this SCM are not renewed yet"
+            );
+        }
+        tokio::time::sleep(look).await;
+    }
+}
+
+impl Rotation<'_> {
+    async fn step(&mut self) -> anyhow::Result<()> {
+        let (signers, times) = (&self.security.signers, self.security.settings.root_rotation());
+        if !signers.own.others.is_empty() {
+            match signers.own.leader.roots().await {
+                Ok(roots) => self.on_disk(move |signers| signers.trust(&roots)).await?,
+                Err(error) => tracing::debug!(%error, "the root certificates are not known anew"),
+            }
+        }
+        let ends = first_end(signers.keys().own.chain());
+        if !times.is_due(ends, wall_now()) {
+            self.announced = None;
+            return Ok(());
+        }
+        let days = ends.saturating_sub(wall_now()) / DAY_MS;
+        ensure!(
+            self.security.rotates_root,
+            "they end in {days} days, and all TLS of the cluster with them: set {ENABLED} to true"
+        );
+        let new_ends =
+            wall_now().saturating_add(self.security.settings.authority_life.as_millis() as u64);
+        ensure!(
+            !times.is_due(new_ends, wall_now()),
+            "hdds.x509.max.duration has to be more than twice hdds.x509.renew.grace.duration"
+        );
+        if self.service.shared.read(|core| core.leader_term.is_some()) {
+            self.lead(ends).await
+        } else {
+            self.follow().await
+        }
+    }
+
+    async fn lead(&mut self, ends: u64) -> anyhow::Result<()> {
+        let Some((root, at)) = self.announced.clone() else { return self.announce().await };
+        let (own, times) = (&self.security.signers.own, self.security.settings.root_rotation());
+        let mut questions = Vec::new();
+        for (_, other) in &own.others {
+            questions.push(timeout(times.look().min(5 * super::PAUSE), other.own_roots()));
+        }
+        let mut lacking = Vec::new();
+        for (roots, (address, _)) in join_all(questions).await.into_iter().zip(&own.others) {
+            if !matches!(roots, Ok(Ok(roots)) if root.chain().iter().all(|new| roots.contains(new)))
+            {
+                lacking.push(address.as_str());
+            }
+        }
+        let members = own.others.len() + 1;
+        if !times.may_sign(
+            Announcement { at, trusting: members - lacking.len(), members },
+            ends,
+            wall_now(),
+        ) {
+            ensure!(
+                lacking.is_empty(),
+                "the new root is not trusted yet at {}: away, or of Java Ozone",
+                lacking.join(", ")
+            );
+            return Ok(());
+        }
+        let key = self.on_disk(Signers::next_key).await?;
+        let chain = own.sign(&root, &key, self.service.next_serial().await?)?;
+        for certificate in &chain {
+            self.service.note_certificate(serial(certificate), certificate, NodeType::Scm).await?;
+        }
+        self.on_disk(move |signers| signers.replace(key, chain, Some(root))).await?;
+        tracing::info!("this SCM signs by the new root certificate");
+        Ok(())
+    }
+
+    async fn announce(&mut self) -> anyhow::Result<()> {
+        let serial = self.service.next_serial().await?;
+        let made = self.on_disk(move |signers| {
+            let root =
+                signers.own.root(KeyPair::generate(signers.own.settings.key_bits)?, serial)?;
+            signers.trust(root.chain())?;
+            Ok(root)
+        });
+        self.announced = Some((Arc::new(made.await?), wall_now()));
+        tracing::info!(serial, "a new root certificate is announced");
+        Ok(())
+    }
+
+    async fn follow(&self) -> anyhow::Result<()> {
+        let own = &self.security.signers.own;
+        if own.others.is_empty()
+            || own
+                .settings
+                .root_rotation()
+                .is_due(first_end(&own.leader.signers().await?), wall_now())
+        {
+            return Ok(());
+        }
+        let key = self.on_disk(Signers::next_key).await?;
+        let chain = own.leader.for_scm(own.details.clone(), own.request(&key)?).await?;
+        self.on_disk(move |signers| signers.replace(key, chain, None)).await?;
+        tracing::info!("the leader signed a new certificate of this SCM");
+        Ok(())
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Signers) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let security = self.security.clone();
+        tokio::task::spawn_blocking(move || work(&security.signers)).await?
+    }
+}

@@ -1,0 +1,286 @@
+//! The keys by which an SCM signs certificates, and the roots that it trusts: made, found on its disk, replaced.
+//!
+//! ```text
+//!  scm/ca       the key of the first root, on the SCM that began the cluster
+//!  scm/sub-ca   the key with which this SCM signs for Ozone Managers and datanodes
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use hdds_client::addresses::ScmPort;
+use hdds_client::security::{ScmSecurityClient, SecuritySettings, Service as Daemon};
+use hdds_proto::hdds::ScmNodeDetailsProto;
+use hdds_security::certificate::{
+    Authority, Files, KeyPair, Role, Store, Subject, about, first_end, own_names, request,
+};
+use ozone_config::Configuration;
+use ozone_daemon::exchange::{Exchanged, exchange, recover, remove_directory, sync_directory};
+use ozone_daemon::properties;
+use ozone_transport::Credentials;
+use ozone_transport::rustls::pki_types::CertificateDer;
+use parking_lot::RwLock;
+use scm_core::Identity;
+
+use super::{PAUSE, folder};
+use crate::clock::wall_now;
+use crate::settings::ScmSettings;
+
+/// Number of the certificate in `VERSION`.
+const SERIAL: &str = "scmCertSerialId";
+/// Numbers of the first two certificates of a cluster.
+const ROOT_SERIAL: u64 = 1;
+const FIRST_SERIAL: u64 = 2;
+/// Java looks for the own certificate under this name, too.
+const CERTIFICATE: &str = "certificate";
+const IN_USE: &str = "sub-ca";
+/// Java, too, takes a folder of this name for one that was not finished.
+const NEXT: &str = "sub-ca-next-progress";
+
+/// A certificate first, those that signed it behind it.
+pub type Chain = Vec<CertificateDer<'static>>;
+
+/// The number of a certificate; 0 for one from elsewhere that has a longer one.
+pub fn serial(certificate: &CertificateDer<'_>) -> u64 {
+    about(certificate).ok().and_then(|about| about.serial.parse().ok()).unwrap_or(0)
+}
+
+/// The keys of the moment.
+pub struct Keys {
+    /// Signs for others.
+    pub own: Authority,
+    /// Signs for SCMs, on the one that made it.
+    pub root: Option<Arc<Authority>>,
+}
+
+/// What this SCM is, for its certificates.
+pub(super) struct Own {
+    pub settings: SecuritySettings,
+    pub details: ScmNodeDetailsProto,
+    /// The other SCMs, each with its address.
+    pub others: Vec<(String, ScmSecurityClient)>,
+    /// Whichever SCM leads.
+    pub leader: ScmSecurityClient,
+    folder: PathBuf,
+    files: Files,
+    version_file: PathBuf,
+}
+
+/// Of one SCM.
+pub struct Signers {
+    pub(super) own: Own,
+    /// TLS of the ports for other SCMs.
+    pub credentials: Credentials,
+    keys: RwLock<Arc<Keys>>,
+    roots: RwLock<Chain>,
+}
+
+impl Signers {
+    /// Gets keys and certificates if there are none yet: from the root, which a new cluster gets first.
+    pub(super) async fn open(own: Own, is_first: bool) -> anyhow::Result<Self> {
+        recover(&own.folder.join(IN_USE))?;
+        let root = if is_first { Some(own.first_root()?) } else { None };
+        let authority = own.sub(root.as_ref()).await?;
+        let root =
+            root.filter(|root| root.chain().last() == authority.chain().last()).map(Arc::new);
+        let mut roots = own.store(IN_USE).roots()?;
+        roots.extend(authority.chain().last().cloned());
+        let keys = RwLock::new(Arc::new(Keys { own: authority, root }));
+        let signers =
+            Self { own, credentials: Credentials::default(), keys, roots: RwLock::default() };
+        signers.trust(&roots)?;
+        signers.note_serial()?;
+        Ok(signers)
+    }
+
+    /// The keys of the moment.
+    pub fn keys(&self) -> Arc<Keys> {
+        self.keys.read().clone()
+    }
+
+    /// The roots that have not run out; with `announced`, also those that are newer than the one in use.
+    pub fn roots(&self, announced: bool) -> Chain {
+        let keys = self.keys();
+        let in_use = keys.own.chain().last();
+        let newest = if announced { u64::MAX } else { in_use.map_or(0, serial) };
+        let mut roots = self.roots.read().clone();
+        roots.retain(|root| {
+            Some(root) == in_use
+                || (serial(root) <= newest && first_end(std::slice::from_ref(root)) > wall_now())
+        });
+        roots
+    }
+
+    /// Trusts these roots, too, from now on.
+    pub(super) fn trust(&self, more: &[CertificateDer<'static>]) -> anyhow::Result<()> {
+        for root in more {
+            if !self.roots.read().contains(root) {
+                self.own.store(IN_USE).keep_root(root)?;
+                self.roots.write().push(root.clone());
+            }
+        }
+        let keys = self.keys();
+        Ok(Store::show(&self.credentials, keys.own.key(), keys.own.chain(), &self.roots(true))?)
+    }
+
+    /// A new key beside the one in use. Computes.
+    pub(super) fn next_key(&self) -> anyhow::Result<KeyPair> {
+        remove_directory(&self.own.folder.join(NEXT))?;
+        Ok(self.own.store(NEXT).key_or_new(self.own.settings.key_bits)?)
+    }
+
+    /// Signs by [`Self::next_key`] from now on, which has this certificate.
+    pub(super) fn replace(
+        &self,
+        key: KeyPair,
+        chain: Chain,
+        root: Option<Arc<Authority>>,
+    ) -> anyhow::Result<()> {
+        let (next, folder) = (self.own.store(NEXT), &self.own.folder);
+        self.trust(chain.last().cloned().as_slice())?;
+        next.keep(&chain)?;
+        next.write(CERTIFICATE, &chain)?;
+        self.roots(true).iter().try_for_each(|root| next.keep_root(root))?;
+        sync_directory(&folder.join(NEXT))?;
+        if let Exchanged::Old((), error) =
+            exchange(&folder.join(IN_USE), &folder.join(NEXT), || Ok(()))?
+        {
+            return Err(error);
+        }
+        *self.keys.write() = Arc::new(Keys { own: self.own.authority(key, chain), root });
+        self.trust(&[])?;
+        self.note_serial()
+    }
+
+    fn note_serial(&self) -> anyhow::Result<()> {
+        let serial =
+            about(self.keys().own.chain().first().context("an SCM without a certificate")?)?.serial;
+        let mut pairs = properties::read(&self.own.version_file)?.unwrap_or_default();
+        if pairs.get(SERIAL) != Some(&serial) {
+            pairs.insert(SERIAL.to_owned(), serial);
+            properties::write(&self.own.version_file, &pairs)?;
+        }
+        Ok(())
+    }
+}
+
+impl Own {
+    pub fn read(
+        conf: &Configuration,
+        settings: SecuritySettings,
+        scm: &ScmSettings,
+        identity: &Identity,
+        version_file: &Path,
+    ) -> anyhow::Result<Self> {
+        let mut others = Vec::new();
+        for other in scm.members.iter().filter(|member| member.node.node != scm.own.node.node) {
+            let address = other.node.require(ScmPort::Security)?;
+            others.push((
+                address.to_string(),
+                ScmSecurityClient::of_node(conf, address, Daemon::Scm)?,
+            ));
+        }
+        let details = ScmNodeDetailsProto {
+            scm_node_id: identity.scm_id.clone(),
+            cluster_id: identity.cluster_id.clone(),
+            host_name: scm.host.clone(),
+        };
+        Ok(Self {
+            settings,
+            details,
+            others,
+            leader: ScmSecurityClient::from_conf(conf, Daemon::Scm)?,
+            folder: folder(conf)?,
+            files: Files::read(conf)?,
+            version_file: version_file.to_owned(),
+        })
+    }
+
+    fn store(&self, name: &str) -> Store {
+        Store::new(&self.folder.join(name), self.files.clone())
+    }
+
+    fn authority(&self, key: KeyPair, chain: Chain) -> Authority {
+        Authority::new(key, chain, &self.details.scm_node_id, &self.details.cluster_id)
+    }
+
+    /// Makes a root of a key.
+    pub fn root(&self, key: KeyPair, serial: u64) -> anyhow::Result<Authority> {
+        let ScmNodeDetailsProto { scm_node_id, cluster_id, host_name } = &self.details;
+        let (host, names, life) =
+            (ozone_daemon::host_name(), own_names(host_name), self.settings.authority_life);
+        Ok(Authority::root((key, serial), &host, &names, scm_node_id, cluster_id, life)?)
+    }
+
+    /// Asks for a certificate with which this key may sign.
+    pub fn request(&self, key: &KeyPair) -> anyhow::Result<String> {
+        let ScmNodeDetailsProto { scm_node_id, cluster_id, host_name } = self.details.clone();
+        let subject = Subject {
+            common_name: format!("scm-sub@{host_name}"),
+            scm_id: Some(scm_node_id),
+            cluster_id: Some(cluster_id),
+        };
+        Ok(request(key, &subject, &own_names(&host_name), true)?)
+    }
+
+    /// Has a root that is here sign a key.
+    pub fn sign(&self, root: &Authority, key: &KeyPair, serial: u64) -> anyhow::Result<Chain> {
+        let SecuritySettings { key_bits, authority_life, .. } = self.settings;
+        Ok(root.sign(&self.request(key)?, serial, Role::Scm, key_bits, authority_life)?)
+    }
+
+    fn first_root(&self) -> anyhow::Result<Authority> {
+        let store = self.store("ca");
+        match (store.key()?, store.chain(CERTIFICATE)?) {
+            (Some(key), Some(chain)) => Ok(self.authority(key, chain)),
+            (None, None) => {
+                let root = self.root(store.key_or_new(self.settings.key_bits)?, ROOT_SERIAL)?;
+                store.write(CERTIFICATE, root.chain())?;
+                tracing::info!("this cluster has a root certificate now");
+                Ok(root)
+            }
+            (key, _) => bail!(
+                "{} has no {} of the cluster's root any more: restore it from a copy",
+                self.folder.join("ca").display(),
+                if key.is_some() { "certificate" } else { "private key" }
+            ),
+        }
+    }
+
+    /// The key with which this SCM signs.
+    async fn sub(&self, root: Option<&Authority>) -> anyhow::Result<Authority> {
+        let store = self.store(IN_USE);
+        let key = store.key_or_new(self.settings.key_bits)?;
+        let pairs = properties::read(&self.version_file)?.unwrap_or_default();
+        // After a crash in the middle of a replacement, `VERSION` names the certificate from before.
+        for name in pairs.get(SERIAL).into_iter().flat_map(|serial| [serial, CERTIFICATE]) {
+            if let Some(chain) = store.chain(name)? {
+                return Ok(self.authority(key, chain));
+            }
+        }
+        let chain = match root {
+            Some(root) => self.sign(root, &key, FIRST_SERIAL)?,
+            None => self.ask_leader(self.request(&key)?).await?,
+        };
+        store.keep(&chain)?;
+        store.write(CERTIFICATE, &chain)?;
+        Ok(self.authority(key, chain))
+    }
+
+    async fn ask_leader(&self, csr: String) -> anyhow::Result<Chain> {
+        anyhow::ensure!(
+            !self.others.is_empty(),
+            "no other SCM is there to sign the certificate of this one"
+        );
+        loop {
+            match self.leader.for_scm(self.details.clone(), csr.clone()).await {
+                Ok(chain) => return Ok(chain),
+                Err(error) => {
+                    tracing::warn!(%error, "no SCM signs the certificate of this one yet")
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
