@@ -16,6 +16,7 @@ mod raft;
 mod rpc;
 mod s3;
 mod security;
+mod stream;
 mod tables;
 
 /// Takes any bytes; panics if something is wrong.
@@ -28,6 +29,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("container_command", commands::container_commands),
     ("raft_core", raft::core_inputs),
     ("raft_log", raft::log_files),
+    ("stream_packet", stream::packets),
     ("table_rows", tables::rows),
     ("container_descriptor", files::descriptor),
     ("datanode_files", files::datanode_files),

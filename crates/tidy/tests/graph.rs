@@ -217,6 +217,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "scm-core",
             "container-store",
             "datanode",
+            "ratis",
             "ratis-core",
             "ratis-log",
             "ratis-proto",
