@@ -66,4 +66,27 @@
       <version>${ozone.version}</version>
     </dependency>
   </dependencies>
+<!-- What only benchmarks run, by the name of its subcommand. -->
+  <profiles>
+    <profile>
+      <id>vapor</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.ozone</groupId>
+          <artifactId>ozone-vapor</artifactId>
+          <version>${ozone.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>s3g</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.ozone</groupId>
+          <artifactId>ozone-s3gateway</artifactId>
+          <version>${ozone.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>

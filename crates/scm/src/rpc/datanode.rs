@@ -163,6 +163,7 @@ impl DatanodeProtocol {
         for step in report.reports.chunks(REPLICAS_PER_STEP) {
             self.0.shared.with(|core, now| core.take_replicas(id, step, now));
         }
+        self.0.calls.container_reports.inc();
     }
 
     /// A new cluster is ready sooner when the first answer already brings the pipelines that are made

@@ -69,6 +69,8 @@ pub struct Calls {
     pub datanode: Arc<CallTable>,
     /// Blocks given to OMs.
     pub blocks_allocated: Counter,
+    /// Full reports of datanodes that were taken in.
+    pub container_reports: Counter,
 }
 
 impl Default for Calls {
@@ -91,6 +93,7 @@ impl Default for Calls {
                 name(hdds::Type::try_from(n), hdds::Type::as_str_name)
             }),
             blocks_allocated: Counter::default(),
+            container_reports: Counter::default(),
         }
     }
 }
