@@ -1,6 +1,7 @@
 """What users of S3 expect where access is controlled: signatures count, and S3's own rules say who may do what."""
 
 import http.client
+import getpass
 import json
 import os
 import pathlib
@@ -61,6 +62,22 @@ class Access(unittest.TestCase):
 
     def allow(self, *statements):
         self.alice.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": statements}))
+
+    def test_another_spelling_of_a_path_does_not_get_past_a_policy(self):
+        tree, link = f"{self.bucket}-tree", f"{self.bucket}-link"
+        ozone("sh", "bucket", "create", "-l", "FILE_SYSTEM_OPTIMIZED", f"/s3v/{tree}")
+        ozone("sh", "bucket", "link", f"/s3v/{tree}", f"/s3v/{link}")
+        owner = client(getpass.getuser())
+        for bucket in (tree, link):
+            reads = {"Principal": "*", "Action": "s3:GetObject"}
+            rules = [reads | {"Effect": effect, "Resource": f"arn:aws:s3:::{bucket}/team/{name}"} for effect, name in (("Allow", "*"), ("Deny", "b"))]
+            owner.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": rules}))
+            for key in ("team/a", "team/b", "other"):
+                owner.put_object(Bucket=bucket, Key=key, Body=b"1")
+            self.bob.get_object(Bucket=bucket, Key="team/a")["Body"].read()
+            for key in ("team/../other", "team//b", "team/./b", "team/b/"):
+                with self.subTest(bucket=bucket, key=key):
+                    self.refused("AccessDenied", self.bob.get_object, Bucket=bucket, Key=key)
 
     def test_a_policy_can_ask_for_https(self):
         place = f"arn:aws:s3:::{self.bucket}/*"

@@ -300,6 +300,32 @@ fn check_own(own: &OwnPolicies, call: &str, question: Question<'_>) -> S3Result<
     Ok(())
 }
 
+/// In a bucket with folders, `open/../secret`, `/secret` and `secret/` all lead to `secret`, which a policy would not recognize.
+fn check_path(openness: &Openness, wish: &Wish<'_>, question: &Question<'_>) -> S3Result<()> {
+    if openness.policy.iter().chain(wish.own.iter()).next().is_none() {
+        return Ok(());
+    }
+    let has_detour =
+        |path: &str| path.split_terminator('/').any(|part| matches!(part, "" | "." | ".."));
+    // The last part of a prefix is only the beginning of names.
+    let prefixes = wish.context.get("s3:prefix").into_iter().flatten();
+    let mut folders = prefixes.map(|prefix| prefix.trim_end_matches(|letter| letter != '/'));
+    if has_detour(&wish.place.key) || folders.any(has_detour) {
+        let text =
+            "where policies hold in a bucket with folders, no part of a path may be empty, . or ..";
+        return Err(refusal(S3ErrorCode::AccessDenied, text));
+    }
+    let Some(resource) = question.resource.strip_suffix('/') else { return Ok(()) };
+    let plain = Question { resource, ..*question };
+    if wish.own.iter().chain(&openness.policy).any(|policy| policy.judge(&plain) == Verdict::Deny) {
+        return Err(refusal(
+            S3ErrorCode::AccessDenied,
+            format!("a policy denies {} on {resource}", question.action),
+        ));
+    }
+    Ok(())
+}
+
 impl Service {
     /// Lets a call through if it may be made, and says in whose name.
     pub(crate) async fn admit<T>(
@@ -424,6 +450,9 @@ impl Service {
             caller: wish.caller,
             context: &wish.context,
         };
+        if bucket.layout != om_proto::BucketLayoutProto::ObjectStore {
+            check_path(openness, &wish, &question)?;
+        }
         let by_user = wish.own.judge(&question);
         if by_user == Verdict::Deny {
             let text = format!("a policy of the user denies {action} on {resource}");
