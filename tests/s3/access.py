@@ -1,7 +1,7 @@
 """What users of S3 expect where access is controlled: signatures count, and S3's own rules say who may do what."""
 
-import http.client
 import getpass
+import http.client
 import json
 import os
 import pathlib
@@ -78,6 +78,14 @@ class Access(unittest.TestCase):
             for key in ("team/../other", "team//b", "team/./b", "team/b/"):
                 with self.subTest(bucket=bucket, key=key):
                     self.refused("AccessDenied", self.bob.get_object, Bucket=bucket, Key=key)
+
+    def test_who_may_delete_objects_destroys_no_versions(self):
+        self.alice.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
+        self.allow({"Effect": "Allow", "Principal": "*", "Action": "s3:DeleteObject", "Resource": f"arn:aws:s3:::{self.bucket}/*"})
+        version = {"Key": "team/a", "VersionId": "null"}
+        self.bob.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "team/a"}]})
+        self.refused("AccessDenied", self.bob.delete_object, Bucket=self.bucket, **version)
+        self.refused("AccessDenied", self.bob.delete_objects, Bucket=self.bucket, Delete={"Objects": [version]})
 
     def test_a_policy_can_ask_for_https(self):
         place = f"arn:aws:s3:::{self.bucket}/*"

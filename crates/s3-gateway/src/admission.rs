@@ -22,7 +22,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::access::Caller;
 use crate::configuration::{self, OWNERSHIP, PUBLIC_ACCESS};
-use crate::context::context_of;
+use crate::context::{context_of, with_body};
 use crate::failures;
 use crate::grants::{self, Owners};
 use crate::keys::OwnPolicies;
@@ -328,7 +328,7 @@ fn check_path(openness: &Openness, wish: &Wish<'_>, question: &Question<'_>) -> 
 
 impl Service {
     /// Lets a call through if it may be made, and says in whose name.
-    pub(crate) async fn admit<T>(
+    pub(crate) async fn admit<T: 'static>(
         &self,
         call: &str,
         request: &mut S3Request<T>,
@@ -347,6 +347,7 @@ impl Service {
         }
         if name.is_some() && places.is_empty() {
             let context = context_of(&request.headers, &request.uri, name, &request.extensions);
+            let context = with_body(context, &request.input, 0);
             // A bucket that is yet to be made is known by its name alone.
             let place = Place::of(&request.uri, &request.headers, &self.settings.domains);
             let resource = format!("{ARN}{}", place.bucket);
@@ -362,14 +363,16 @@ impl Service {
         let bucket = self.bucket_for_all(&first.bucket).await?;
         let openness = Openness::of(&bucket.metadata)?;
         let context = context_of(&request.headers, &request.uri, name, &request.extensions);
-        let version = context.get("s3:versionid").and_then(|ids| ids.first()).cloned();
+
         let bypass = request.headers.get("x-amz-bypass-governance-retention");
         let bypass = bypass
             .filter(|wanted| !wanted.as_bytes().eq_ignore_ascii_case(b"false"))
             .map(|_| BYPASS);
         // The owner's name would carry the whole request past Ozone's ACLs, also the parts that S3 does not grant.
         let mut is_own = false;
-        for place in &places {
+        for (at, place) in places.iter().enumerate() {
+            let context = with_body(context.clone(), &request.input, at);
+            let version = context.get("s3:versionid").and_then(|ids| ids.first()).cloned();
             for call in [call].into_iter().chain(bypass) {
                 let (own, version) = (&own, version.as_deref());
                 let wish =

@@ -73,3 +73,20 @@ pub fn context_of(
     }
     context
 }
+
+/// Adds what only the body of a call says, of the object at this position in it.
+pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> Context {
+    if let Some(many) = input.downcast_ref::<s3s::dto::DeleteObjectsInput>() {
+        let version = many.delete.objects.get(at).and_then(|object| object.version_id.clone());
+        context.remove("s3:versionid");
+        context.extend(version.map(|version| ("s3:versionid".to_owned(), vec![version])));
+    }
+    if let Some(new) = input.downcast_ref::<s3s::dto::CreateBucketInput>() {
+        let location =
+            new.create_bucket_configuration.as_ref().and_then(|it| it.location_constraint.as_ref());
+        context.extend(
+            location.map(|it| ("s3:locationconstraint".to_owned(), vec![it.as_str().to_owned()])),
+        );
+    }
+    context
+}
