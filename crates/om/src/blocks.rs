@@ -292,7 +292,7 @@ impl Pool {
         while shelf.taken.front().is_some_and(|(since, _)| now - *since > FRESH) {
             shelf.taken.pop_front();
         }
-        let taken: usize = shelf.taken.iter().map(|(_, count)| count).sum();
+        let taken: usize = shelf.taken.iter().take(AHEAD_MAX).map(|(_, count)| count).sum();
         taken.clamp(AHEAD_MIN, AHEAD_MAX)
     }
 
