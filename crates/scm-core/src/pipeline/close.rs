@@ -27,18 +27,17 @@ impl Core {
         true
     }
 
-    /// Sets a pipeline aside, or takes it back (admin). False when unknown or closed.
+    /// Sets a pipeline aside, or opens it without waiting for its members (admin). False when unknown or closed.
     pub fn set_pipeline_dormant(&mut self, id: PipelineId, dormant: bool) -> bool {
         let Some(pipeline) = self.ledger.pipeline(id) else { return false };
-        let (from, to) = if dormant {
-            (PipelineState::Open, PipelineState::Dormant)
-        } else {
-            (PipelineState::Dormant, PipelineState::Open)
-        };
-        if pipeline.state == from {
-            self.propose(Call::UpdatePipelineState { id, state: to });
+        if pipeline.state == PipelineState::Closed {
+            return false;
         }
-        pipeline_is(self, id, &[from, to])
+        let state = if dormant { PipelineState::Dormant } else { PipelineState::Open };
+        if pipeline.state != state {
+            self.propose(Call::UpdatePipelineState { id, state });
+        }
+        true
     }
 
     /// Closes every pipeline: their datanodes are about to change the layout of their data.
@@ -165,10 +164,6 @@ impl Core {
             self.removing.insert(id, pipeline.members.to_vec());
         }
     }
-}
-
-fn pipeline_is(core: &Core, id: PipelineId, states: &[PipelineState]) -> bool {
-    core.ledger.pipeline(id).is_some_and(|pipeline| states.contains(&pipeline.state))
 }
 
 fn ratis_port(details: &DatanodeDetailsProto) -> Option<u32> {

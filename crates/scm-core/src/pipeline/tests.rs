@@ -154,6 +154,18 @@ fn a_pipeline_whose_containers_are_closed_or_cannot_close_goes_after_its_time() 
 }
 
 #[test]
+fn an_administrator_opens_a_pipeline_that_no_member_has_reported() {
+    let mut world = World::new(Rules::default());
+    for number in 1..=3 {
+        world.register(number);
+    }
+    let id = world.pipelines(THREE, PipelineState::Allocated)[0];
+    assert!(world.core.set_pipeline_dormant(id, false));
+    world.settle();
+    assert_eq!(world.pipelines(THREE, PipelineState::Open), [id]);
+}
+
+#[test]
 fn a_pipeline_that_never_opens_is_given_up() {
     let mut world = World::new(Rules::default());
     for number in 1..=3 {
