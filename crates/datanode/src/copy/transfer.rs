@@ -49,7 +49,12 @@ impl Pace {
 
     /// Waits until so many bytes may go.
     pub async fn take(&self, bytes: usize) {
+        self.wait(bytes).await;
+        // Only now: SCM forecasts by it, and every copy has a piece that waits.
         self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    async fn wait(&self, bytes: usize) {
         let nanos = (bytes as u64).saturating_mul(1_000_000_000);
         let Some(nanos) = nanos.checked_div(self.bytes_per_second) else { return };
         let at = {
@@ -239,4 +244,17 @@ pub(super) async fn take_in(
     imported.unwrap_or_else(|error| {
         Err(StoreError::io("the copy was not taken in", &io::Error::other(error)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn pieces_that_wait_do_not_count_as_sent() {
+        let pace = Pace::new(100);
+        let ten = futures_util::future::join_all((0..10).map(|_| pace.take(100)));
+        assert!(tokio::time::timeout(Duration::from_millis(2500), ten).await.is_err());
+        assert_eq!(pace.sent(), 300);
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
-use hdds_types::{ContainerEvent, ContainerId, OperationalState, PipelineId};
+use hdds_types::{ContainerEvent, ContainerId, PipelineId};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
@@ -16,6 +16,8 @@ use crate::{Call, Core, Millis};
 
 /// Containers looked at under one lock: well below a millisecond.
 const EXAMINED_PER_STEP_MAX: usize = 200;
+/// A datanode that leaves is near its end with so many full queues of copies left.
+const LAST_ROUNDS: usize = 8;
 /// Containers for which orders are given under one lock.
 const MENDED_PER_STEP_MAX: usize = 20;
 /// Containers that are asked in vain for an order in one turn, when datanodes have enough to do.
@@ -611,12 +613,14 @@ impl Core {
         ((all as f64 * self.rules.copies_under_way_share) as usize).max(1)
     }
 
-    /// Who has least to send. One that leaves has nothing else to do.
+    /// Who has least to send. One that leaves has nothing else to do and takes twice as many, but not near its end: the others
+    /// would be idle while it works off its longer queue.
     fn choose_source(&self, sources: &[NodeIndex]) -> Option<NodeIndex> {
         let limit = |index: NodeIndex| {
-            let operational = self.nodes.at(index).map(|node| node.operational);
-            let leaves = operational.is_some_and(|state| state != OperationalState::InService);
-            let most = self.rules.copies_per_node_max * if leaves { 2 } else { 1 };
+            let leaving = self.nodes.at(index).and_then(|node| self.leaving.get(&node.id));
+            let usual = self.rules.copies_per_node_max;
+            let is_far = leaving.is_some_and(|leaving| leaving.lacking.len() > LAST_ROUNDS * usual);
+            let most = usual * if is_far { 2 } else { 1 };
             most.min(self.in_time(index))
         };
         let sending = |index: &NodeIndex| self.replication.pending.sending(*index);
