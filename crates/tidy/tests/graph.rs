@@ -253,7 +253,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// Crates without clocks, sockets, files or threads, and what they must therefore not reach, by whatever way.
 const PURE: &[&str] =
     &["hdds-types", "ratis-core", "scm-core", "om-core", "s3-lifecycle", "s3-policy"];
-const IMPURE: &[&str] = &["tokio", "rust-rocksdb", "ozone-daemon", "rand", "getrandom", "chrono"];
+const IMPURE: &[&str] =
+    &["tokio", "rust-rocksdb", "ozone-daemon", "rand", "getrandom", "chrono/now"];
 
 /// The crates of this workspace with what they name in their manifests.
 fn metadata() -> Value {
@@ -311,7 +312,17 @@ fn crates_depend_only_on_what_the_architecture_allows() {
 /// Everything that a crate is linked with when it is built alone.
 fn linked_with(name: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--edges", "normal", "--prefix", "none", "--format", "{lib}", "-p", name])
+        .args([
+            "tree",
+            "--edges",
+            "normal",
+            "--prefix",
+            "none",
+            "--format",
+            "{lib} {f}",
+            "-p",
+            name,
+        ])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         // Features that other crates of the workspace ask for are not its own.
         .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
@@ -319,11 +330,17 @@ fn linked_with(name: &str) -> BTreeSet<String> {
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("UTF-8");
-    text.lines().map(|line| line.replace('_', "-")).collect()
+    let mut linked = BTreeSet::new();
+    for (name, features) in text.replace('_', "-").lines().filter_map(|line| line.split_once(' ')) {
+        linked.insert(name.to_owned());
+        linked.extend(features.split([',', ' ']).map(|feature| format!("{name}/{feature}")));
+    }
+    linked
 }
 
 #[test]
 fn pure_crates_reach_no_runtime_no_random_source_and_no_database() {
+    assert!(linked_with("s3-gateway").contains("chrono/now"), "a clock has to be seen");
     for pure in PURE {
         let reached = linked_with(pure);
         assert!(reached.contains(*pure), "{reached:?}");
