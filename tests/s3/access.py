@@ -1,6 +1,5 @@
 """What users of S3 expect where access is controlled: signatures count, and S3's own rules say who may do what."""
 
-import getpass
 import http.client
 import json
 import os
@@ -67,17 +66,19 @@ class Access(unittest.TestCase):
         tree, link = f"{self.bucket}-tree", f"{self.bucket}-link"
         ozone("sh", "bucket", "create", "-l", "FILE_SYSTEM_OPTIMIZED", f"/s3v/{tree}")
         ozone("sh", "bucket", "link", f"/s3v/{tree}", f"/s3v/{link}")
-        owner = client(getpass.getuser())
+        for key in ("team/a", "team/b", "other"):
+            ozone("sh", "key", "put", f"/s3v/{tree}/{key}", __file__)
+        effects = (("Allow", "*"), ("Deny", "b"))
+        rules = [{"Effect": effect, "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::*/team/{name}"} for effect, name in effects]
+        policy = pathlib.Path(os.environ["S3_WORK"]) / "team.json"
+        policy.write_text(json.dumps({"Statement": rules}))
+        reader = client(self.bucket)
+        ozone("admin", "policy", "set", self.bucket, "team", str(policy))
         for bucket in (tree, link):
-            reads = {"Principal": "*", "Action": "s3:GetObject"}
-            rules = [reads | {"Effect": effect, "Resource": f"arn:aws:s3:::{bucket}/team/{name}"} for effect, name in (("Allow", "*"), ("Deny", "b"))]
-            owner.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": rules}))
-            for key in ("team/a", "team/b", "other"):
-                owner.put_object(Bucket=bucket, Key=key, Body=b"1")
-            self.bob.get_object(Bucket=bucket, Key="team/a")["Body"].read()
+            reader.get_object(Bucket=bucket, Key="team/a")["Body"].read()
             for key in ("team/../other", "team//b", "team/./b", "team/b/"):
                 with self.subTest(bucket=bucket, key=key):
-                    self.refused("AccessDenied", self.bob.get_object, Bucket=bucket, Key=key)
+                    self.refused("AccessDenied", reader.get_object, Bucket=bucket, Key=key)
 
     def test_who_may_delete_objects_destroys_no_versions(self):
         self.alice.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
