@@ -85,7 +85,8 @@ async fn a_small_block_takes_one_request_to_each_replica_until_a_sound_one() {
     write(&cluster, &text(20_000)).await.unwrap();
     cluster.nodes[0].corrupt();
     let location = cluster.written_location(20_000);
-    let mut reader = BlockReader::open(&cluster.fresh_client(), &location, 0, 20_000).await.unwrap();
+    let mut reader =
+        BlockReader::open(&cluster.fresh_client(), &location, 0, 20_000).await.unwrap();
     assert_eq!(reader.next().await.unwrap(), Some(text(20_000)));
     assert_eq!(cluster.nodes.iter().map(|node| node.calls()).collect::<Vec<_>>(), [1, 1, 0]);
 }

@@ -41,8 +41,11 @@ pub fn register(registry: &Registry, about: &About, sources: Sources) {
         }
         let blocks = calls.blocks_allocated.get();
         records.record("SCMPipelineMetrics").context("ozone").counter("NumBlocksAllocated", blocks);
-        records.record("SCMContainerManagerMetrics").context("ozone").counter("NumContainerReportsProcessedSuccessful", calls.container_reports.get());
-let heartbeats = calls.datanode.calls(hdds_proto::hdds::Type::SendHeartbeat.into());
+        records
+            .record("SCMContainerManagerMetrics")
+            .context("ozone")
+            .counter("NumContainerReportsProcessedSuccessful", calls.container_reports.get());
+        let heartbeats = calls.datanode.calls(hdds_proto::hdds::Type::SendHeartbeat.into());
         records.record("SCMNodeManager").context("ozone").counter("NumHBProcessed", heartbeats);
     });
     registry.register(move |records| {

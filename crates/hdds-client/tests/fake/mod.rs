@@ -16,9 +16,9 @@ use hdds_proto::datanode::xceiver_client_protocol_service_server::{
 };
 use hdds_proto::datanode::{
     BlockData, ContainerCommandRequestProto, ContainerCommandResponseProto, DataBuffers,
-    GetBlockResponseProto, GetCommittedBlockLengthResponseProto, GetSmallFileResponseProto, PutBlockRequestProto,
-    PutBlockResponseProto, ReadChunkRequestProto, ReadChunkResponseProto, Result as Code, Type,
-    WriteChunkResponseProto,
+    GetBlockResponseProto, GetCommittedBlockLengthResponseProto, GetSmallFileResponseProto,
+    PutBlockRequestProto, PutBlockResponseProto, ReadChunkRequestProto, ReadChunkResponseProto,
+    Result as Code, Type, WriteChunkResponseProto,
 };
 use hdds_types::{BlockId, ContainerId, LocalId, PipelineId};
 use parking_lot::Mutex;
@@ -154,7 +154,8 @@ impl NodeState {
         if let Some(small) = &request.get_small_file {
             let block_id = small.block.block_id;
             let chunk_data = self.disk.blocks.lock()[&block_id.local_id].chunks[0].clone();
-            let data = self.read(&ReadChunkRequestProto { block_id, chunk_data, ..Default::default() });
+            let data =
+                self.read(&ReadChunkRequestProto { block_id, chunk_data, ..Default::default() });
             answer.get_small_file = Some(Box::new(GetSmallFileResponseProto { data }));
         }
         answer
