@@ -20,7 +20,7 @@ pub enum UserCommand {
         #[arg(short, long)]
         json: bool,
     },
-    /// Give a user the access id TENANT$USER, and show its secret this once
+    /// Give a user the access id TENANT$USER, and show its secret
     Assign {
         /// Name of the user
         #[arg(value_name = "userPrincipal")]
@@ -58,7 +58,7 @@ pub enum UserCommand {
         #[arg(short, long)]
         json: bool,
     },
-    /// Ask for a secret again; only Ozone Managers of older versions tell it
+    /// Show the secret of an access id
     #[command(visible_alias = "getsecret")]
     GetSecret(AccessId),
     /// Set the secret of an access id
