@@ -7,7 +7,7 @@
 //! Among the pipelines at hand a key gets the one with the fewest blocks that were handed out and not
 //! committed since. So a pipeline that stands still, because a datanode died or hangs, keeps its share
 //! of the clients busy and no more, and this before anybody has noticed; where only such pipelines are
-//! at hand, SCM is asked for others ([`LATE`]).
+//! at hand, SCM is asked for others ([`LATE`]). Among equals, blocks go out in the order in which SCM chose them.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -258,8 +258,11 @@ impl Pool {
             let burden = |pipeline: Option<PipelineId>| {
                 (outstanding.is_late(pipeline, now, LATE), outstanding.load(pipeline))
             };
-            let best = shelf.blocks.keys().map(|p| (burden(*p), *p)).min();
-            let Some(((is_late, _), best)) = best else { break };
+            let next = shelf.blocks.iter().filter_map(|(pipeline, queue)| {
+                let order = queue.front()?.1.container_block_id.as_ref().map(|id| id.local_id);
+                Some((burden(*pipeline), order, *pipeline))
+            });
+            let Some(((is_late, _), _, best)) = next.min() else { break };
             if is_late && may_have_other && demand != Demand::Whatever {
                 break;
             }
@@ -406,6 +409,15 @@ mod tests {
             }
         }
         assert_eq!(stuck_writers, 2);
+    }
+
+    #[test]
+    fn idle_pipelines_get_blocks_as_scm_has_dealt_them() {
+        let pool = Pool::default();
+        let pipelines = [(); 3].map(|()| PipelineId::random());
+        let dealt: Vec<_> = (0..30).map(|id| block_of(pipelines[id % 3], id as i64)).collect();
+        pool.add(dealt.clone(), Instant::now());
+        assert_eq!((0..30).flat_map(|_| take(&pool, 1)).collect::<Vec<_>>(), dealt);
     }
 
     #[test]

@@ -98,6 +98,11 @@ impl Core {
                 record.expected_blocks = record.blocks_max() + 1;
             }
             let Some(record) = self.ledger.pipeline(pipeline) else { continue };
+            for member in &record.members {
+                if let Some(node) = self.nodes.get_mut(*member) {
+                    node.intake.add(now);
+                }
+            }
             let mut view = self.pipeline_view_for_io(record);
             if let Some(client) = request.client.as_deref().filter(|c| !c.is_empty()) {
                 view.member_orders = self.member_order(client, &request.client_rack, &view.members);
@@ -152,7 +157,10 @@ impl Core {
         let other = *self.rng.pick(open)?;
         let delay = |id| self.ledger.pipeline(id).map_or(0, Pipeline::delay);
         // Small differences come and go: they would only make everybody run to the same one.
-        if delay(pipeline) > SLOWER * delay(other) + SLOWER_MS {
+        let is_slower = |one, than| delay(one) > SLOWER * delay(than) + SLOWER_MS;
+        if is_slower(pipeline, other)
+            || !is_slower(other, pipeline) && self.intake(other, now) < self.intake(pipeline, now)
+        {
             pipeline = other;
         }
         let (owner, excluded) = (&request.owner, &request.excluded_containers);
@@ -160,6 +168,13 @@ impl Core {
             Choice::Container(id) => Some((id, pipeline)),
             Choice::Coming | Choice::None => None,
         }
+    }
+
+    /// Blocks that a disk of each member was given lately, added up.
+    fn intake(&self, pipeline: PipelineId, now: Millis) -> u64 {
+        let members = self.ledger.pipeline(pipeline).into_iter().flat_map(|record| &record.members);
+        let nodes = members.filter_map(|id| self.nodes.get(*id));
+        nodes.map(|node| node.intake.at(now) / node.healthy_volumes().max(1) as u64).sum()
     }
 
     /// OPEN pipelines without what is excluded; if that leaves none, all of them.

@@ -26,6 +26,29 @@ fn blocks_are_handed_out_without_a_log_entry_each() {
 }
 
 #[test]
+fn a_datanode_with_fewer_pipelines_gets_as_many_blocks_as_the_others() {
+    let pipeline_limit = crate::PipelineLimit::Fixed(5);
+    let mut world =
+        World::new(Rules { pipeline_limit, auto_factor_one: false, ..Rules::default() });
+    // All are there before the first pipeline is made.
+    world.core.rules.pipeline_limit = crate::PipelineLimit::Fixed(0);
+    for number in 1..=8 {
+        world.register_with(number, crate::test_world::details(number), Vec::new());
+    }
+    world.core.rules.pipeline_limit = pipeline_limit;
+    world.core.tend_pipelines(world.now);
+    world.settle();
+    world.open_pipelines();
+    let mut blocks = std::collections::BTreeMap::<String, u32>::new();
+    for block in (0..80).flat_map(|_| world.allocate(100)) {
+        for member in block.pipeline.members {
+            *blocks.entry(member.ip_address).or_default() += 1;
+        }
+    }
+    assert!(blocks.values().all(|count| count.abs_diff(3_000) < 100), "{blocks:?}");
+}
+
+#[test]
 fn the_next_batch_of_ids_is_fetched_before_the_last_is_used_up() {
     let mut world = World::ready(3);
     world.allocate(1);

@@ -5,6 +5,7 @@
 mod forecast;
 mod health;
 mod heartbeat;
+mod intake;
 mod leaving;
 mod queue;
 mod register;
@@ -22,6 +23,7 @@ use crate::{Millis, convert};
 
 pub use hdds_types::network::DEFAULT_RACK;
 pub use heartbeat::HeartbeatAnswer;
+pub use intake::Intake;
 pub use leaving::{HostFailure, HostName, Leaving, Task};
 pub use queue::{Command, CommandQueue};
 pub use register::Registration;
@@ -68,6 +70,8 @@ pub struct Node {
     pub sent: Option<u64>,
     /// How busy its Raft logs are.
     pub logs: LogWork,
+    /// Blocks that it was given lately.
+    pub intake: Intake,
     /// What to tell it.
     pub queue: CommandQueue,
     /// Containers it holds copies of.

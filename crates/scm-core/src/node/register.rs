@@ -122,6 +122,7 @@ impl Core {
             metadata_storage: Vec::new(),
             sent: None,
             logs: LogWork::default(),
+            intake: super::Intake::default(),
             queue: CommandQueue::default(),
             containers: Default::default(),
             pending: Default::default(),
