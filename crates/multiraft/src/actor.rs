@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -73,6 +74,8 @@ pub(crate) struct Actor {
 
     /// Appends that wait for bulk bytes of theirs.
     pub held: VecDeque<Vec<LogEntryProto>>,
+    /// Since when that is not counted yet.
+    pub held_since: Option<Instant>,
     /// Appends that are not synced yet.
     pub appends: VecDeque<(Ticket, TermIndex)>,
     /// Last entry synced.
@@ -132,6 +135,7 @@ impl Actor {
             deferred: VecDeque::new(),
             barrier: None,
             held: VecDeque::new(),
+            held_since: None,
             appends: VecDeque::new(),
             synced: last,
             bulk_writes: FuturesUnordered::new(),
@@ -201,14 +205,19 @@ impl Actor {
         // What was synced is applied and answered before the wait.
         let is_urgent =
             |event: &mut Event| !matches!(event, Event::Propose(_) | Event::Close { .. });
-        for event in events.extract_if(.., is_urgent).collect::<Vec<_>>() {
-            self.handle(event);
-        }
-        gathering.wait(&self.group.gate);
-        while events.len() < EVENTS_MAX
-            && let Ok(event) = self.mailbox.try_recv()
-        {
-            events.push(event);
+        let mut is_over = false;
+        while !is_over {
+            for event in events.extract_if(.., is_urgent).collect::<Vec<_>>() {
+                self.handle(event);
+            }
+            self.settle();
+            is_over = gathering.wait(&self.group.gate, !self.writes.is_empty());
+            while events.len() < EVENTS_MAX
+                && let Ok(event) = self.mailbox.try_recv()
+            {
+                events.push(event);
+            }
+            is_over |= events.len() >= EVENTS_MAX;
         }
         gathering.begin(events.iter().filter(|event| matches!(event, Event::Propose(_))).count());
     }

@@ -5,6 +5,7 @@
 //! and leaves what may take long to a blocking task. So at most one call into the state machine's
 //! `apply` and `advance` is under way; snapshots have rules of their own (`snapshots.rs`).
 
+use std::cell::LazyCell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Weak};
@@ -15,7 +16,8 @@ use parking_lot::Mutex;
 use ratis_core::TermIndex;
 use ratis_log::LogReader;
 use ratis_proto::common::{
-    LogEntryProto, StateMachineLogEntryProto, log_entry_proto::LogEntryBody,
+    CommitInfoProto, LogEntryProto, RaftPeerProto, StateMachineLogEntryProto,
+    log_entry_proto::LogEntryBody,
 };
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
@@ -361,7 +363,7 @@ fn apply_batch(group: &Group, batch: &mut Vec<Entry>) {
         .collect();
     let begun = Instant::now();
     let mut results = group.machine.apply(committed).into_iter();
-    let commits = group.commits();
+    let commits = LazyCell::new(|| Arc::new(group.commits().iter().map(by_id).collect::<Vec<_>>()));
     let now = Instant::now();
     group.metrics.apply.took(now - begun);
     let mut answers: Vec<(SmallVec<[Waiter; 1]>, Outcome)> = Vec::with_capacity(keys.len());
@@ -388,7 +390,7 @@ fn apply_batch(group: &Group, batch: &mut Vec<Entry>) {
                 Ok(message) => Ok(Reply {
                     index: outcome.index,
                     message: message.clone(),
-                    commits: commits.clone(),
+                    commits: Arc::clone(&commits),
                 }),
                 Err(error) => Err(error.clone().into()),
             };
@@ -397,6 +399,12 @@ fn apply_batch(group: &Group, batch: &mut Vec<Entry>) {
         }
     }
     drop(permits);
+}
+
+/// Without the member's addresses, which would be most of a reply: writers look at ids alone (`XceiverClientRatis.updateCommitInfosMap`).
+fn by_id(info: &CommitInfoProto) -> CommitInfoProto {
+    let bare = |peer: &RaftPeerProto| RaftPeerProto { id: peer.id.clone(), ..Default::default() };
+    CommitInfoProto { server: info.server.as_ref().map(bare), commit_index: info.commit_index }
 }
 
 /// A state machine that panics has lost its invariants: the group stops rather than diverge.

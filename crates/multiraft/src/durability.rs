@@ -1,5 +1,7 @@
 //! How far log and bulk bytes are on disk, and what follows from it: commits, applying, eviction, purge.
 
+use std::time::Instant;
+
 use ratis_core::{Millis, TermIndex};
 use ratis_log::Ticket;
 use ratis_proto::common::ReplicationLevel;
@@ -41,6 +43,10 @@ impl Actor {
             self.bulk_kept = self.bulk_kept.split_off(&(at.index + 1));
             self.appends.push_back((ticket, at));
         }
+        if let Some(since) = self.held_since {
+            self.log.was_held(since.elapsed());
+        }
+        self.held_since = (!self.held.is_empty()).then(Instant::now);
     }
 
     /// Drops from memory what can be read back from disk.

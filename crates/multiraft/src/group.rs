@@ -239,6 +239,7 @@ impl Group {
         if self.mailbox.send(event).is_err() {
             tracing::trace!(group = %self.id, "event for a closed group");
         }
+        self.gate.knock();
     }
 
     /// Commit index of every peer as far as known, this node first.

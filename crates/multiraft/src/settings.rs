@@ -33,6 +33,8 @@ pub struct RaftSettings {
     /// A follower to which nothing else goes hears so late that entries are committed. Zero where clients wait until
     /// all replicas have committed.
     pub commit_news_delay: Duration,
+    /// Under load, what no majority waits for goes to a follower only so often. Zero where clients wait for all replicas.
+    pub pace: Duration,
     /// A request to a peer without an answer for this long has failed.
     pub request_timeout: Duration,
     /// A `watch` is answered with NotReplicated after this.
@@ -104,6 +106,7 @@ impl RaftSettings {
             election_timeout_max: Duration::from_millis(5_200),
             promised_heartbeat: None,
             commit_news_delay: Duration::ZERO,
+            pace: Duration::ZERO,
             request_timeout: Duration::from_secs(60),
             watch_timeout: Duration::from_secs(30),
             watch_silence_timeout: Some(Duration::from_secs(1)),

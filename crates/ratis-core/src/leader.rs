@@ -231,7 +231,7 @@ impl Core {
     pub(crate) fn leader_deadline(&self, leading: &Leading) -> Millis {
         let settings = &self.settings;
         let check = self.now.saturating_add(settings.heartbeat_interval());
-        leading.progress.values().fold(check, |deadline, peer| {
+        leading.progress.iter().fold(check, |deadline, (id, peer)| {
             let heartbeat = peer.last_reply.saturating_add(settings.heartbeat_after_reply()).max(
                 peer.last_heartbeat
                     .map_or(0, |at| at.saturating_add(settings.heartbeat_interval())),
@@ -240,7 +240,8 @@ impl Core {
             // With a heartbeat out, its answer comes first.
             let news = self.commit_news_at(peer).filter(|_| peer.heartbeat.is_none());
             let news = news.map_or(Millis::MAX, |at| at.max(peer.retry_at));
-            deadline.min(heartbeat.max(peer.retry_at)).min(retry).min(news)
+            let entries = self.entries_due(leading, id).unwrap_or(Millis::MAX);
+            deadline.min(heartbeat.max(peer.retry_at)).min(retry).min(news).min(entries)
         })
     }
 
@@ -282,7 +283,7 @@ impl Core {
         }
         if self.needs_snapshot(peer) {
             self.notify_snapshot(id);
-        } else {
+        } else if self.leading().and_then(|leading| self.entries_due(leading, id)).is_none() {
             self.send_entries(id);
         }
         if self.heartbeat_is_due(id) {
@@ -373,13 +374,14 @@ impl Core {
 
     fn send_append(&mut self, id: &PeerId, first: u64, end: u64) {
         let previous = first.checked_sub(1).and_then(|index| self.place(index));
-        let now = self.now;
+        let (now, pace) = (self.now, self.settings.pace);
         let commit = self.commit.min(end.checked_sub(1));
         let Some(leading) = self.leading_mut() else { return };
         let call = leading.next_call();
         let Some(peer) = leading.progress.get_mut(id) else { return };
         peer.in_flight.push_back(InFlight { call, first, end, sent_at: now });
         peer.asked(now);
+        let commit = peer.paced(now, pace, commit);
         peer.next = end;
         peer.sent_call = call;
         peer.commit_told = peer.commit_told.max(commit);

@@ -49,6 +49,7 @@ mod follower;
 mod leader;
 mod log;
 mod membership;
+mod pacing;
 mod progress;
 mod read;
 mod settings;

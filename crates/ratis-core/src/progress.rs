@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::pacing::Pacing;
 use crate::types::{Millis, after};
 
 /// An append request with entries that is not answered yet.
@@ -64,6 +65,7 @@ pub(crate) struct Progress {
     pub(crate) silent_since: Option<Millis>,
     /// Its process is gone, as far as is known.
     pub(crate) gone: bool,
+    pub(crate) pacing: Pacing,
 }
 
 impl Progress {
@@ -91,6 +93,7 @@ impl Progress {
             slow_reported: false,
             silent_since: None,
             gone: false,
+            pacing: Pacing::default(),
         }
     }
 

@@ -122,6 +122,12 @@ impl Core {
     pub fn read_index_request(&mut self, now: Millis, to: ReplyTo, request: ReadIndexRequestProto) {
         self.advance_clock(now);
         let Some(header) = request.server_request else { return };
+        let mut followers =
+            self.leading_mut().into_iter().flat_map(|leading| &mut leading.progress);
+        if let Some((_, peer)) = followers.find(|(id, _)| *id.0.as_bytes() == *header.requestor_id)
+        {
+            peer.serves_read(now);
+        }
         let reader = Reader::There(to, Box::new(header));
         if self.now < self.lease() {
             self.end_read(reader, self.commit);

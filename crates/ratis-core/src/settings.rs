@@ -26,6 +26,8 @@ pub struct Settings {
     /// A follower to which nothing else goes hears so late that entries are committed: each such message costs as much
     /// as one with entries. A read there asks for it.
     pub commit_news_delay: Millis,
+    /// Under load, what no client waits for goes to a follower only so often; 0: at once.
+    pub pace: Millis,
     /// Before it ever heard of a leader, the peer that is meant to lead (highest priority, among
     /// equals the first by id) campaigns after this long instead, again and again, so that a new or restarted group is ready
     /// soon. Safe because it asks around first (pre-vote); `None` waits like everybody.
@@ -59,6 +61,7 @@ impl Settings {
             election_timeout_max: 5_200,
             promised_heartbeat: None,
             commit_news_delay: 0,
+            pace: 0,
             first_election_delay: Some(50),
             request_timeout: 60_000,
             slowness_timeout: 300_000,

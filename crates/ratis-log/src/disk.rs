@@ -116,6 +116,10 @@ impl Disk {
         self.inner.metrics.workload()
     }
 
+    pub(crate) fn metrics(&self) -> &DiskMetrics {
+        &self.inner.metrics
+    }
+
     /// Groups that have a directory here.
     ///
     /// # Errors

@@ -16,6 +16,8 @@ use crate::segment::{Segment, Segments};
 
 /// The first stretch of zeros ahead of a segment's use, in bytes; it doubles from there.
 const ZEROS_BYTES_MIN: u64 = 64 << 10;
+/// Where rounds write so much, as many zeros cost more than they spare a sync.
+const LARGE_ROUND_BYTES: u64 = 96 << 10;
 
 /// What zeros are written from.
 static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
@@ -82,6 +84,9 @@ pub struct LogFiles {
     segments: Arc<Mutex<Segments>>,
     open: Option<OpenFile>,
     unsynced: bool,
+    /// Bytes of the open segment after the last round, and how many a round added lately.
+    used: u64,
+    round_bytes: u64,
 }
 
 impl LogFiles {
@@ -108,7 +113,18 @@ impl LogFiles {
         }
         place.sync()?;
         let segments = Arc::new(Mutex::new(segments));
-        Ok((Self { place, settings, segments, open: None, unsynced: false }, recovered))
+        Ok((
+            Self {
+                place,
+                settings,
+                segments,
+                open: None,
+                unsynced: false,
+                used: 0,
+                round_bytes: 0,
+            },
+            recovered,
+        ))
     }
 
     pub(crate) fn segments(&self) -> Arc<Mutex<Segments>> {
@@ -350,7 +366,9 @@ impl LogFiles {
         let Some(used) = self.segments.lock().open().map(|s| s.bytes) else { return Ok(false) };
         let Some(open) = &mut self.open else { return Ok(false) };
         let ahead = self.settings.preallocated_bytes.min(used.max(ZEROS_BYTES_MIN));
-        if open.size.saturating_sub(used) >= ahead / 2 {
+        let added = used.saturating_sub(std::mem::replace(&mut self.used, used));
+        self.round_bytes = (7 * self.round_bytes + added) / 8;
+        if open.size.saturating_sub(used) >= ahead / 2 || self.round_bytes >= LARGE_ROUND_BYTES {
             return Ok(false);
         }
         let end = (used + ahead).min(self.settings.segment_bytes_max.max(used));

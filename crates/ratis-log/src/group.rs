@@ -40,6 +40,11 @@ pub struct GroupLog {
 }
 
 impl GroupLog {
+    /// Notes that entries could not be written for so long, since they waited for their bulk bytes.
+    pub fn was_held(&self, time: std::time::Duration) {
+        self.disk.metrics().held(time);
+    }
+
     pub(crate) fn new(
         disk: Disk,
         slot: u64,

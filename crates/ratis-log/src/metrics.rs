@@ -18,6 +18,8 @@ pub struct DiskMetrics {
     bytes: Rate,
     appends: Counter,
     failures: Counter,
+    /// For how long entries were held back until their bulk bytes were written, in microseconds.
+    held: Counter,
     /// When the round under way began.
     begun: Mutex<Option<Instant>>,
 }
@@ -25,7 +27,7 @@ pub struct DiskMetrics {
 /// How busy the writer of a disk is.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Workload {
-    /// For how long it has worked since its start.
+    /// For how long it has worked since its start, or could not because entries waited for their bulk bytes.
     pub worked: Duration,
     /// How long a write waits: as long as rounds took lately, or longer if the one under way does.
     pub delay: Duration,
@@ -40,6 +42,10 @@ impl DiskMetrics {
 
     pub(crate) fn failed(&self) {
         self.failures.inc();
+    }
+
+    pub(crate) fn held(&self, time: Duration) {
+        self.held.add(u64::try_from(time.as_micros()).unwrap_or(0));
     }
 
     pub(crate) fn begin_round(&self) {
@@ -60,7 +66,8 @@ impl DiskMetrics {
         let under_way = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
         let rounds = self.round.summary();
         let delay = rounds.average.max(under_way);
-        Workload { worked: rounds.sum + under_way, delay, under_way }
+        let held = Duration::from_micros(self.held.get());
+        Workload { worked: rounds.sum + under_way + held, delay, under_way }
     }
 
     /// Ratis' names where it has them.

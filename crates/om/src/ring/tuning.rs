@@ -87,6 +87,7 @@ impl Tuning {
             election_timeout_max: self.election_timeout + ELECTION_SPREAD,
             promised_heartbeat: self.promised_heartbeat,
             commit_news_delay: self.commit_news_delay,
+            pace: self.commit_news_delay,
             segment_bytes_max: self.segment_bytes,
             segment_preallocated_bytes: self.segment_preallocated_bytes,
             snapshot_after_entries: Some(self.snapshot_after_entries),

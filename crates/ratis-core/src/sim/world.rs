@@ -342,6 +342,7 @@ impl World {
             election_timeout_max: 200,
             // The last node makes a mixed ring.
             promised_heartbeat: self.plan.promised_heartbeat.filter(|_| node + 1 < self.plan.nodes),
+            pace: if self.plan.duration % 7 < 2 { 10 } else { 0 },
             commit_news_delay: if self.plan.duration.is_multiple_of(3) { 15 } else { 0 },
             first_election_delay: self.plan.first_election_delay,
             request_timeout: 300,

@@ -401,3 +401,53 @@ fn that_entries_are_committed_is_told_by_the_next_ones_or_after_a_pause() {
     let news = a.appends_to("b");
     assert_eq!(news.iter().map(|(request, _)| request.leader_commit).collect::<Vec<_>>(), [0]);
 }
+
+/// A leader whose follower b has answered its last entry, and c has not.
+fn paced() -> Member {
+    let mut a = Member::of(&ABC).lead();
+    let first = ["b", "c"].map(|name| (name, a.appends_to(name)));
+    a.flush();
+    for (name, asked) in first {
+        for (request, entries) in asked {
+            a.replied(name, &request, AppendResult::Success, entries.last(), 1);
+        }
+    }
+    a.apply();
+    (a.core.settings.pace, a.core.settings.commit_news_delay) = (10, 20);
+    a.propose();
+    a.takes("b");
+    a
+}
+
+fn entries_to(a: &Member, name: &str) -> Vec<u64> {
+    a.appends_to(name).into_iter().flat_map(|(_, entries)| entries).collect()
+}
+
+#[test]
+fn a_follower_that_no_majority_needs_gets_entries_together_until_the_other_one_stalls() {
+    let mut a = paced();
+    for index in [2, 3] {
+        a.propose();
+        assert_eq!((entries_to(&a, "b"), entries_to(&a, "c")), (vec![index], vec![]));
+    }
+    a.flush();
+    assert_eq!(a.core.deadline(), a.now + 10);
+    a.wait(10);
+    assert_eq!(entries_to(&a, "c"), [2, 3]);
+    a.takes("c");
+    assert_eq!(a.commit(), Some(3));
+    a.propose();
+    assert_eq!(entries_to(&a, "c"), [4]);
+}
+
+#[test]
+fn a_follower_that_serves_reads_gets_entries_at_once() {
+    let mut a = paced();
+    let asked = ratis_proto::common::ReadIndexRequestProto {
+        server_request: header("c", 1),
+        ..Default::default()
+    };
+    a.act(|core, now| core.read_index_request(now, crate::ReplyTo(1), asked));
+    a.propose();
+    assert_eq!(entries_to(&a, "c"), [2]);
+}
