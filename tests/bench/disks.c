@@ -1,6 +1,7 @@
 /* Disks as slow as real ones, for a process that tests/bench/multi-raft starts: each directory that DISKS names, separated by colons, is a
  * disk with one head. Whatever is written moves the head to its file (SEEK_US) and takes it at KB_PER_SECOND; nobody waits for that but who
- * syncs, and who writes while more than a second of work is queued. Reads cost nothing: they come from memory. */
+ * syncs, and who writes while more than a second of work is queued. Reads cost nothing: they come from memory.
+ * A write of exactly STAND_IN bytes takes as long as a chunk of 4 MB: so a small machine can write large files to many disks. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -18,6 +19,7 @@
 #define QUEUE_MAX 1000000000L
 /* Less is gathered until somebody syncs. */
 #define SMALL 4096
+#define CHUNK (4 << 20)
 
 static struct {
   const char *path;
@@ -27,7 +29,7 @@ static struct {
   int head;
 } disks[DISKS_MAX];
 static int count;
-static long seek_nanos, nanos_per_kilobyte;
+static long seek_nanos, nanos_per_kilobyte, stand_in;
 /* 0: not known yet, 1: on none, else its disk + 2. */
 static unsigned char places[FILES_MAX];
 
@@ -39,6 +41,7 @@ static long number(const char *name, long otherwise) {
 __attribute__((constructor)) static void begin(void) {
   seek_nanos = 1000 * number("SEEK_US", 8000);
   nanos_per_kilobyte = 1000000000 / number("KB_PER_SECOND", 150000);
+  stand_in = number("STAND_IN", 0);
   char *all = getenv("DISKS") ? strdup(getenv("DISKS")) : NULL;
   for (char *path = all ? strtok(all, ":") : NULL; path && count < DISKS_MAX; path = strtok(NULL, ":")) {
     disks[count].path = path;
@@ -100,7 +103,7 @@ static void work(int file, size_t bytes, int waits) {
     REAL(name); \
     ssize_t written = real arguments; \
     if (written > 0) \
-      work(file, (size_t)written, 0); \
+      work(file, written == stand_in ? CHUNK : (size_t)written, 0); \
     return written; \
   }
 

@@ -243,6 +243,11 @@ impl Core {
         self.outbox.push(call);
     }
 
+    /// Proposes one more of the kind that was just proposed.
+    pub(crate) fn propose_along(&mut self, call: Call) {
+        self.outbox.push(call);
+    }
+
     /// The calls to replicate, in order; each must come back through [`Self::settled`]. Ends a step:
     /// missing pipelines are added.
     pub fn take_calls(&mut self, now: Millis) -> Vec<Call> {

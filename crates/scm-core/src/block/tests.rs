@@ -27,11 +27,11 @@ fn blocks_are_handed_out_without_a_log_entry_each() {
 
 #[test]
 fn a_datanode_with_fewer_pipelines_gets_as_many_blocks_as_the_others() {
-    let pipeline_limit = crate::PipelineLimit::Fixed(5);
+    let pipeline_limit = crate::pipeline::PipelineLimit::Fixed(5);
     let mut world =
         World::new(Rules { pipeline_limit, auto_factor_one: false, ..Rules::default() });
     // All are there before the first pipeline is made.
-    world.core.rules.pipeline_limit = crate::PipelineLimit::Fixed(0);
+    world.core.rules.pipeline_limit = crate::pipeline::PipelineLimit::Fixed(0);
     for number in 1..=8 {
         world.register_with(number, crate::test_world::details(number), Vec::new());
     }
@@ -46,6 +46,21 @@ fn a_datanode_with_fewer_pipelines_gets_as_many_blocks_as_the_others() {
         }
     }
     assert!(blocks.values().all(|count| count.abs_diff(3_000) < 100), "{blocks:?}");
+}
+
+#[test]
+fn writers_that_begin_together_get_a_container_for_each_disk() {
+    let mut world = World::ready(3);
+    for number in 1..=3 {
+        let mut report = crate::test_world::node_report(100 << 30);
+        report.storage_report = vec![report.storage_report[0].clone(); 10];
+        let mut heartbeat = world.heartbeat(number);
+        heartbeat.node_report = Some(report);
+        world.beat(&heartbeat);
+    }
+    let used: BTreeSet<ContainerId> =
+        world.allocate(90).iter().map(|block| block.container).collect();
+    assert!(used.len() >= 10, "{used:?}");
 }
 
 #[test]

@@ -53,9 +53,12 @@ impl Core {
         }
         let chosen = next.or(first);
 
-        let below_limit = count < self.open_container_limit(pipeline);
-        let ordered =
-            (below_limit || chosen.is_none()) && self.order_container(pipeline, owner, now);
+        let limit = self.open_container_limit(pipeline);
+        // One for each of its disks at once: else all writers that begin together would share the first, and one disk.
+        let disks = limit.div_ceil(self.rules.containers_per_owner.max(1));
+        let (below_limit, wanted) = (count < limit, disks.saturating_sub(count).max(1));
+        let ordered = (below_limit || chosen.is_none())
+            && self.order_containers(pipeline, owner, wanted, now);
         match chosen {
             Some(id) => {
                 if let Some(record) = self.ledger.pipeline_mut(pipeline) {
@@ -68,8 +71,14 @@ impl Core {
         }
     }
 
-    /// Proposes a new container on a pipeline. True when one is on its way.
-    pub fn order_container(&mut self, pipeline: PipelineId, owner: &str, now: Millis) -> bool {
+    /// Proposes up to so many new containers on a pipeline. True when one is on its way.
+    fn order_containers(
+        &mut self,
+        pipeline: PipelineId,
+        owner: &str,
+        count: u64,
+        now: Millis,
+    ) -> bool {
         if self.leader_term.is_none() || self.is_container_coming(pipeline, owner) {
             return self.leader_term.is_some();
         }
@@ -77,11 +86,19 @@ impl Core {
             return false;
         }
         // Without an id in stock the batch that was just ordered brings the caller back.
-        if let Some(id) = self.next_id(sequence::CONTAINER_ID)
+        let mut ordered = 0;
+        while ordered < count
+            && self.has_room_for_container(pipeline, now)
+            && let Some(id) = self.next_id(sequence::CONTAINER_ID)
             && let Some(call) = self.container_call(id, pipeline, owner, now)
         {
             self.reserve(pipeline, id, now);
-            self.propose(call);
+            if ordered == 0 {
+                self.propose(call)
+            } else {
+                self.propose_along(call)
+            }
+            ordered += 1;
         }
         true
     }
