@@ -42,6 +42,8 @@ struct Om {
     index: u64,
     now: u64,
     blocks: i64,
+    /// Entries, where a test wants crashes.
+    log: Option<Vec<(u64, OmRequest)>>,
 }
 
 const USER: &str = "root";
@@ -58,7 +60,7 @@ impl Groups for OnlyRoot {
 impl Om {
     fn new() -> Self {
         let cache = TableCache::new(Arc::new(MemoryStore::default()));
-        Self { cache, rules: Rules::default(), index: 0, now: 1000, blocks: 0 }
+        Self { cache, rules: Rules::default(), index: 0, now: 1000, blocks: 0, log: None }
     }
 
     /// With volume `vol` and bucket `buck` of this layout.
@@ -111,20 +113,39 @@ impl Om {
             let blocks = (0..wanted.count).map(|_| self.block()).collect();
             provide(&mut request, blocks);
         }
+        self.append(request)
+    }
+
+    fn append(&mut self, request: OmRequest) -> OmResponse {
         self.index += 1;
-        let at = At { term: 1, index: self.index };
-        let Outcome { reply, changes, .. } = apply(Box::new(request), at, self.ns()).unwrap();
-        self.cache.apply(Applied { term: 1, index: self.index }, changes);
+        if let Some(log) = &mut self.log {
+            log.push((self.index, request.clone()));
+        }
+        self.replay(self.index, request)
+    }
+
+    fn replay(&self, index: u64, request: OmRequest) -> OmResponse {
+        let Outcome { reply, changes, .. } =
+            apply(Box::new(request), At { term: 1, index }, self.ns()).unwrap();
+        self.cache.apply(Applied { term: 1, index }, changes);
         *reply
+    }
+
+    /// What was not flushed is lost, and comes back from the log.
+    fn crash(&mut self) {
+        self.cache = TableCache::new(self.cache.store().clone());
+        let flushed = self.cache.flushed().unwrap().map_or(0, |applied| applied.index);
+        let log = self.log.as_mut().unwrap();
+        log.retain(|(index, _)| *index > flushed);
+        for (index, request) in log.clone() {
+            self.replay(index, request);
+        }
     }
 
     /// A write of the Ozone Manager itself, which nobody prepares.
     fn write_own(&mut self, request: OmRequest) {
-        self.index += 1;
-        let at = At { term: 1, index: self.index };
-        let Outcome { reply, changes, .. } = apply(Box::new(request), at, self.ns()).unwrap();
+        let reply = self.append(request);
         assert_eq!(reply.status, i32::from(Status::Ok), "{:?}", reply.message);
-        self.cache.apply(Applied { term: 1, index: self.index }, changes);
     }
 
     fn ok(&mut self, request: OmRequest) -> OmResponse {

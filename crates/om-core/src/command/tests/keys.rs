@@ -316,6 +316,7 @@ fn replaying_the_same_entries_over_a_flushed_store_changes_nothing() {
         index: flushed.index,
         now: 0,
         blocks: 0,
+        log: None,
     };
     assert_eq!(state(&restarted), expected);
 }

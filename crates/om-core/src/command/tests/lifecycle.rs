@@ -1,7 +1,8 @@
 use om_proto::s3::*;
 use s3_lifecycle::{DAY, PROPERTY, Rule, Rules};
 
-use super::versions::{all, mark, put, set_bucket, with_versions};
+use super::model::Random;
+use super::versions::{all, mark, put, removed, set_bucket, with_versions};
 use super::*;
 use crate::lifecycle::{self, Page};
 
@@ -118,6 +119,78 @@ fn a_key_with_versions_goes_first_then_they_and_then_its_mark() {
     assert_eq!(names(&om), []);
     assert_eq!(om.bucket().used_namespace, Some(0));
     assert_eq!(om.bucket().used_bytes, Some(0));
+}
+
+#[test]
+fn over_years_with_crashes_a_version_outlives_its_lock_and_its_rules_and_no_more() {
+    const LOCKED: u64 = 100;
+    const CURRENT: u64 = 90;
+    const REPLACED: u64 = 60;
+    /// Rules count whole days, take two steps, and a crash may cost each a round.
+    const SLACK: u64 = 6;
+    /// With the days on which it was written and stopped being the newest.
+    struct Made {
+        key: &'static str,
+        id: String,
+        written: u64,
+        replaced: u64,
+    }
+    for seed in 0..3 {
+        println!("seed {seed}");
+        let (mut random, mut om, mut made) = (Random(seed), with_versions(), Vec::<Made>::new());
+        om.ok(set_bucket(&[(OBJECT_LOCK, &format!("Enabled COMPLIANCE {LOCKED} Days"))]));
+        govern(
+            &mut om,
+            vec![Rule { versions_expire_after_days: Some(REPLACED), ..after(CURRENT) }],
+        );
+        om.flush();
+        om.log = Some(Vec::new());
+        for day in 0..6 * 365 {
+            om.now = day * DAY + 1000;
+            let (key, step) = (["a", "a!", "b"][random.below(3) as usize], random.below(60));
+            if day < 5 * 365 && step < 4 {
+                made.iter_mut()
+                    .filter(|it| it.key == key)
+                    .for_each(|it| it.replaced = it.replaced.min(day));
+                match step {
+                    0 => drop(mark(&mut om, key)),
+                    size => made.push(Made {
+                        key,
+                        id: put(&mut om, key, size),
+                        written: day,
+                        replaced: day + CURRENT,
+                    }),
+                }
+            }
+            if let Some(locked) = made.iter().find(|it| day < it.written + LOCKED) {
+                removed(&mut om, &[(locked.key, &locked.id)], true);
+            }
+            let mut wanted = plan(&om);
+            match random.below(8) {
+                0 => om.flush(),
+                1 if day % 2 == 0 => {
+                    wanted.clear();
+                    om.crash();
+                }
+                _ => {}
+            }
+            wanted.into_iter().for_each(|request| om.write_own(request));
+            let seen = all(&om, 100);
+            made.retain(|it| {
+                let is_there = seen.iter().any(|seen| seen.1 == it.id);
+                let end = (it.written + LOCKED).max(it.replaced + REPLACED);
+                assert!(is_there || day >= end, "{} went on day {day}, before {end}", it.id);
+                assert!(
+                    !is_there || day <= end + SLACK,
+                    "{} is there on day {day}, after {end}",
+                    it.id
+                );
+                is_there
+            });
+        }
+        assert_eq!(all(&om, 100), []);
+        assert_eq!((om.bucket().used_namespace, om.bucket().used_bytes), (Some(0), Some(0)));
+    }
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn remove(versions: &[(&str, &str)], bypass: bool) -> OmRequest {
     }
 }
 
-fn removed(om: &mut Om, versions: &[(&str, &str)], bypass: bool) -> Vec<DeletedVersion> {
+pub(super) fn removed(om: &mut Om, versions: &[(&str, &str)], bypass: bool) -> Vec<DeletedVersion> {
     om.ok(remove(versions, bypass)).delete_versions_response.unwrap().deleted
 }
 

@@ -6,7 +6,6 @@ use crate::{Agreed, deletion};
 
 pub struct Subject {
     pub om: Om,
-    log: Vec<(u64, OmRequest)>,
 }
 
 fn key_args_of(request: &mut OmRequest) -> Option<&mut KeyArgs> {
@@ -31,7 +30,7 @@ impl Subject {
     pub fn new(filesystem_paths: bool) -> Self {
         let agreed = Agreed { block_bytes: BLOCK, filesystem_paths, ..Agreed::default() };
         let rules = Rules { agreed, ..Rules::default() };
-        Self { om: Om { rules, ..Om::new() }, log: Vec::new() }
+        Self { om: Om { rules, log: Some(Vec::new()), ..Om::new() } }
     }
 
     /// Sends a request that names the bucket `via`.
@@ -50,43 +49,12 @@ impl Subject {
         self.ask(request)
     }
 
-    pub fn ask(&mut self, mut request: OmRequest) -> OmResponse {
-        request.user_info =
-            Some(Box::new(UserInfo { user_name: Some(USER.into()), ..Default::default() }));
-        let mut reply = reply_to(&request);
-        match prepare(&mut request, &self.om.ns(), &self.om.caller()) {
-            Ok(None) => {}
-            Ok(Some(wanted)) => {
-                let blocks = (0..wanted.count).map(|_| self.om.block()).collect();
-                provide(&mut request, blocks);
-            }
-            Err(failure) => {
-                refuse(&mut reply, failure.into_error());
-                return *reply;
-            }
-        }
-        self.om.index += 1;
-        self.log.push((self.om.index, request.clone()));
-        self.replay(self.om.index, request)
+    pub fn ask(&mut self, request: OmRequest) -> OmResponse {
+        self.om.write(request)
     }
 
-    fn replay(&self, index: u64, request: OmRequest) -> OmResponse {
-        let Outcome { reply, changes, .. } =
-            apply(Box::new(request), At { term: 1, index }, self.om.ns()).unwrap();
-        self.om.cache.apply(Applied { term: 1, index }, changes);
-        *reply
-    }
-
-    /// What was not flushed is lost, and comes back from the log.
     pub fn crash(&mut self) {
-        self.om.cache = TableCache::new(self.om.cache.store().clone());
-        let flushed = self.om.cache.flushed().unwrap().map_or(0, |applied| applied.index);
-        for (index, request) in self.log.clone() {
-            if index > flushed {
-                self.replay(index, request);
-            }
-        }
-        self.log.retain(|(index, _)| *index > flushed);
+        self.om.crash();
     }
 
     /// Stops in good order, and starts again.
