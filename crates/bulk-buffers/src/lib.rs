@@ -7,12 +7,14 @@
 //! ```
 //! Fresh memory costs a page fault and its clearing for every 4 KiB, more than copying into it; and a
 //! disk reads and writes past the page cache only from aligned memory. Invariant: the stock keeps at
-//! most `kept_bytes_max`; what is in use is bounded by the users.
+//! most `kept_bytes_max`, and nothing that is not needed for some seconds; what is in use is bounded by the users.
 
 use std::fmt;
 use std::io;
 use std::ops::{Deref, DerefMut, Range};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 use memmap2::MmapMut;
@@ -25,6 +27,9 @@ const STEP_BYTES: usize = 1 << 20;
 /// A disk that is read past the page cache pins every page of a buffer, a huge one at once, in bytes.
 #[cfg(target_os = "linux")]
 const HUGE_PAGE_BYTES: usize = 2 << 20;
+
+/// What was not needed for so long goes back to the system.
+const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A stock of buffers; clones share it.
 #[derive(Clone)]
@@ -44,6 +49,8 @@ struct Free {
     bytes: usize,
     /// Least `bytes` since the last trim: that much was not needed.
     spare_bytes: usize,
+    /// A thread trims the stock until it is empty.
+    is_tended: bool,
 }
 
 impl Buffers {
@@ -68,7 +75,7 @@ impl Buffers {
     }
 
     /// Gives back to the system what was not needed since the last call.
-    pub fn trim(&self) {
+    fn trim(&self) {
         let spare = self.stock.free.lock().cut_spare();
         // Outside the lock: the system takes its time.
         drop(spare);
@@ -77,6 +84,19 @@ impl Buffers {
     /// Bytes that are kept and not in use.
     pub fn kept_bytes(&self) -> usize {
         self.stock.free.lock().bytes
+    }
+}
+
+fn tend(stock: &Weak<Stock>) {
+    loop {
+        thread::sleep(TRIM_INTERVAL);
+        let Some(buffers) = stock.upgrade().map(|stock| Buffers { stock }) else { return };
+        buffers.trim();
+        let mut free = buffers.stock.free.lock();
+        if free.maps.is_empty() {
+            free.is_tended = false;
+            return;
+        }
     }
 }
 
@@ -123,11 +143,16 @@ impl Free {
 }
 
 impl Stock {
-    fn put_back(&self, map: MmapMut) {
+    fn put_back(self: &Arc<Self>, map: MmapMut) {
         let mut free = self.free.lock();
         if free.bytes + map.len() <= self.kept_bytes_max {
             free.bytes += map.len();
             free.maps.push(map);
+            if !free.is_tended {
+                let (stock, thread) = (Arc::downgrade(self), thread::Builder::new());
+                free.is_tended =
+                    thread.name("buffers".to_owned()).spawn(move || tend(&stock)).is_ok();
+            }
             return;
         }
         drop(free);
@@ -187,6 +212,17 @@ pub fn is_aligned(data: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stock_that_nobody_uses_empties_itself() {
+        let buffers = Buffers::new(8 << 20);
+        drop(buffers.take(1).unwrap());
+        let is_empty = |_| {
+            thread::sleep(TRIM_INTERVAL / 4);
+            buffers.kept_bytes() == 0
+        };
+        assert!((0..100).any(is_empty));
+    }
 
     #[test]
     fn bulk_behind_a_header_is_aligned_when_it_fills_whole_pages() {

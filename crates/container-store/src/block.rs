@@ -122,6 +122,9 @@ impl ContainerStore {
     fn put_together(&self, puts: Vec<Placed>) -> Vec<(usize, Result<CommittedBlock, StoreError>)> {
         let Some((_, first, _)) = puts.first() else { return Vec::new() };
         let first = first.clone();
+        let places = self.pack_fresh(
+            puts.iter().map(|(_, container, put)| (&**container, put.data.block_id.local_id)),
+        );
         let database = match self.database_for_puts(&first) {
             Ok(database) => database,
             Err(error) => return puts.iter().map(|(at, ..)| (*at, Err(error.clone()))).collect(),
@@ -130,13 +133,13 @@ impl ContainerStore {
         let mut results = Vec::with_capacity(puts.len());
         let mut batch = PutBatch::new(self, database);
         let mut batch_begins = 0;
-        for (at, container, put) in puts {
+        for ((at, container, put), place) in puts.into_iter().zip(places) {
             if is_incremental(&put.data) {
                 // Reads what earlier puts of this batch may have written.
                 commit(&mut batch, &mut results, batch_begins);
                 batch_begins = results.len();
             }
-            results.push((at, batch.add(&container, put)));
+            results.push((at, place.and_then(|place| batch.add(&container, put, place))));
         }
         commit(&mut batch, &mut results, batch_begins);
         results
@@ -325,6 +328,7 @@ impl<'a> PutBatch<'a> {
         &mut self,
         container: &Arc<Container>,
         put: PutBlock,
+        fresh: Option<Place>,
     ) -> Result<CommittedBlock, StoreError> {
         container.check_writable()?;
         let PutBlock { mut data, eof, index } = put;
@@ -349,21 +353,21 @@ impl<'a> PutBatch<'a> {
         self.store.check_not_finalized(container, local_id)?;
         self.store.ensure_on_disk(container)?;
         let rows = container.rows()?;
+        let stored = rows.raw(BLOCK_DATA, local_id)?;
         let mut packed = Packed::default();
         if container.layout() == ChunkLayout::Packed {
-            packed.before = rows.place(local_id)?;
-            let fresh = container.volume().open_packs.take_fresh(container.id(), local_id);
+            packed.before = stored.as_deref().and_then(Place::of_row);
             packed.now = fresh.or(packed.before).filter(|place| place.size == length);
         }
         if !data.chunks.is_empty() && packed.now.is_none() {
             self.store.finish_block(container, &data, eof)?;
         }
-        let is_new = self.put_rows(&rows, &data, eof, packed)?;
+        let is_new = self.put_rows(&rows, &data, eof, packed)? && stored.is_none();
         self.count(container, index, is_new, packed.growth());
         Ok(CommittedBlock { block_id, length })
     }
 
-    /// Rows of the block itself; whether it was not there before.
+    /// Rows of the block itself; whether they are its first in this batch.
     fn put_rows(
         &mut self,
         rows: &Rows<'_>,
@@ -383,9 +387,8 @@ impl<'a> PutBatch<'a> {
             }
             return self.put_incremental(rows, data, eof);
         }
-        let is_new = !in_batch && packed.before.is_none() && !rows.has(BLOCK_DATA, local_id)?;
         rows.put_block(&mut self.batch, local_id, data, packed.now);
-        Ok(is_new)
+        Ok(!in_batch)
     }
 
     /// An incremental chunk list (`DatanodeStoreWithIncrementalChunkList`): full chunks are appended

@@ -14,6 +14,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use hdds_types::ContainerId;
 use parking_lot::Mutex;
 use prost::Message;
@@ -26,7 +27,7 @@ const MAGIC: &[u8; 4] = b"OZP1";
 /// Bytes before the data of a record.
 const HEADER_BYTES: u64 = 16;
 /// Bytes that are written at once: a sync of a log on the same disk waits for them.
-const HURRIED_BYTES: u64 = 128 << 10;
+const HURRIED_BYTES: u64 = 512 << 10;
 const EXTENSION: &str = "pack";
 
 /// Where the data of a packed block are, as its row has it.
@@ -91,15 +92,35 @@ impl Pack {
 
     /// Adds a block. What a failed attempt leaves is overwritten by the next.
     pub fn append(&mut self, local_id: i64, data: &[u8]) -> io::Result<Place> {
-        let record = record(local_id, data);
-        self.file.write_all_at(&record, self.end)?;
-        let offset = self.end + HEADER_BYTES;
-        self.end += record.len() as u64;
+        let place = self.place_behind(0, data);
+        self.write(&record(local_id, data)).map(|()| place)
+    }
+
+    /// Adds several with one write.
+    fn append_all(&mut self, blocks: &[(i64, Bytes)]) -> io::Result<Vec<Place>> {
+        let bytes = blocks.iter().map(|(_, data)| HEADER_BYTES as usize + data.len()).sum();
+        let (mut records, mut places) =
+            (Vec::with_capacity(bytes), Vec::with_capacity(blocks.len()));
+        for (local_id, data) in blocks {
+            places.push(self.place_behind(records.len(), data));
+            put_record(&mut records, *local_id, data);
+        }
+        self.write(&records).map(|()| places)
+    }
+
+    /// Where a block comes to lie behind so many bytes that are not written yet.
+    fn place_behind(&self, bytes: usize, data: &[u8]) -> Place {
+        let size = i64::try_from(data.len()).unwrap_or(i64::MAX);
+        Place { size, offset: self.end + bytes as u64 + HEADER_BYTES, pack: self.number }
+    }
+
+    fn write(&mut self, records: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(records, self.end)?;
+        self.end += records.len() as u64;
         if self.end - self.hurried >= HURRIED_BYTES {
             self.hurry();
         }
-        let size = i64::try_from(data.len()).unwrap_or(i64::MAX);
-        Ok(Place { size, offset, pack: self.number })
+        Ok(())
     }
 
     /// Has the system begin to write, so that a sync finds little to do and holds up nobody else's.
@@ -123,22 +144,21 @@ impl Pack {
     }
 }
 
-/// The packs of one disk that are written to, and the blocks in them that no row tells of yet.
+/// The packs of one disk that are written to, and the blocks that go into them with their commit.
 #[derive(Default)]
 pub(crate) struct OpenPacks {
     packs: Mutex<FxHashMap<ContainerId, Arc<Mutex<Pack>>>>,
-    fresh: Mutex<FxHashMap<(ContainerId, i64), Place>>,
+    fresh: Mutex<FxHashMap<(ContainerId, i64), Bytes>>,
 }
 
 impl OpenPacks {
-    /// Writes a block; its place is kept until somebody takes it.
+    /// Writes blocks, and says where they are.
     pub fn append(
         &self,
         container: ContainerId,
         chunks: &Path,
-        local_id: i64,
-        data: &[u8],
-    ) -> io::Result<()> {
+        blocks: &[(i64, Bytes)],
+    ) -> io::Result<Vec<Place>> {
         let known = self.packs.lock().get(&container).cloned();
         let pack = match known {
             Some(pack) => pack,
@@ -148,18 +168,16 @@ impl OpenPacks {
                 self.packs.lock().entry(container).or_insert(opened).clone()
             }
         };
-        let place = pack.lock().append(local_id, data)?;
-        self.fresh.lock().insert((container, local_id), place);
-        Ok(())
+        pack.lock().append_all(blocks)
     }
 
-    /// The place of a block that has no row yet.
-    pub fn fresh(&self, container: ContainerId, local_id: i64) -> Option<Place> {
-        self.fresh.lock().get(&(container, local_id)).copied()
+    /// Keeps the data of a block until its commit, which follows at once.
+    pub fn keep_fresh(&self, container: ContainerId, local_id: i64, data: Bytes) {
+        self.fresh.lock().insert((container, local_id), data);
     }
 
-    /// The same, for its row.
-    pub fn take_fresh(&self, container: ContainerId, local_id: i64) -> Option<Place> {
+    /// Hands them out for the commit.
+    pub fn take_fresh(&self, container: ContainerId, local_id: i64) -> Option<Bytes> {
         self.fresh.lock().remove(&(container, local_id))
     }
 
@@ -188,8 +206,16 @@ impl OpenPacks {
 
 /// A block as a pack has it.
 pub(crate) fn record(local_id: i64, data: &[u8]) -> Vec<u8> {
+    let mut record = Vec::with_capacity(HEADER_BYTES as usize + data.len());
+    put_record(&mut record, local_id, data);
+    record
+}
+
+fn put_record(out: &mut Vec<u8>, local_id: i64, data: &[u8]) {
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
-    [MAGIC.as_slice(), &length.to_be_bytes(), &local_id.to_be_bytes(), data].concat()
+    for part in [MAGIC.as_slice(), &length.to_be_bytes(), &local_id.to_be_bytes(), data] {
+        out.extend_from_slice(part);
+    }
 }
 
 /// The file of a pack.

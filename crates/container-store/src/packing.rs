@@ -1,5 +1,6 @@
 //! Packed blocks as the rest of the store sees them: written, read, removed, and given a file each again.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow;
@@ -35,8 +36,8 @@ impl ContainerStore {
         layout == ChunkLayout::Packed || self.may_pack(layout, container.schema())
     }
 
-    /// Writes a whole small block, to be committed at once: into the container's pack if it has them, else as
-    /// [`Self::write_chunk`] does.
+    /// Takes a whole small block, to be committed at once. The commit writes it into the container's pack if it has them,
+    /// together with others; else it is written as by [`Self::write_chunk`].
     ///
     /// # Errors
     /// Those of [`Self::write_chunk`].
@@ -51,17 +52,44 @@ impl ContainerStore {
         }
         self.write_with(container, write, |data| {
             let volume = container.volume();
-            let chunks = container.chunks_dir();
             if layout != ChunkLayout::Packed {
                 let marked = volume.persist(|| container.set_packed(true));
-                marked.map_err(|error| self.write_failed(container, &chunks, &error))?;
+                marked.map_err(|error| {
+                    self.write_failed(container, &container.chunks_dir(), &error)
+                })?;
             }
-            let append = || volume.open_packs.append(container.id(), &chunks, write.local_id, data);
-            volume
-                .persist(append)
-                .map_err(|error| self.write_failed(container, &chunks, &error))?;
+            volume.open_packs.keep_fresh(container.id(), write.local_id, write.data.clone());
             Ok(data.len() as i64)
         })
+    }
+
+    /// Writes those of these blocks that wait for their commit, one write for each container. Says for each block where it is.
+    pub(crate) fn pack_fresh<'a>(
+        &self,
+        blocks: impl ExactSizeIterator<Item = (&'a Container, i64)>,
+    ) -> Vec<Result<Option<Place>, StoreError>> {
+        let mut outcomes = vec![Ok(None); blocks.len()];
+        let mut together = BTreeMap::new();
+        for (at, (container, local_id)) in blocks.enumerate() {
+            if let Some(data) = container.volume().open_packs.take_fresh(container.id(), local_id) {
+                let (_, positions, fresh) =
+                    together.entry(container.id()).or_insert((container, Vec::new(), Vec::new()));
+                positions.push(at);
+                fresh.push((local_id, data));
+            }
+        }
+        for (id, (container, positions, fresh)) in together {
+            let (volume, chunks) = (container.volume(), container.chunks_dir());
+            let written = container.check_writable().and_then(|()| {
+                let written = volume.persist(|| volume.open_packs.append(id, &chunks, &fresh));
+                written.map_err(|error| self.write_failed(container, &chunks, &error))
+            });
+            for (number, at) in positions.into_iter().enumerate() {
+                outcomes[at] =
+                    written.as_ref().map(|places| Some(places[number])).map_err(Clone::clone);
+            }
+        }
+        outcomes
     }
 
     /// Holds a small block that was committed at `index` against its entry of the Raft log, and writes it again if it
@@ -110,11 +138,7 @@ impl ContainerStore {
     ) -> Result<Bytes, StoreError> {
         let mut before = None;
         loop {
-            let place = match container.volume().open_packs.fresh(container.id(), local_id) {
-                Some(fresh) => Some(fresh),
-                None => container.rows()?.place(local_id)?,
-            };
-            let Some(place) = place else {
+            let Some(place) = container.rows()?.place(local_id)? else {
                 return self.read_block_file(container, local_id, offset, len);
             };
             let path = pack::path(&container.chunks_dir(), place.pack);

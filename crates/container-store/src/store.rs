@@ -130,10 +130,8 @@ impl ContainerStore {
         self.layout.load(Ordering::Acquire)
     }
 
-    /// Gives memory of large pieces back to the system that was not needed since the last call, and closes databases of
-    /// single containers that were not.
-    pub fn trim_buffers(&self) {
-        self.buffers.trim();
+    /// Closes databases of single containers that were not needed since the last call.
+    pub fn close_idle_databases(&self) {
         self.databases.trim();
     }
 

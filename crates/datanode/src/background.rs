@@ -10,11 +10,13 @@ use hdds_types::PipelineId;
 use ozone_daemon::stop;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use crate::memory::{self, Resident};
 use crate::node::{Node, Services};
 
 /// How often it is looked whether a disk was given up.
 const LOSS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Databases of single containers that nobody used for so long are closed.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts all of it; it ends with the node.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
@@ -46,11 +48,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, LOSS_INTERVAL, move |node, services| {
         leave_slow_logs(node, services, slow)
     });
-    let resident = Resident::default();
-    every(node, services, memory::INTERVAL, move |_, services| {
-        services.store.trim_buffers();
-        resident.give_back();
-    });
+    every(node, services, IDLE_INTERVAL, |_, services| services.store.close_idle_databases());
     every(node, services, settings.usage_refresh_interval, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.measure_used());
     });

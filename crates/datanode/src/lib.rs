@@ -20,7 +20,6 @@ pub mod heartbeat;
 mod http;
 pub mod identity;
 pub mod layout;
-mod memory;
 mod metrics;
 pub mod node;
 mod pace;

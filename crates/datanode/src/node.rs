@@ -337,6 +337,7 @@ pub fn rocks(cache_bytes: u64) -> OpenDatabase {
     Arc::new(move |path, tables| {
         let settings = RocksSettings {
             block_cache_bytes: usize::try_from(cache_bytes).unwrap_or(usize::MAX),
+            often_absent: &[container_store::tables::BLOCK_DATA],
             ..RocksSettings::default()
         };
         RocksStore::open(path, tables, &settings).map(|store| Arc::new(store) as Arc<dyn Store>)

@@ -22,8 +22,8 @@ pub mod security;
 mod settings;
 
 pub use block::{
-    BlockLocation, BlockReader, BlockWriter, Exclude, ExcludeList, Node, Pipeline, block_chunks,
-    finalize_block,
+    BlockLocation, BlockReader, BlockWriter, Chunk, Exclude, ExcludeList, Node, Pipeline,
+    block_chunks, finalize_block,
 };
 pub use datanode::{Datanodes, command};
 pub use error::BlockError;

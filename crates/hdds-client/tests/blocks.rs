@@ -206,3 +206,20 @@ async fn a_pipeline_that_never_answers_is_left() {
     let error = write(&cluster, &text(100)).await.unwrap_err();
     assert!(matches!(error, BlockError::Pipeline { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn a_narrow_reader_takes_small_pieces_over_streams_that_stay_open_as_long_as_they_may() {
+    let cluster = FakeCluster::start(1).await;
+    write(&cluster, &text(200_000)).await.unwrap();
+    let location = cluster.written_location(200_000);
+    let mut reader =
+        BlockReader::open(&cluster.fresh_client(), &location, 7, 199_000).await.unwrap();
+    reader.narrow(9_000.try_into().unwrap());
+    let mut found = Vec::new();
+    while let Some(piece) = reader.next().await.unwrap() {
+        assert!(piece.len() <= 9_000);
+        found.extend(piece);
+    }
+    assert!(found == text(200_000)[7..199_007]);
+    assert!(2 * cluster.nodes[0].streams() < cluster.nodes[0].calls());
+}

@@ -11,18 +11,19 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hdds_client::scm::{ScmBlockClient, ScmError};
-use hdds_proto::block::{AllocateBlockResponse, AllocateScmBlockRequestProto};
+use hdds_proto::block::AllocateScmBlockRequestProto;
 use hdds_proto::convert;
-use hdds_proto::hdds::{BlockId, ExcludeListProto};
+use hdds_proto::hdds::{BlockId, ContainerBlockId, ExcludeListProto};
 use hdds_types::{PipelineId, ReplicationConfig};
 use om_core::command::BlocksWanted;
 use om_proto::KeyLocation;
 use parking_lot::Mutex;
 
-use crate::locations::for_clients;
+use crate::locations::Known;
 use crate::outstanding::{Outstanding, Session};
 
 /// How long a pooled block may wait for a key.
@@ -36,6 +37,13 @@ const AHEAD_MAX: usize = 256;
 const LATE: Duration = Duration::from_millis(500);
 /// When SCM had no other pipeline, it is not asked again for this long.
 const NO_OTHER: Duration = Duration::from_secs(1);
+
+/// A block as SCM gave it. Its pipeline is most of it, and is shared.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Allocated {
+    pub container_block_id: Option<ContainerBlockId>,
+    pub pipeline: Option<Arc<Known>>,
+}
 
 /// Hands out blocks.
 #[derive(Clone)]
@@ -52,12 +60,14 @@ struct Pool {
     shelf: Mutex<Shelf>,
     /// Held by the one who asks SCM, so that a burst asks once.
     asking: tokio::sync::Mutex<()>,
+    /// A task is about to ask, or does.
+    is_refilled: AtomicBool,
 }
 
 #[derive(Default)]
 struct Shelf {
     /// By pipeline, oldest first; none is empty.
-    blocks: BTreeMap<Option<PipelineId>, VecDeque<(Instant, AllocateBlockResponse)>>,
+    blocks: BTreeMap<Option<PipelineId>, VecDeque<(Instant, Allocated)>>,
     taken: VecDeque<(Instant, usize)>,
     no_other_since: Option<Instant>,
 }
@@ -99,7 +109,23 @@ impl BlockPool {
             blocks.iter().for_each(|block| outstanding.handed_out(block, session, Instant::now()));
             blocks
         };
-        Ok(blocks.into_iter().filter_map(|block| self.location(block)).collect())
+        let located = blocks.iter().filter_map(|block| {
+            let pipeline = block.pipeline.as_ref().map(|known| known.pipeline.clone());
+            Some(KeyLocation { pipeline, ..self.location(block)? })
+        });
+        Ok(located.collect())
+    }
+
+    /// A block for a key that is yet to come, with its pipeline apart.
+    pub(crate) async fn take_ahead(
+        &self,
+        replication: ReplicationConfig,
+    ) -> Option<(KeyLocation, Arc<Known>)> {
+        let block = self.take_pooled(replication, 1, 0).await.ok()?.pop()?;
+        let location = self.location(&block)?;
+        // It waits with the client: that says nothing of its pipeline.
+        self.committed(std::slice::from_ref(&location));
+        Some((location, block.pipeline?))
     }
 
     /// A client commits these blocks: they are written.
@@ -119,7 +145,7 @@ impl BlockPool {
         replication: ReplicationConfig,
         count: usize,
         session: Session,
-    ) -> Result<Vec<AllocateBlockResponse>, ScmError> {
+    ) -> Result<Vec<Allocated>, ScmError> {
         let pool = self.pool(replication);
         let take = |count, demand| {
             let mut outstanding = self.outstanding.lock();
@@ -145,13 +171,18 @@ impl BlockPool {
 
     /// Asks for more in the background, unless somebody does already.
     fn refill(&self, replication: ReplicationConfig, pool: Arc<Pool>) {
+        if pool.is_refilled.swap(true, Ordering::AcqRel) {
+            return;
+        }
         let this = self.clone();
         tokio::spawn(async move {
-            let Ok(_asking) = pool.asking.try_lock() else { return };
             // The next create asks itself and reports what is wrong.
-            if let Err(error) = this.fetch(replication, pool.ahead(), &pool).await {
+            if let Ok(_asking) = pool.asking.try_lock()
+                && let Err(error) = this.fetch(replication, pool.ahead(), &pool).await
+            {
                 tracing::debug!(%error, %replication, "no blocks ahead");
             }
+            pool.is_refilled.store(false, Ordering::Release);
         });
     }
 
@@ -194,7 +225,7 @@ impl BlockPool {
         replication: ReplicationConfig,
         count: usize,
         exclude: Option<ExcludeListProto>,
-    ) -> Result<Vec<AllocateBlockResponse>, ScmError> {
+    ) -> Result<Vec<Allocated>, ScmError> {
         let (kind, factor, ec) = convert::replication_proto(replication);
         let request = AllocateScmBlockRequestProto {
             size: self.block_bytes,
@@ -206,20 +237,18 @@ impl BlockPool {
             ec_replication_config: ec,
             client: None,
         };
-        let mut blocks = self.scm.allocate_blocks(request).await?;
-        for block in &mut blocks {
-            if let Some(pipeline) = &mut block.pipeline {
-                for_clients(pipeline);
-            }
-        }
-        Ok(blocks)
+        // Boxed: writes that find their block at hand do not pay for its size.
+        let blocks = Box::pin(self.scm.allocate_sharing(request, Known::new)).await?.into_iter();
+        Ok(blocks
+            .map(|(container_block_id, pipeline)| Allocated { container_block_id, pipeline })
+            .collect())
     }
 
     fn pool(&self, replication: ReplicationConfig) -> Arc<Pool> {
         self.pools.lock().entry(replication).or_default().clone()
     }
 
-    fn location(&self, block: AllocateBlockResponse) -> Option<KeyLocation> {
+    fn location(&self, block: &Allocated) -> Option<KeyLocation> {
         Some(KeyLocation {
             block_id: BlockId {
                 container_block_id: block.container_block_id?,
@@ -229,7 +258,7 @@ impl BlockPool {
             length: self.block_bytes,
             create_version: Some(0),
             token: None,
-            pipeline: block.pipeline,
+            pipeline: None,
             part_number: Some(0),
         })
     }
@@ -245,7 +274,7 @@ impl Pool {
         session: Session,
         outstanding: &mut Outstanding,
         now: Instant,
-    ) -> (Vec<AllocateBlockResponse>, bool) {
+    ) -> (Vec<Allocated>, bool) {
         outstanding.expire(now);
         let mut shelf = self.shelf.lock();
         shelf.drop_stale(now);
@@ -278,7 +307,7 @@ impl Pool {
         (blocks, low || shelf.blocks.is_empty())
     }
 
-    fn add(&self, blocks: Vec<AllocateBlockResponse>, now: Instant) {
+    fn add(&self, blocks: Vec<Allocated>, now: Instant) {
         let mut shelf = self.shelf.lock();
         for block in blocks {
             let queue = shelf.blocks.entry(pipeline_of(&block)).or_default();
@@ -295,7 +324,10 @@ impl Pool {
         while shelf.taken.front().is_some_and(|(since, _)| now - *since > FRESH) {
             shelf.taken.pop_front();
         }
-        let taken: usize = shelf.taken.iter().take(AHEAD_MAX).map(|(_, count)| count).sum();
+        if shelf.taken.len() >= AHEAD_MAX {
+            return AHEAD_MAX;
+        }
+        let taken: usize = shelf.taken.iter().map(|(_, count)| count).sum();
         taken.clamp(AHEAD_MIN, AHEAD_MAX)
     }
 
@@ -322,7 +354,7 @@ impl Shelf {
         self.blocks.retain(|_, queue| !queue.is_empty());
     }
 
-    fn pop(&mut self, pipeline: Option<PipelineId>) -> Option<(Instant, AllocateBlockResponse)> {
+    fn pop(&mut self, pipeline: Option<PipelineId>) -> Option<(Instant, Allocated)> {
         let queue = self.blocks.get_mut(&pipeline)?;
         let block = queue.pop_front();
         if queue.is_empty() {
@@ -337,13 +369,13 @@ impl Shelf {
 }
 
 /// The pipeline of a block.
-pub(crate) fn pipeline_of(block: &AllocateBlockResponse) -> Option<PipelineId> {
-    convert::pipeline_id(&block.pipeline.as_ref()?.id)
+pub(crate) fn pipeline_of(block: &Allocated) -> Option<PipelineId> {
+    convert::pipeline_id(&block.pipeline.as_ref()?.pipeline.id)
 }
 
-fn is_excluded(block: &AllocateBlockResponse, exclude: &ExcludeListProto) -> bool {
+fn is_excluded(block: &Allocated, exclude: &ExcludeListProto) -> bool {
     let container = block.container_block_id.as_ref().map(|id| id.container_id);
-    let pipeline = block.pipeline.as_ref();
+    let pipeline = block.pipeline.as_ref().map(|known| &known.pipeline);
     let id = pipeline.and_then(|pipeline| convert::pipeline_id(&pipeline.id));
     let of_excluded_node = || {
         pipeline.is_some_and(|pipeline| {
@@ -366,26 +398,27 @@ fn is_empty(exclude: &ExcludeListProto) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use hdds_proto::hdds::ContainerBlockId;
 
     use super::*;
 
-    fn block(container: i64) -> AllocateBlockResponse {
-        AllocateBlockResponse {
+    fn block(container: i64) -> Allocated {
+        Allocated {
             container_block_id: Some(ContainerBlockId { container_id: container, local_id: 1 }),
             pipeline: None,
         }
     }
 
-    fn block_of(pipeline: PipelineId, local_id: i64) -> AllocateBlockResponse {
+    fn block_of(pipeline: PipelineId, local_id: i64) -> Allocated {
         let id = convert::pipeline_id_proto(pipeline);
-        AllocateBlockResponse {
+        Allocated {
             container_block_id: Some(ContainerBlockId { container_id: 1, local_id }),
-            pipeline: Some(hdds_proto::hdds::Pipeline { id, ..Default::default() }),
+            pipeline: Some(
+                Known::new(hdds_proto::hdds::Pipeline { id, ..Default::default() }).into(),
+            ),
         }
     }
 
-    fn take(pool: &Pool, count: usize) -> Vec<AllocateBlockResponse> {
+    fn take(pool: &Pool, count: usize) -> Vec<Allocated> {
         pool.take(count, Demand::New, 1, &mut Outstanding::default(), Instant::now()).0
     }
 

@@ -16,6 +16,9 @@ pub(crate) fn path(directory: &Path) -> PathBuf {
 pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY)),
+        often_absent: const {
+            &[tables::KEY.def.name, tables::FILE.def.name, tables::DIRECTORY.def.name]
+        },
         ..RocksSettings::default()
     };
     let store = RocksStore::open(&path(directory), &tables::ALL, &settings)?;

@@ -152,11 +152,11 @@ impl Service {
         match wanted {
             None => {}
             Some(Wanted::Cipher { key_name }) => {
-                let info = provider.cipher(key_name).await?;
+                let info = Box::pin(provider.cipher(key_name)).await?;
                 encryption::provide_cipher(request, info);
             }
             Some(Wanted::DataKey(bucket)) => {
-                let info = provider.data_key(bucket).await?;
+                let info = Box::pin(provider.data_key(bucket)).await?;
                 encryption::provide_data_key(request, info);
             }
         }

@@ -33,9 +33,18 @@ pub struct Locations {
 }
 
 /// Where a container is, in both forms.
-struct Known {
-    pipeline: Pipeline,
-    encoded: Bytes,
+#[derive(PartialEq, Debug)]
+pub(crate) struct Known {
+    pub pipeline: Pipeline,
+    pub encoded: Bytes,
+}
+
+impl Known {
+    /// As clients are told it.
+    pub fn new(mut pipeline: Pipeline) -> Self {
+        for_clients(&mut pipeline);
+        Self { encoded: pipeline.encode_to_vec().into(), pipeline }
+    }
 }
 
 impl Locations {
@@ -155,10 +164,7 @@ impl Locations {
         }
         for answer in answers {
             let container = answer.container_info.container_id;
-            let mut pipeline = answer.pipeline;
-            for_clients(&mut pipeline);
-            let encoded = Bytes::from(pipeline.encode_to_vec());
-            let pipeline = Arc::new(Known { pipeline, encoded });
+            let pipeline = Arc::new(Known::new(answer.pipeline));
             known.insert(container, (now, pipeline.clone()));
             found.insert(container, pipeline);
         }
@@ -252,7 +258,7 @@ fn order_members(pipeline: &mut Pipeline, client: &Place, draw: [u8; 32]) {
 }
 
 /// Leaves out the ports that only daemons use among themselves.
-pub fn for_clients(pipeline: &mut Pipeline) {
+fn for_clients(pipeline: &mut Pipeline) {
     for node in &mut pipeline.members {
         node.ports.retain(|port| CLIENT_PORTS.contains(&port.name.as_str()));
     }

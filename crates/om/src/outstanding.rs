@@ -6,11 +6,10 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use hdds_proto::block::AllocateBlockResponse;
 use hdds_types::PipelineId;
 use smallvec::SmallVec;
 
-use crate::blocks::pipeline_of;
+use crate::blocks::{Allocated, pipeline_of};
 
 /// A block that is not committed for this long is not counted any more: its writer has gone, or
 /// writes slowly.
@@ -42,7 +41,7 @@ struct Load {
 
 impl Outstanding {
     /// A client gets this block.
-    pub fn handed_out(&mut self, block: &AllocateBlockResponse, session: Session, now: Instant) {
+    pub fn handed_out(&mut self, block: &Allocated, session: Session, now: Instant) {
         let Some(id) = block.container_block_id.as_ref().map(|id| id.local_id) else { return };
         let Some(pipeline) = pipeline_of(block) else { return };
         if self.order.len() >= BLOCKS_MAX
@@ -126,12 +125,15 @@ mod tests {
     #[test]
     fn a_block_counts_until_it_is_committed_or_too_old() {
         let (pipeline, start) = (PipelineId::random(), Instant::now());
-        let block = |local_id| AllocateBlockResponse {
+        let block = |local_id| Allocated {
             container_block_id: Some(ContainerBlockId { container_id: 1, local_id }),
-            pipeline: Some(Pipeline {
-                id: convert::pipeline_id_proto(pipeline),
-                ..Pipeline::default()
-            }),
+            pipeline: Some(
+                crate::locations::Known::new(Pipeline {
+                    id: convert::pipeline_id_proto(pipeline),
+                    ..Pipeline::default()
+                })
+                .into(),
+            ),
         };
         let mut outstanding = Outstanding::default();
         outstanding.handed_out(&block(1), 7, start);
@@ -154,12 +156,15 @@ mod tests {
         let (pipeline, now) = (PipelineId::random(), Instant::now());
         let mut outstanding = Outstanding::default();
         for (local_id, session) in [(1, 7), (2, 7), (3, 8)] {
-            let block = AllocateBlockResponse {
+            let block = Allocated {
                 container_block_id: Some(ContainerBlockId { container_id: 1, local_id }),
-                pipeline: Some(Pipeline {
-                    id: convert::pipeline_id_proto(pipeline),
-                    ..Pipeline::default()
-                }),
+                pipeline: Some(
+                    crate::locations::Known::new(Pipeline {
+                        id: convert::pipeline_id_proto(pipeline),
+                        ..Pipeline::default()
+                    })
+                    .into(),
+                ),
             };
             outstanding.handed_out(&block, session, now);
         }

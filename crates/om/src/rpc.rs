@@ -181,7 +181,8 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
     let malformed = |message: String| {
         RpcError::new("com.google.protobuf.InvalidProtocolBufferException", message)
     };
-    let request = OmRequest::decode(bytes).map_err(|error| malformed(error.to_string()))?;
+    let mut request = Box::<OmRequest>::default();
+    request.merge(&*bytes).map_err(|error| malformed(error.to_string()))?;
     let mut missing = Vec::new();
     if Type::try_from(request.cmd_type).is_err() {
         missing.push("cmdType");
@@ -190,7 +191,7 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
         missing.push("clientId");
     }
     if missing.is_empty() {
-        return Ok(Box::new(request));
+        return Ok(request);
     }
     Err(malformed(format!("Message missing required fields: {}", missing.join(", "))))
 }

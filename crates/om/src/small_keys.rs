@@ -13,15 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_proto::convert;
 use hdds_types::ReplicationConfig;
-use om_core::command::BlocksWanted;
 use om_core::{OmError, key};
 use om_proto::{
-    CommitKeyRequest, CommitKeyResponse, CreateKeyRequest, KeyArgs, KeyLocation, OmRequest,
-    OmResponse, Status, Type,
+    CommitKeyRequest, CreateKeyRequest, KeyArgs, KeyLocation, OmRequest, OmResponse, Status, Type,
 };
 use parking_lot::Mutex;
 use prost::Message;
@@ -37,8 +35,10 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Blocks that are out at most.
 const BLOCKS_MAX: usize = 100_000;
-/// The field of the reply that a reserved block is in.
+/// The fields of the reply that a reserved block is in, and that of its pipeline.
 const COMMIT_KEY_RESPONSE: u32 = 36;
+const RESERVED_BLOCK: u32 = 1001;
+const PIPELINE: u32 = 7;
 
 /// A block that a client got before its key.
 #[derive(Clone)]
@@ -134,31 +134,28 @@ impl Service {
         let (reply, next) = tokio::join!(write, next);
         let reply = reply?;
         match next {
-            Some(block) if !is_refusal(&reply) => Ok(with_reserved(&reply, block)),
+            Some(block) if !is_refusal(&reply) => Ok(with_reserved(&reply, &block)),
             _ => Ok(reply),
         }
     }
 
+    /// A block for the client's next key, encoded.
     async fn reserve(
         &self,
         user: &str,
         volume: String,
         bucket: String,
         replication: ReplicationConfig,
-    ) -> Option<KeyLocation> {
+    ) -> Option<Vec<u8>> {
         if self.reserved.0.lock().len() >= BLOCKS_MAX {
             return None;
         }
-        let wanted = BlocksWanted { count: 1, replication, exclude: Default::default() };
         // Without one the client goes on as ever.
-        let mut blocks = self.blocks.take(&wanted, 0).await.ok()?;
-        // It waits with the client: that says nothing of its pipeline.
-        self.blocks.committed(&blocks);
+        let (mut location, pipeline) = self.blocks.take_ahead(replication).await?;
         if let Some(secured) = &self.security {
-            secured.security.let_write(user, &mut blocks);
+            secured.security.let_write(user, std::slice::from_mut(&mut location));
         }
-        let block = blocks.pop()?;
-        let mut location = block.clone();
+        let block = with_field(&location.encode_to_vec(), PIPELINE, &pipeline.encoded);
         key::compact(&mut location);
         let (user, until) = (Arc::from(user), Instant::now() + PATIENCE);
         self.reserved.add(Reserved { location, replication, user, volume, bucket, until });
@@ -174,7 +171,7 @@ impl Service {
         reserved: Reserved,
     ) -> Result<Bytes, RpcError> {
         let (user, principal, begun) = (&context.user, &context.principal, Instant::now());
-        let create = match self.open_with(user, principal, &request, &reserved).await {
+        let create = match self.open_with(user, principal, &mut request, &reserved).await {
             Ok(create) => create,
             Err(error) => {
                 self.reserved.give_back(reserved);
@@ -212,18 +209,18 @@ impl Service {
         &self,
         user: &str,
         principal: &str,
-        request: &OmRequest,
+        request: &mut OmRequest,
         reserved: &Reserved,
     ) -> Result<Box<OmRequest>, OmError> {
-        let args = request.commit_key_request.as_ref().map(|commit| commit.key_args.clone());
-        let key_args = KeyArgs { key_locations: Vec::new(), ..args.unwrap_or_default() };
-        let create = CreateKeyRequest { key_args, ..CreateKeyRequest::default() };
-        let mut create = Box::new(OmRequest {
-            cmd_type: Type::CreateKey.into(),
-            create_key_request: Some(Box::new(create)),
-            commit_key_request: None,
-            ..request.clone()
-        });
+        let commit = request.commit_key_request.take();
+        let mut key_args =
+            commit.as_ref().map(|commit| commit.key_args.clone()).unwrap_or_default();
+        key_args.key_locations.clear();
+        let mut create = Box::new(request.clone());
+        request.commit_key_request = commit;
+        create.set_cmd_type(Type::CreateKey);
+        create.create_key_request =
+            Some(Box::new(CreateKeyRequest { key_args, ..CreateKeyRequest::default() }));
         self.prepare_with(user, principal, &mut create, Some(reserved)).await?;
         let args = create.create_key_request.as_ref().map(|create| &create.key_args);
         if args.is_none_or(|args| args.file_encryption_info.is_some()) {
@@ -257,12 +254,12 @@ impl Service {
         key_args.r#type = Some(kind.into());
         (key_args.factor, key_args.ec_replication_config) = (factor, ec);
         let commit = CommitKeyRequest { key_args, ..CommitKeyRequest::default() };
-        let request = OmRequest {
+        let mut request = OmRequest {
             cmd_type: Type::CommitKey.into(),
             commit_key_request: Some(Box::new(commit)),
             ..OmRequest::default()
         };
-        let create = self.open_with(&reserved.user, &reserved.user, &request, reserved).await?;
+        let create = self.open_with(&reserved.user, &reserved.user, &mut request, reserved).await?;
         let written = self.write_own(*create).await;
         let refused = |error: RpcError| OmError::new(Status::InternalError, error.to_string());
         written.map(drop).map_err(refused)
@@ -292,18 +289,24 @@ fn not_open() -> OmError {
 }
 
 /// A reply with a block in it: fields of a message may come in pieces.
-fn with_reserved(reply: &Bytes, block: KeyLocation) -> Bytes {
-    let more = CommitKeyResponse { reserved_block: Some(block), ..CommitKeyResponse::default() };
-    let mut whole = BytesMut::with_capacity(reply.len() + more.encoded_len() + 8);
-    whole.put_slice(reply);
-    encode_key(COMMIT_KEY_RESPONSE, WireType::LengthDelimited, &mut whole);
-    encode_varint(more.encoded_len() as u64, &mut whole);
-    more.encode_raw(&mut whole);
-    whole.freeze()
+fn with_reserved(reply: &Bytes, block: &[u8]) -> Bytes {
+    with_field(reply, COMMIT_KEY_RESPONSE, &with_field(&[], RESERVED_BLOCK, block)).into()
+}
+
+/// A message with another in a field, both encoded.
+fn with_field(message: &[u8], tag: u32, inner: &[u8]) -> Vec<u8> {
+    let mut whole = Vec::with_capacity(message.len() + inner.len() + 8);
+    whole.extend_from_slice(message);
+    encode_key(tag, WireType::LengthDelimited, &mut whole);
+    encode_varint(inner.len() as u64, &mut whole);
+    whole.extend_from_slice(inner);
+    whole
 }
 
 #[cfg(test)]
 mod tests {
+    use om_proto::CommitKeyResponse;
+
     use super::*;
 
     fn location(local_id: i64) -> KeyLocation {
@@ -318,7 +321,9 @@ mod tests {
         let reply =
             OmResponse { commit_key_response: Some(Box::new(response)), ..OmResponse::default() };
         for reply in [reply, OmResponse::default()] {
-            let whole = OmResponse::decode(with_reserved(&encode(&reply), location(7))).unwrap();
+            let whole =
+                OmResponse::decode(with_reserved(&encode(&reply), &location(7).encode_to_vec()))
+                    .unwrap();
             let found = whole.commit_key_response.unwrap();
             assert_eq!(found.reserved_block, Some(location(7)));
             assert_eq!(found.version_id, reply.commit_key_response.and_then(|r| r.version_id));

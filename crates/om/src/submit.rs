@@ -75,7 +75,8 @@ impl Service {
             return Ok(reply.message);
         }
         if small_keys::is_more(&request) {
-            return self.commit_more(context, client, call, request).await;
+            // Boxed, as all that few writes do: the others do not pay for its size.
+            return Box::pin(self.commit_more(context, client, call, request)).await;
         }
         self.prepare_and_propose(context, client, call, request).await
     }
@@ -109,7 +110,9 @@ impl Service {
         }
         self.metrics.submit.took(proposed.elapsed());
         match reply {
-            Ok(reply) if is_recovery => Ok(self.with_pipelines(&context.user, reply).await),
+            Ok(reply) if is_recovery => {
+                Ok(Box::pin(self.with_pipelines(&context.user, reply)).await)
+            }
             reply => reply,
         }
     }

@@ -46,7 +46,9 @@ pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
 /// The request of an entry and the settings that it was logged under, or why it cannot be carried out.
 /// Entries of Java name no settings.
 pub(crate) fn served(log_data: &[u8]) -> Result<(Box<OmRequest>, Option<Agreed>), String> {
-    let request = OmRequest::decode(log_data)
+    let mut request = Box::<OmRequest>::default();
+    request
+        .merge(log_data)
         .map_err(|error| format!("no request that this version knows ({error})"))?;
     let agreed = match &request.agreed {
         Some(stamp) => {
@@ -54,7 +56,7 @@ pub(crate) fn served(log_data: &[u8]) -> Result<(Box<OmRequest>, Option<Agreed>)
         }
         None => None,
     };
-    command::unserved(&request).map_or_else(|| Ok((Box::new(request), agreed)), Err)
+    command::unserved(&request).map_or_else(|| Ok((request, agreed)), Err)
 }
 
 /// Names an entry that stops this Ozone Manager.

@@ -27,6 +27,9 @@ const TABLE_FORMAT_VERSION: i32 = 5;
 /// Bits per key of the bloom filters, as Ozone's.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
+/// Size of the bloom filter of writes in memory, beside theirs: about as many bits for each key.
+const MEMORY_BLOOM_RATIO: f64 = 0.01;
+
 /// What flushes and compactions wrote is sent to the disk in pieces of so many bytes, as in Ozone: a
 /// sync of a whole file at once holds up those of the Raft log.
 const BYTES_PER_SYNC: u64 = 1 << 20;
@@ -71,6 +74,8 @@ pub struct RocksSettings {
     /// comes behind. One writer puts it into his batches. A database that lost such a batch by an error of
     /// its disk takes no further ones, or the gap would stay.
     pub progress: Option<(&'static str, &'static [u8])>,
+    /// Tables that are asked for each row before it is made: their writes in memory get a bloom filter, too.
+    pub often_absent: &'static [&'static str],
 }
 
 impl Default for RocksSettings {
@@ -81,6 +86,7 @@ impl Default for RocksSettings {
             atomic_flush: false,
             open_files_max: 1024,
             progress: None,
+            often_absent: &[],
         }
     }
 }
@@ -434,7 +440,14 @@ fn families(
     settings: &RocksSettings,
 ) -> Vec<ColumnFamilyDescriptor> {
     let table_options = table_options(settings);
-    let describe = |name| ColumnFamilyDescriptor::new(name, family(settings, &table_options));
+    let describe = |name: String| {
+        let mut options = family(settings, &table_options);
+        if settings.often_absent.contains(&name.as_str()) {
+            options.set_memtable_prefix_bloom_ratio(MEMORY_BLOOM_RATIO);
+            options.set_memtable_whole_key_filtering(true);
+        }
+        ColumnFamilyDescriptor::new(name, options)
+    };
     names.into_iter().map(describe).collect()
 }
 

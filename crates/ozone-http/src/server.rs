@@ -22,6 +22,9 @@ use crate::{Daemon, HttpSettings};
 /// Pause after a failed accept (out of file descriptors, mostly).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// A client that takes nothing of its answer for so long loses its connection.
+const UNREAD_MAX: Duration = Duration::from_secs(300);
+
 /// What a port grants its clients.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -183,6 +186,7 @@ impl Door {
             match accepted {
                 Ok((stream, remote)) => {
                     let _ = stream.set_nodelay(true);
+                    let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNREAD_MAX));
                     let (this, tls) = (self.clone(), tls.clone());
                     let remote = Remote(remote.ip().to_canonical());
                     self.connections.spawn(async move {

@@ -201,6 +201,7 @@ fn run<D>(
 ) -> anyhow::Result<ExitCode> {
     global.begin_log("info");
     limits::raise();
+    crate::memory::tend();
     let conf = global.configuration()?;
     check(&conf)?;
     report(&conf);

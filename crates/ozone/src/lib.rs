@@ -37,6 +37,7 @@ pub mod keys;
 mod leaving;
 #[cfg(feature = "daemons")]
 pub mod local;
+mod memory;
 mod outfile;
 pub mod output;
 mod progress;
@@ -54,10 +55,16 @@ use output::tell;
 
 /// Runs one command line; the first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    memory::keep_while_busy();
     match cli::parse(arguments) {
         Ok(cli) => execute(cli),
         Err(code) => code,
     }
+}
+
+/// Threads for the network while a command moves data. Two are enough for one client, and its own thread wants a core, too.
+fn transfer_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).clamp(1, 2))
 }
 
 fn execute(cli: Cli) -> ExitCode {

@@ -30,7 +30,9 @@ const PREFIX_BYTES: usize = 5;
 /// Bulk below this is copied: one part is cheaper than two.
 const BULK_BYTES_MIN: usize = 16 << 10;
 /// Requests that wait travel together until they take this much, in bytes.
-const TOGETHER_BYTES: usize = 32 << 10;
+const TOGETHER_BYTES: usize = 128 << 10;
+/// Room for a message up to this length is made at once, in bytes.
+const COPIED_BYTES_MAX: usize = 512 << 10;
 
 /// A buffer that keeps large `Bytes` as they are.
 #[derive(Default)]
@@ -43,7 +45,8 @@ impl Gather {
     /// Adds a message with its prefix. `None` if it is too long for one.
     fn message(&mut self, message: &impl Message) -> Option<()> {
         let length = message.encoded_len();
-        self.small.reserve(PREFIX_BYTES);
+        // Many small entries are copied; most of a longer message is bulk, and is not.
+        self.small.reserve(PREFIX_BYTES + if length < COPIED_BYTES_MAX { length } else { 0 });
         self.small.put_u8(0);
         self.small.put_u32(u32::try_from(length).ok()?);
         message.encode(self).ok()
@@ -70,6 +73,11 @@ unsafe impl BufMut for Gather {
 
     fn chunk_mut(&mut self) -> &mut UninitSlice {
         self.small.chunk_mut()
+    }
+
+    #[inline]
+    fn put_slice(&mut self, source: &[u8]) {
+        self.small.extend_from_slice(source);
     }
 
     fn put<T: Buf>(&mut self, mut source: T) {
@@ -130,7 +138,7 @@ where
 /// # Errors
 /// The server cannot be reached or refuses the call.
 pub(crate) async fn call<T, R>(
-    mut channel: Channel,
+    channel: Channel,
     path: &'static str,
     queue: mpsc::UnboundedReceiver<T>,
     reply_bytes_max: usize,
@@ -139,6 +147,17 @@ where
     T: Message + Default + 'static,
     R: Message + Default + 'static,
 {
+    let (head, body) = open(channel, path, queue).await?.into_parts();
+    let decoder = ProstCodec::<T, R>::default().decoder();
+    Ok(Streaming::new_response(decoder, body, head.status, None, Some(reply_bytes_max)))
+}
+
+/// As [`call`], with the replies as they come.
+pub(crate) async fn open<T: Message + 'static>(
+    mut channel: Channel,
+    path: &'static str,
+    queue: mpsc::UnboundedReceiver<T>,
+) -> Result<http::Response<Body>, Status> {
     let lost = |error: tonic::transport::Error| Status::from_error(error.into());
     std::future::poll_fn(|context| channel.poll_ready(context)).await.map_err(lost)?;
     let mut request =
@@ -151,14 +170,10 @@ where
     let grpc = http::HeaderValue::from_static("application/grpc");
     headers.insert(http::header::CONTENT_TYPE, grpc);
     let response = channel.call(request).await.map_err(lost)?;
-    let (head, body) = response.into_parts();
-    if let Some(status) = Status::from_header_map(&head.headers)
-        && status.code() != tonic::Code::Ok
-    {
-        return Err(status);
+    match Status::from_header_map(response.headers()) {
+        Some(status) if status.code() != tonic::Code::Ok => Err(status),
+        _ => Ok(response),
     }
-    let decoder = ProstCodec::<T, R>::default().decoder();
-    Ok(Streaming::new_response(decoder, body, head.status, None, Some(reply_bytes_max)))
 }
 
 #[cfg(test)]

@@ -17,10 +17,12 @@
 //! - A handler sees the requests of a stream in that order: it queues before it returns its future.
 //! - Nothing that a peer sends can make a service panic; every stream has a bound on what is in flight.
 
+pub mod call;
 pub mod channel;
 pub mod client;
 pub mod data_stream;
 pub mod exception;
+mod frames;
 mod gather;
 pub mod ids;
 pub mod peer;

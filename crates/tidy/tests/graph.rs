@@ -87,6 +87,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ratis",
             "ratis-proto",
             "chunk-checksum",
+            "bulk-buffers",
             "ozone-config",
         ],
     ),

@@ -145,8 +145,8 @@ pub fn small_block(
     data: Bytes,
     origin: Origin,
 ) -> Result<PutBlock, StoreError> {
-    let write = write.ok_or_else(|| StoreError::malformed("Malformed WriteChunk request"))?;
-    let put = write.block.clone().ok_or_else(|| StoreError::malformed("no block to commit"))?;
+    let mut write = write.ok_or_else(|| StoreError::malformed("Malformed WriteChunk request"))?;
+    let put = write.block.take().ok_or_else(|| StoreError::malformed("no block to commit"))?;
     container.check_writable()?;
     let chunk = to_chunk(&write, data)?;
     if origin.index() > container.bcsid() {

@@ -1,6 +1,6 @@
 //! Port 9859: `XceiverClientProtocolService/send`.
 //!
-//! A call normally carries one request and gets one response; `ReadBlock` keeps its call open and
+//! A call of Java's client carries one request, one of ours many. Each gets one response; `ReadBlock`
 //! gets many. Requests of one call are answered in order, calls run side by side. Refusals are
 //! responses; a gRPC error would make a client give the whole node up.
 
@@ -61,7 +61,7 @@ pub async fn serve(
     dispatcher: Arc<Dispatcher>,
     stop: CancellationToken,
 ) {
-    let service = Xceiver { dispatcher };
+    let service = Xceiver { dispatcher, stop: stop.clone() };
     let served = Server::builder()
         .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -90,6 +90,7 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = std::io::Result<Corked>
 /// [`frame`].
 #[derive(Clone)]
 struct Xceiver {
+    stop: CancellationToken,
     dispatcher: Arc<Dispatcher>,
 }
 
@@ -113,7 +114,8 @@ impl Service<http::Request<Body>> for Xceiver {
         }
         let decoder = ProstCodec::<Response, Request>::default().decoder();
         let requests = Streaming::new_request(decoder, body, None, Some(MESSAGE_BYTES_MAX));
-        let call = Call { dispatcher: self.dispatcher.clone(), requests, reading: None };
+        let (dispatcher, stop) = (self.dispatcher.clone(), self.stop.clone());
+        let call = Box::new(Call { stop, dispatcher, requests, reading: None });
         let responses = futures_util::stream::try_unfold(call, Call::next);
         let body = Frames { responses: Box::pin(responses), bulk: None, done: false };
         let mut response = http::Response::new(Body::new(body));
@@ -166,13 +168,14 @@ impl http_body::Body for Frames {
 
 /// One call.
 struct Call {
+    stop: CancellationToken,
     dispatcher: Arc<Dispatcher>,
     requests: Streaming<Request>,
     reading: Option<Box<BlockStream>>,
 }
 
 impl Call {
-    async fn next(mut self) -> Result<Option<(Response, Self)>, Status> {
+    async fn next(mut self: Box<Self>) -> Result<Option<(Response, Box<Self>)>, Status> {
         loop {
             if let Some(reading) = &mut self.reading {
                 if let Some(response) = reading.next().await {
@@ -180,7 +183,9 @@ impl Call {
                 }
                 self.reading = None;
             }
-            let Some(request) = self.requests.message().await? else { return Ok(None) };
+            let asked = self.stop.run_until_cancelled(self.requests.message()).await;
+            let asked = asked.ok_or_else(|| Status::unavailable("the datanode stops"))?;
+            let Some(request) = asked? else { return Ok(None) };
             if request.cmd_type != i32::from(Type::ReadBlock) {
                 let response = self.dispatcher.serve(request).await;
                 return Ok(Some((response, self)));

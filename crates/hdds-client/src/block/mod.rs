@@ -1,5 +1,6 @@
 //! Blocks: where they are, writing and reading them.
 
+mod chunk;
 pub mod exclude;
 mod finalize;
 pub mod location;
@@ -7,6 +8,8 @@ mod reader;
 pub mod token;
 mod writer;
 
+pub(crate) use chunk::BUFFERS;
+pub use chunk::Chunk;
 pub use exclude::{Exclude, ExcludeList};
 pub use finalize::finalize_block;
 pub use location::{BlockLocation, Node, Pipeline};

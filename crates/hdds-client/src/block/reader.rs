@@ -8,6 +8,7 @@
 //! A failure of any kind goes on with the next replica, from the chunk that failed.
 
 use std::collections::VecDeque;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -45,6 +46,8 @@ pub struct BlockReader {
     from: u64,
     until: u64,
     ahead: VecDeque<Ahead>,
+    /// Where memory is short: the longest piece.
+    piece_bytes: Option<NonZeroU64>,
 }
 
 /// A chunk that is being read by a task of its own, so that receiving and verifying several go on
@@ -86,7 +89,21 @@ impl BlockReader {
             Opened::Chunks(chunks) => (None, chunks),
         };
         chunks.retain(|chunk| chunk.offset < until && chunk.offset + chunk.len > offset);
-        Ok(Self { at_hand, source, chunks, next: 0, from: offset, until, ahead: VecDeque::new() })
+        Ok(Self {
+            at_hand,
+            source,
+            chunks,
+            next: 0,
+            from: offset,
+            until,
+            ahead: VecDeque::new(),
+            piece_bytes: None,
+        })
+    }
+
+    /// From now on reads so many bytes at a time, and nothing ahead.
+    pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
+        self.piece_bytes = Some(piece_bytes);
     }
 
     /// The next piece of the range; `None` at its end.
@@ -98,15 +115,18 @@ impl BlockReader {
             return Ok(Some(data));
         }
         let limit = self.source.datanodes.settings().read_ahead_chunks.max(1);
-        while self.ahead.len() < limit {
+        while self.ahead.len() < self.piece_bytes.map_or(limit, |_| 1) {
             let Some(chunk) = self.chunks.get(self.next) else { break };
             let from = self.from.max(chunk.offset);
-            let until = self.until.min(chunk.offset + chunk.len);
+            let end = self.until.min(chunk.offset + chunk.len);
+            let until =
+                self.piece_bytes.map_or(end, |bytes| end.min(from.saturating_add(bytes.get())));
             let source = Arc::clone(&self.source);
             let chunk = chunk.clone();
             let task = tokio::spawn(async move { source.read(&chunk, from, until).await });
             self.ahead.push_back(Ahead(task));
-            self.next += 1;
+            self.from = until;
+            self.next += usize::from(until == end);
         }
         let Some(mut first) = self.ahead.pop_front() else { return Ok(None) };
         match (&mut first.0).await {

@@ -26,7 +26,7 @@ use hdds_proto::datanode::{
 use hdds_types::BlockId;
 use prost::Message;
 
-use super::{BlockLocation, Exclude, Pipeline};
+use super::{BlockLocation, Chunk, Exclude, Pipeline};
 use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::ring::{Ring, RingError, RingReply};
 use crate::{BlockError, BlockSettings, Datanodes, WatchLevel};
@@ -126,8 +126,18 @@ impl BlockWriter {
     /// # Errors
     /// The block failed; see [`Self::abandon`]. The chunk is among what it gives back.
     pub async fn write(&mut self, data: Bytes, last: bool) -> Result<(), BlockError> {
-        self.kept.push_back(data.clone());
-        self.make_room(data.len() as u64).await?;
+        self.write_chunk(Chunk::from(&*data), last).await
+    }
+
+    /// As [`Self::write`], without copying the data once more.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn write_chunk(&mut self, data: Chunk, last: bool) -> Result<(), BlockError> {
+        if let Err(error) = self.make_room(data.len() as u64).await {
+            self.kept.push_back(Bytes::copy_from_slice(&data));
+            return Err(error);
+        }
         let info = self.describe(&data);
         self.length += data.len() as u64;
         self.chunks.push(info.clone());
@@ -137,7 +147,9 @@ impl BlockWriter {
             eof: Some(true),
         });
         let header = self.commands.write_chunk(info, commit);
-        self.queue(ratis_message(&header, &data), Type::WriteChunk, piggyback);
+        let (length, message) = (data.len(), data.into_message(&header));
+        self.kept.push_back(message.slice(message.len() - length..));
+        self.queue(message, Type::WriteChunk, piggyback);
         if !piggyback && self.length - self.flushed >= self.settings.flush_bytes {
             self.put_block(false);
         }
@@ -192,7 +204,7 @@ impl BlockWriter {
             && self.pipeline.nodes.iter().all(|node| node.version >= VERSION_PIGGYBACK)
     }
 
-    fn describe(&self, data: &Bytes) -> ChunkInfo {
+    fn describe(&self, data: &[u8]) -> ChunkInfo {
         let number = self.chunks.len() + 1;
         ChunkInfo {
             chunk_name: format!("{}_chunk_{number}", self.commands.block.local),

@@ -1,6 +1,6 @@
 //! The commands of the datanode protocol, built.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use hadoop_rpc::trace;
 use hdds_proto::datanode::{
     BlockData, ChunkInfo, ContainerCommandRequestProto, DatanodeBlockId, FinalizeBlockRequestProto,
@@ -134,10 +134,10 @@ impl BlockCommands {
 /// (`ContainerCommandRequestMessage`).
 pub fn ratis_message(header: &ContainerCommandRequestProto, data: &[u8]) -> Bytes {
     let header_bytes = header.encoded_len();
-    let mut message = BytesMut::with_capacity(4 + header_bytes + data.len());
+    let mut message = Vec::with_capacity(4 + header_bytes + data.len());
     // A header is a few kilobytes; with its chunk list bounded by the block it fits 32 bits.
     message.put_u32(u32::try_from(header_bytes).unwrap_or(u32::MAX));
     header.encode_raw(&mut message);
     message.extend_from_slice(data);
-    message.freeze()
+    message.into()
 }

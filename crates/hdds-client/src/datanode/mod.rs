@@ -1,25 +1,25 @@
 //! Commands to single datanodes, on port 9859.
 
 pub mod command;
+mod line;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use hdds_proto::datanode::xceiver_client_protocol_service_client::XceiverClientProtocolServiceClient;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto, ContainerCommandResponseProto, Result as Code,
 };
 use ozone_transport::Dialer;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
+use self::line::Line;
 use crate::ring::Ring;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
 
-/// Largest message either side takes: a chunk of 32 MB and what surrounds it.
-const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
+/// Largest HTTP/2 frame we take: fewer, larger reads of bulk data.
+const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// Window of one stream: a whole default chunk without waiting for the reader.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// Window of a connection.
@@ -33,19 +33,12 @@ pub struct Datanodes {
 
 struct Inner {
     settings: BlockSettings,
-    channels: Mutex<HashMap<String, Line>>,
+    channels: Mutex<HashMap<String, Arc<Line>>>,
     rings: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
     /// Rings that are no connections of ours, and are never forgotten.
     installed: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
     ratis: ratis::Channels,
     dialer: Dialer,
-}
-
-/// A connection to one datanode, and the bound on what is in flight there.
-#[derive(Clone)]
-struct Line {
-    channel: Channel,
-    slots: Arc<Semaphore>,
 }
 
 impl Datanodes {
@@ -118,19 +111,9 @@ impl Datanodes {
             |message: String| BlockError::Unreachable { node: address.clone(), message };
         let line = self.line(&address)?;
         let _slot = line.slots.acquire().await.map_err(|error| unreachable(error.to_string()))?;
-        let mut client = XceiverClientProtocolServiceClient::new(line.channel)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let call = async {
-            // One request per call, then half-close, as the Java client does.
-            let stream = tokio_stream::once(request);
-            let mut answers = client.send(stream).await?.into_inner();
-            answers.message().await
-        };
         let timeout = self.inner.settings.read_timeout;
-        match tokio::time::timeout(timeout, call).await {
-            Ok(Ok(Some(answer))) => Ok(answer),
-            Ok(Ok(None)) => Err(unreachable("the stream ended without an answer".to_owned())),
+        match tokio::time::timeout(timeout, line.exchange(request)).await {
+            Ok(Ok(answer)) => Ok(answer),
             Ok(Err(status)) => Err(unreachable(status_text(&status))),
             Err(_) => Err(unreachable(format!("no answer within {timeout:?}"))),
         }
@@ -176,7 +159,7 @@ impl Datanodes {
         self.inner.installed.lock().insert(pipeline, ring);
     }
 
-    fn line(&self, address: &str) -> Result<Line, BlockError> {
+    fn line(&self, address: &str) -> Result<Arc<Line>, BlockError> {
         let mut channels = self.inner.channels.lock();
         if let Some(line) = channels.get(address) {
             return Ok(line.clone());
@@ -190,11 +173,10 @@ impl Datanodes {
             .connect_timeout(settings.connect_timeout)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES_MAX)
             .tcp_nodelay(true);
-        let line = Line {
-            channel: self.inner.dialer.channel(&endpoint),
-            slots: Arc::new(Semaphore::new(settings.requests_per_node_max)),
-        };
+        let channel = self.inner.dialer.channel(&endpoint);
+        let line = Arc::new(Line::new(channel, settings.requests_per_node_max));
         channels.insert(address.to_owned(), line.clone());
         Ok(line)
     }

@@ -1,6 +1,8 @@
 //! The reply to `AllocateScmBlock`. It names the same few pipelines for hundreds of blocks, and a
 //! pipeline is most of a block: each is decoded once.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use hdds_proto::block::{AllocateBlockResponse, Status};
 use hdds_proto::hdds::{ContainerBlockId, Pipeline};
@@ -36,27 +38,43 @@ struct Block {
     pipeline: Option<Bytes>,
 }
 
+/// A new block, which shares its pipeline with others.
+pub type SharingBlock<P> = (Option<ContainerBlockId>, Option<Arc<P>>);
+
 /// The blocks of a reply.
 ///
 /// # Errors
 /// SCM refused, or the reply is malformed.
 pub(super) fn blocks(reply: Bytes) -> Result<Vec<AllocateBlockResponse>, ScmError> {
+    let blocks = sharing(reply, |pipeline| pipeline)?.into_iter();
+    let own = |(container_block_id, pipeline): SharingBlock<Pipeline>| AllocateBlockResponse {
+        container_block_id,
+        pipeline: pipeline.map(Arc::unwrap_or_clone),
+    };
+    Ok(blocks.map(own).collect())
+}
+
+/// The same with what `convert` makes of each pipeline.
+pub(super) fn sharing<P>(
+    reply: Bytes,
+    convert: fn(Pipeline) -> P,
+) -> Result<Vec<SharingBlock<P>>, ScmError> {
     let malformed = |error: prost::DecodeError| ScmError::Malformed(error.to_string());
     let reply = Reply::decode(reply).map_err(malformed)?;
     check(reply.status, reply.message.as_deref())?;
     let allocated = reply.allocated.ok_or_else(|| missing("allocateScmBlockResponse"))?;
-    let mut known: Vec<(Bytes, Pipeline)> = Vec::new();
+    let mut known: Vec<(Bytes, Arc<P>)> = Vec::new();
     let mut decoded = |encoded: Bytes| match known.iter().find(|(bytes, _)| *bytes == encoded) {
         Some((_, pipeline)) => Ok(pipeline.clone()),
         None => {
-            let pipeline = Pipeline::decode(encoded.clone()).map_err(malformed)?;
+            let pipeline = Arc::new(convert(Pipeline::decode(encoded.clone()).map_err(malformed)?));
             known.push((encoded, pipeline.clone()));
             Ok(pipeline)
         }
     };
     let block = |block: Block| {
         let pipeline = block.pipeline.map(&mut decoded).transpose()?;
-        Ok(AllocateBlockResponse { container_block_id: block.id, pipeline })
+        Ok((block.id, pipeline))
     };
     allocated.blocks.into_iter().map(block).collect()
 }

@@ -67,9 +67,25 @@ impl ScmBlockClient {
         &self,
         request: AllocateScmBlockRequestProto,
     ) -> Result<Vec<AllocateBlockResponse>, ScmError> {
+        allocated::blocks(self.allocate(request).await?)
+    }
+
+    /// As [`Self::allocate_blocks`]; blocks of one pipeline share what `convert` makes of it.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn allocate_sharing<P>(
+        &self,
+        request: AllocateScmBlockRequestProto,
+        convert: fn(hdds_proto::hdds::Pipeline) -> P,
+    ) -> Result<Vec<allocated::SharingBlock<P>>, ScmError> {
+        allocated::sharing(self.allocate(request).await?, convert)
+    }
+
+    async fn allocate(&self, request: AllocateScmBlockRequestProto) -> Result<Bytes, ScmError> {
         let mut message = envelope(Type::AllocateScmBlock);
         message.allocate_scm_block_request = Some(Box::new(request));
-        allocated::blocks(self.channel.call(Bytes::from(message.encode_to_vec())).await?)
+        self.channel.call(Bytes::from(message.encode_to_vec())).await
     }
 
     /// Hands the blocks of deleted keys to SCM's deletion queue; one result per key.

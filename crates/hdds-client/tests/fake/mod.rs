@@ -68,6 +68,7 @@ pub struct FakeNode {
 struct NodeState {
     disk: Arc<Disk>,
     calls: AtomicUsize,
+    streams: AtomicUsize,
     mood: Mutex<Mood>,
 }
 
@@ -81,8 +82,12 @@ impl FakeNode {
     async fn start(disk: Arc<Disk>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let shared =
-            Arc::new(NodeState { disk, calls: AtomicUsize::new(0), mood: Mutex::default() });
+        let shared = Arc::new(NodeState {
+            disk,
+            calls: AtomicUsize::new(0),
+            streams: AtomicUsize::new(0),
+            mood: Mutex::default(),
+        });
         let service = XceiverClientProtocolServiceServer::new(Service(Arc::clone(&shared)));
         let server = tonic::transport::Server::builder()
             .add_service(service)
@@ -103,6 +108,10 @@ impl FakeNode {
         self.shared.mood.lock().refuse = Some(code);
     }
 
+    pub fn streams(&self) -> usize {
+        self.shared.streams.load(Ordering::Relaxed)
+    }
+
     pub fn calls(&self) -> usize {
         self.shared.calls.load(Ordering::Relaxed)
     }
@@ -120,10 +129,16 @@ impl XceiverClientProtocolService for Service {
         &self,
         request: Request<Streaming<ContainerCommandRequestProto>>,
     ) -> Result<Response<Self::sendStream>, Status> {
-        let request = request.into_inner().message().await?.expect("one request per call");
-        self.0.calls.fetch_add(1, Ordering::Relaxed);
-        let answer = self.0.answer(&request);
-        Ok(Response::new(Box::pin(tokio_stream::once(Ok(answer)))))
+        use tokio_stream::StreamExt;
+        let node = Arc::clone(&self.0);
+        node.streams.fetch_add(1, Ordering::Relaxed);
+        // A datanode may end a stream at any time.
+        let answers = request.into_inner().take(3).map(move |request| {
+            let request = request?;
+            node.calls.fetch_add(1, Ordering::Relaxed);
+            Ok(node.answer(&request))
+        });
+        Ok(Response::new(Box::pin(answers)))
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) async fn check_versions(service: &Service, request: &OmRequest) -> Re
     if !is_about_versions(request) && !is_sealed {
         return Ok(());
     }
-    let silent = digests::silent(&service.pages, others(service)).await;
+    let silent = Box::pin(digests::silent(&service.pages, others(service))).await;
     if silent.is_empty() {
         return Ok(());
     }

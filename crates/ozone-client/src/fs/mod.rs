@@ -164,8 +164,8 @@ impl OzoneFileSystem {
         if let Some(known) = self.buckets.lock().get(&id) {
             return Ok(known.clone());
         }
-        let bucket = self.client.bucket(volume, name).await?;
-        let layout = self.layout_behind_links(&bucket).await?;
+        let bucket = Box::pin(self.client.bucket(volume, name)).await?;
+        let layout = Box::pin(self.layout_behind_links(&bucket)).await?;
         if layout == BucketLayoutProto::ObjectStore {
             return Err(FsError::Illegal(format!(
                 "Bucket: {name} has layout: OBJECT_STORE, which does not support file system \

@@ -42,12 +42,12 @@ impl OzoneFileSystem {
             other => return other,
         };
         if error.status() == Some(Status::VolumeNotFound) {
-            let made = self.client.create_volume(volume, NewVolume::default()).await;
+            let made = Box::pin(self.client.create_volume(volume, NewVolume::default())).await;
             unless(made, Status::VolumeAlreadyExists)?;
         }
         let new =
             NewBucket { layout: Some(self.settings.new_bucket_layout), ..NewBucket::default() };
-        let made = self.client.create_bucket(volume, name, new).await;
+        let made = Box::pin(self.client.create_bucket(volume, name, new)).await;
         unless(made, Status::BucketAlreadyExists)?;
         self.bucket(volume, name).await
     }

@@ -1,6 +1,7 @@
 //! Reading a key, block after block.
 
 use std::collections::VecDeque;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +33,7 @@ pub struct KeyReader {
     secret: Secret,
     /// The next piece, if it was fetched before anybody asked.
     fetched: Option<Bytes>,
+    piece_bytes: Option<NonZeroU64>,
 }
 
 #[derive(Clone, Debug)]
@@ -49,9 +51,9 @@ enum Secret {
     /// Nothing.
     None,
     /// Of a key under GDPR.
-    Law(Decryptor),
+    Law(Box<Decryptor>),
     /// Of a key in an encrypted bucket.
-    Bucket(Cipher),
+    Bucket(Box<Cipher>),
 }
 
 impl OzoneClient {
@@ -77,8 +79,10 @@ impl OzoneClient {
     /// its beginning to its end.
     pub async fn read(&self, key: Key, offset: u64, length: u64) -> Result<KeyReader, ClientError> {
         let secret = match &key.encryption {
-            Some(encryption) => Secret::Bucket(self.cipher(&encryption.info).await?),
-            None => gdpr::decryptor(&key.metadata)?.map_or(Secret::None, Secret::Law),
+            Some(encryption) => {
+                Secret::Bucket(Box::new(Box::pin(self.cipher(&encryption.info)).await?))
+            }
+            None => gdpr::decryptor(&key.metadata)?.map(Box::new).map_or(Secret::None, Secret::Law),
         };
         let is_cut = offset > 0 || length < key.summary.data_size;
         if is_cut && matches!(secret, Secret::Law(_)) {
@@ -100,6 +104,7 @@ impl OzoneClient {
             failing_since,
             secret,
             fetched: None,
+            piece_bytes: None,
         })
     }
 }
@@ -129,6 +134,11 @@ impl KeyReader {
     /// Bytes in all.
     pub fn length(&self) -> u64 {
         self.length
+    }
+
+    /// Before the first piece: has so many bytes read at a time, and nothing ahead. Slower, and needs little memory.
+    pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
+        self.piece_bytes = Some(piece_bytes);
     }
 
     /// The same reader with its data in memory, if they are those of a small key.
@@ -192,7 +202,7 @@ impl KeyReader {
                 }
                 Ok(Step::BlockDone) => {}
                 Ok(Step::End) => return Ok(None),
-                Err(error) => self.refresh(error).await?,
+                Err(error) => Box::pin(self.refresh(error)).await?,
             }
         }
     }
@@ -202,7 +212,11 @@ impl KeyReader {
             let Some(range) = self.pending.front().cloned() else { return Ok(Step::End) };
             let location = &self.key.locations[range.block];
             let blocks = &self.client.blocks;
-            let reader = BlockReader::open(blocks, location, range.offset, range.length).await?;
+            let mut reader =
+                BlockReader::open(blocks, location, range.offset, range.length).await?;
+            if let Some(bytes) = self.piece_bytes {
+                reader.narrow(bytes);
+            }
             self.pending.pop_front();
             self.current = Some((range, reader));
             return Ok(Step::BlockDone);

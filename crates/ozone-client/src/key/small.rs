@@ -10,13 +10,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use hdds_client::{BlockLocation, BlockWriter, Exclude};
+use hdds_client::{BlockLocation, BlockWriter, Chunk, Exclude};
 use hdds_types::ReplicationConfig;
-use om_proto::{CommitKeyRequest, KeyArgs, KeyLocation, OmRequest, Status, Type};
+use om_proto::{CommitKeyRequest, KeyArgs, OmRequest, Status, Type};
 use parking_lot::Mutex;
 
-use super::location;
+use super::committed::Answers;
 use super::writer::{KeyWriter, wire};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
@@ -33,7 +32,10 @@ const WAITING_MAX: usize = super::many::IN_FLIGHT;
 
 /// Blocks that wait for small keys. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct BlocksAhead(Arc<Mutex<HashMap<Place, Shelf>>>);
+pub(crate) struct BlocksAhead {
+    shelves: Arc<Mutex<HashMap<Place, Shelf>>>,
+    answers: Arc<Answers>,
+}
 
 /// Who gets them, and for which bucket.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -75,7 +77,7 @@ impl BlocksAhead {
     ) -> T {
         let (volume, bucket) = (args.volume_name.clone(), args.bucket_name.clone());
         let place = Place { user: client.user.clone(), volume, bucket };
-        work(self.0.lock().entry(place).or_default())
+        work(self.shelves.lock().entry(place).or_default())
     }
 
     /// The newest block: the others may wait for ever once there is less to write.
@@ -108,10 +110,10 @@ impl BlocksAhead {
         &self,
         client: &OzoneClient,
         args: &KeyArgs,
-        block: &KeyLocation,
+        location: BlockLocation,
         replication: ReplicationConfig,
     ) {
-        let ahead = Ahead { location: location(block), replication, since: Instant::now() };
+        let ahead = Ahead { location, replication, since: Instant::now() };
         self.shelf(client, args, |shelf| shelf.blocks.push(ahead));
     }
 }
@@ -124,11 +126,11 @@ impl KeyWriter {
     pub(super) async fn put_small(
         &mut self,
         unopened: &Unopened,
-        data: Bytes,
+        data: Chunk,
     ) -> Result<Option<Option<String>>, ClientError> {
         let Unopened { block, create } = unopened;
         let mut writer = BlockWriter::new(&self.client.blocks, &block.location)?;
-        let written = match writer.write(data, true).await {
+        let written = match writer.write_chunk(data, true).await {
             Ok(()) => writer.finish().await,
             Err(error) => Err(error),
         };
@@ -151,7 +153,7 @@ impl KeyWriter {
             sort_datanodes: None,
             ..create.clone()
         };
-        match self.commit_small(key_args, true).await {
+        match self.commit_small(Box::new(key_args), true).await {
             Err(error) if error.status() == Some(Status::KeyNotFound) => Ok(None),
             committed => committed.map(Some),
         }
@@ -160,7 +162,7 @@ impl KeyWriter {
     /// Commits a key that may be small; `creates` one that is not open.
     pub(super) async fn commit_small(
         &mut self,
-        mut key_args: KeyArgs,
+        mut key_args: Box<KeyArgs>,
         creates: bool,
     ) -> Result<Option<String>, ClientError> {
         let (client, ahead) = (&self.client, &self.client.ahead);
@@ -170,13 +172,8 @@ impl KeyWriter {
         let is_small = self.is_plain()
             && key_args.data_size.is_some_and(|size| (1..=SMALL_BYTES_MAX as u64).contains(&size));
         let reserves = is_small && ahead.wants(client, &key_args);
-        let place = KeyArgs {
-            volume_name: key_args.volume_name.clone(),
-            bucket_name: key_args.bucket_name.clone(),
-            ..KeyArgs::default()
-        };
         let commit = CommitKeyRequest {
-            key_args,
+            key_args: *key_args,
             client_id: self.session,
             hsync: Some(false),
             recovery: Some(false),
@@ -188,11 +185,10 @@ impl KeyWriter {
             commit_key_request: Some(Box::new(commit)),
             ..Default::default()
         };
-        let response = client.om.submit(request).await?;
-        let Some(committed) = response.commit_key_response else { return Ok(None) };
-        if let Some(block) = &committed.reserved_block {
-            ahead.add(client, &place, block, self.replication);
+        let (version, block) = ahead.answers.read(client.om.ask(request).await?)?;
+        if let Some(block) = block {
+            ahead.add(client, &self.args, block, self.replication);
         }
-        Ok(committed.version_id)
+        Ok(version)
     }
 }

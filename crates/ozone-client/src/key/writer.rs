@@ -10,9 +10,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hdds_client::{BlockError, BlockLocation, BlockWriter, Exclude, ExcludeList};
+use hdds_client::{BlockError, BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
 use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
 use om_proto::{
@@ -74,7 +74,7 @@ impl Condition {
 /// Writes one key.
 pub struct KeyWriter {
     pub(super) client: OzoneClient,
-    args: KeyArgs,
+    pub(super) args: Box<KeyArgs>,
     /// Session of the open key.
     pub(super) session: u64,
     pub(super) replication: ReplicationConfig,
@@ -82,10 +82,10 @@ pub struct KeyWriter {
     secret: Secret,
     /// Blocks reserved but not begun.
     reserved: VecDeque<BlockLocation>,
-    current: Option<BlockWriter>,
+    current: Option<Box<BlockWriter>>,
     done: Vec<(BlockId, u64)>,
     /// Bytes that do not fill a chunk yet.
-    buffer: BytesMut,
+    buffer: Chunk,
     /// Of the upload, if this is a part.
     upload_properties: BTreeMap<String, String>,
     pub(super) exclude: ExcludeList,
@@ -99,9 +99,9 @@ enum Secret {
     /// Nothing.
     None,
     /// Of a key under GDPR.
-    Law(Encryptor),
+    Law(Box<Encryptor>),
     /// Of a key in an encrypted bucket.
-    Bucket(Cipher),
+    Bucket(Box<Cipher>),
 }
 
 impl OzoneClient {
@@ -161,7 +161,8 @@ impl OzoneClient {
         {
             return Ok(self.unopened(args, metadata, Unopened { block, create }));
         }
-        self.open(args, create, metadata, law).await
+        // Boxed, as all that small keys do without: hundreds of them are in flight.
+        Box::pin(self.open(args, create, metadata, law)).await
     }
 
     async fn open(
@@ -244,6 +245,15 @@ impl OzoneClient {
             is_overwrite: overwrite,
             client_id: None,
         };
+        Box::pin(self.open_file(args, create, new.metadata)).await
+    }
+
+    async fn open_file(
+        &self,
+        args: KeyArgs,
+        create: CreateFileRequest,
+        metadata: BTreeMap<String, String>,
+    ) -> Result<KeyWriter, ClientError> {
         let request = OmRequest {
             cmd_type: Type::CreateFile.into(),
             create_file_request: Some(Box::new(create)),
@@ -252,7 +262,7 @@ impl OzoneClient {
         let response = self.om.submit_patiently(request).await?;
         let created = response.create_file_response.ok_or(ClientError::Malformed("createFile"))?;
         let version = created.open_version.unwrap_or_default();
-        self.opened(args, new.metadata, created.key_info, created.id, version, None).await
+        self.opened(args, metadata, created.key_info, created.id, version, None).await
     }
 
     /// What every request about the new key says, and what the one that opens it adds.
@@ -308,8 +318,8 @@ impl OzoneClient {
         }
         put_replication(&mut args, replication);
         let secret = match &info.file_encryption_info {
-            Some(file) => Secret::Bucket(self.cipher(file).await?),
-            None => law.map_or(Secret::None, Secret::Law),
+            Some(file) => Secret::Bucket(Box::new(Box::pin(self.cipher(file)).await?)),
+            None => law.map(Box::new).map_or(Secret::None, Secret::Law),
         };
         let newest = info.key_location_list.last();
         // Blocks of other versions are those of the key that is overwritten.
@@ -344,7 +354,7 @@ impl OzoneClient {
     ) -> KeyWriter {
         KeyWriter {
             client: self.clone(),
-            args,
+            args: Box::new(args),
             session: 0,
             replication,
             metadata,
@@ -352,7 +362,7 @@ impl OzoneClient {
             reserved: VecDeque::new(),
             current: None,
             done: Vec::new(),
-            buffer: BytesMut::new(),
+            buffer: Chunk::default(),
             upload_properties: BTreeMap::new(),
             exclude: ExcludeList::default(),
             retries: 0,
@@ -389,8 +399,7 @@ impl KeyWriter {
         self.metadata.insert(name.to_owned(), value);
     }
 
-    /// Appends data; waits while too much is on its way. Pieces of the chunk size
-    /// (`ozone.client.stream.buffer.size`) are passed on without copying.
+    /// Appends data; waits while too much is on its way.
     ///
     /// # Errors
     /// Data could not be written although other blocks were tried.
@@ -400,6 +409,10 @@ impl KeyWriter {
             Secret::Law(encryptor) => encryptor.update(&data),
             Secret::Bucket(cipher) => cipher.apply(data),
         };
+        if self.unopened.is_some() && self.buffer.len() + data.len() <= SMALL_BYTES_MAX {
+            self.buffer.extend(&data, SMALL_BYTES_MAX);
+            return Ok(());
+        }
         self.append(data).await
     }
 
@@ -411,10 +424,10 @@ impl KeyWriter {
     /// Opens a key that was not; what it has goes on from there.
     async fn open(&mut self, unopened: Box<Unopened>) -> Result<(), ClientError> {
         let (args, metadata) = (self.args.clone(), std::mem::take(&mut self.metadata));
-        let opened = self.client.open(args, unopened.create, metadata, None).await?;
+        let opened = Box::pin(self.client.open(*args, unopened.create, metadata, None)).await?;
         let before = std::mem::replace(self, opened);
         self.exclude = before.exclude;
-        self.write(before.buffer.freeze()).await
+        self.write(Bytes::copy_from_slice(&before.buffer)).await
     }
 
     /// Whether data are stored as they come.
@@ -424,29 +437,16 @@ impl KeyWriter {
 
     async fn append_all(&mut self, mut data: Bytes) -> Result<(), ClientError> {
         if let Some(unopened) = self.unopened.take() {
-            if self.buffer.len() + data.len() <= SMALL_BYTES_MAX {
-                self.unopened = Some(unopened);
-                self.buffer.extend_from_slice(&data);
-                return Ok(());
-            }
             self.open(unopened).await?;
         }
         while !data.is_empty() {
             let room = self.room().await?;
-            if self.buffer.is_empty() && data.len() >= room {
-                let chunk = data.split_to(room);
-                self.send(chunk, false).await?;
-                continue;
-            }
             let take = data.len().min(room - self.buffer.len());
-            if self.buffer.is_empty() {
-                // A small key does not need memory for a whole chunk.
-                let declared = self.args.data_size.and_then(|size| usize::try_from(size).ok());
-                self.buffer.reserve(room.min(declared.unwrap_or(room)).max(take));
-            }
-            self.buffer.extend_from_slice(&data.split_to(take));
+            // A small key does not need memory for a whole chunk.
+            let declared = self.args.data_size.and_then(|size| usize::try_from(size).ok());
+            self.buffer.extend(&data.split_to(take), room.min(declared.unwrap_or(room)));
             if self.buffer.len() == room {
-                let chunk = self.buffer.split().freeze();
+                let chunk = std::mem::take(&mut self.buffer);
                 self.send(chunk, false).await?;
             }
         }
@@ -479,7 +479,7 @@ impl KeyWriter {
             self.append(last).await?;
         }
         if let Some(unopened) = self.unopened.take() {
-            let data = Bytes::copy_from_slice(&self.buffer);
+            let data = Chunk::from(&*self.buffer);
             if !data.is_empty()
                 && let Some(committed) = self.put_small(&unopened, data).await?
             {
@@ -487,7 +487,11 @@ impl KeyWriter {
             }
             self.open(unopened).await?;
         }
-        let rest = self.buffer.split().freeze();
+        Box::pin(self.finish_open()).await
+    }
+
+    async fn finish_open(&mut self) -> Result<Option<String>, ClientError> {
+        let rest = std::mem::take(&mut self.buffer);
         if !rest.is_empty() {
             self.room().await?;
             self.send(rest, true).await?;
@@ -509,11 +513,11 @@ impl KeyWriter {
 
     async fn current_block(&mut self) -> Result<&mut BlockWriter, ClientError> {
         if self.current.is_none() {
-            let location = self.next_location().await?;
+            let location = Box::pin(self.next_location()).await?;
             let writer = BlockWriter::new(&self.client.blocks, &location)?;
-            return Ok(self.current.insert(writer));
+            return Ok(self.current.insert(Box::new(writer)));
         }
-        self.current.as_mut().ok_or(ClientError::Malformed("a block"))
+        self.current.as_deref_mut().ok_or(ClientError::Malformed("a block"))
     }
 
     async fn next_location(&mut self) -> Result<BlockLocation, ClientError> {
@@ -527,7 +531,7 @@ impl KeyWriter {
             }
         }
         let allocate = AllocateBlockRequest {
-            key_args: self.args.clone(),
+            key_args: KeyArgs::clone(&self.args),
             client_id: self.session,
             exclude_list: Some(self.exclude.to_wire()),
             key_location: None,
@@ -545,9 +549,9 @@ impl KeyWriter {
             .ok_or(ClientError::Malformed("keyLocation"))
     }
 
-    async fn send(&mut self, chunk: Bytes, last: bool) -> Result<(), ClientError> {
+    async fn send(&mut self, chunk: Chunk, last: bool) -> Result<(), ClientError> {
         let block = self.current_block().await?;
-        match block.write(chunk, last).await {
+        match block.write_chunk(chunk, last).await {
             Ok(()) => Ok(()),
             Err(error) => self.recover(error).await,
         }
@@ -637,7 +641,7 @@ impl KeyWriter {
         }
     }
 
-    async fn commit(mut self) -> Result<Option<String>, ClientError> {
+    async fn commit(&mut self) -> Result<Option<String>, ClientError> {
         let size = self.done.iter().map(|(_, length)| length).sum();
         let is_part = self.args.multipart_number.is_some();
         let key_args = KeyArgs {
@@ -646,7 +650,7 @@ impl KeyWriter {
             metadata: pairs(std::mem::take(&mut self.metadata)),
             sort_datanodes: None,
             is_multipart_key: is_part.then_some(true),
-            ..std::mem::take(&mut self.args)
+            ..KeyArgs::clone(&self.args)
         };
         if is_part {
             let commit = MultipartCommitUploadPartRequest { key_args, client_id: self.session };
@@ -657,7 +661,7 @@ impl KeyWriter {
             };
             return self.client.om.submit(request).await.map(|_| None);
         }
-        self.commit_small(key_args, false).await
+        self.commit_small(Box::new(key_args), false).await
     }
 }
 

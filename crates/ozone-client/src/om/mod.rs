@@ -189,8 +189,7 @@ impl OmClient {
         if response.status == i32::from(Status::Ok) {
             return Ok(response);
         }
-        let status = Status::try_from(response.status).unwrap_or(Status::InternalError);
-        Err(OmError::new(status, response.message.unwrap_or_default()).into())
+        Err(refusal(response.status, response.message))
     }
 
     /// As [`Self::submit`], for a page of `rows` rows: with half of them as long as the answer is longer than
@@ -240,15 +239,11 @@ impl OmClient {
     /// # Errors
     /// [`ClientError::Rpc`] if no leader answered.
     pub async fn exchange(&self, request: OmRequest) -> Result<OmResponse, ClientError> {
-        self.ask(request).await
+        decode(self.ask(request).await?)
     }
 
-    /// Boxed: compiled here once, and not again in every crate that awaits a request.
-    fn ask(&self, request: OmRequest) -> BoxFuture<'_, Result<OmResponse, ClientError>> {
-        Box::pin(self.ask_leader(request))
-    }
-
-    async fn ask_leader(&self, mut request: OmRequest) -> Result<OmResponse, ClientError> {
+    /// The answer as it comes. Boxed: compiled here once, and not again in every crate that awaits a request.
+    pub(crate) fn ask(&self, mut request: OmRequest) -> BoxFuture<'_, Result<Bytes, ClientError>> {
         request.trace_id = Some(trace::current());
         request.client_id.clone_from(&self.inner.name);
         request.version = Some(CLIENT_VERSION);
@@ -271,16 +266,17 @@ impl OmClient {
             local_lease_context: None,
         }));
         let body = Bytes::from(request.encode_to_vec());
+        Box::pin(self.ask_leader(body, anywhere))
+    }
+
+    async fn ask_leader(&self, body: Bytes, anywhere: bool) -> Result<Bytes, ClientError> {
         self.check_name().await?;
         let mut id = self.inner.rpc.next_call();
         let read = if anywhere { self.read_anywhere(&mut id, &body).await } else { None };
-        let answer = match read {
-            Some(answer) => answer,
-            None => self.call(SUBMIT, id, body).await?,
-        };
-        OmResponse::decode(answer).map_err(|error| {
-            ClientError::Rpc(format!("the Ozone Manager's answer cannot be read: {error}"), None)
-        })
+        match read {
+            Some(answer) => Ok(answer),
+            None => self.call(SUBMIT, id, body).await,
+        }
     }
 
     /// Asks the leader something else than what clients ask.
@@ -373,7 +369,7 @@ impl OmClient {
                 continue;
             }
             let again = CallId { retry: call.retry.saturating_add(1), ..call };
-            let asked = self.call_one(&targets[other], method, again, body.clone());
+            let asked = Box::pin(self.call_one(&targets[other], method, again, body.clone()));
             let asked = tokio::select! {
                 answer = &mut first => return (at, answer),
                 asked = tokio::time::timeout(SILENCE, asked) => asked,
@@ -473,6 +469,19 @@ impl Inner {
             first_line(error)
         )
     }
+}
+
+/// An answer, or the part of it that `T` has.
+pub(crate) fn decode<T: Message + Default>(answer: Bytes) -> Result<T, ClientError> {
+    T::decode(answer).map_err(|error| {
+        ClientError::Rpc(format!("the Ozone Manager's answer cannot be read: {error}"), None)
+    })
+}
+
+/// What an answer with another status than OK means.
+pub(crate) fn refusal(status: i32, message: Option<String>) -> ClientError {
+    let status = Status::try_from(status).unwrap_or(Status::InternalError);
+    OmError::new(status, message.unwrap_or_default()).into()
 }
 
 /// What a user should read of an error below OM's own statuses.

@@ -78,14 +78,18 @@ async fn carry(
     manner: Manner,
 ) -> Result<Carried, Trouble> {
     let data = match source.system.ozone() {
-        Some(fs) => fetch(fs, source).await?,
+        Some(fs) => Box::pin(fetch(fs, source)).await?,
         None => local,
     };
     let Some(data) = data else { return Ok(Carried::Left) };
     let Some(fs) = target.system.ozone() else { return Ok(Carried::Fetched(data)) };
     let (path, size) = (&target.path.path, data.len() as u64);
     if !manner.is_new {
-        check_room(target, fs.status(path).await.map(|found| found.is_directory), manner)?;
+        check_room(
+            target,
+            Box::pin(fs.status(path)).await.map(|found| found.is_directory),
+            manner,
+        )?;
     }
     let mut writer = match manner.single {
         true => fs.create_single(path, size, true).await?,

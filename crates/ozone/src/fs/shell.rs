@@ -174,10 +174,8 @@ impl Shell {
     /// # Errors
     /// The system gives no threads.
     pub fn new(conf: Configuration, name: &str) -> io::Result<Self> {
-        /// Enough for what one client moves.
-        const THREADS: usize = 2;
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(THREADS)
+            .worker_threads(crate::transfer_threads())
             .enable_all()
             .build()?;
         Ok(Self {

@@ -118,6 +118,7 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
     let asked = Configuration::from_overrides(&global.set)?;
     Daemon::ALL.iter().try_for_each(|daemon| asked.refuse_unguarded(*daemon))?;
     limits::raise();
+    crate::memory::tend();
     let started = Instant::now();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(async {

@@ -160,10 +160,8 @@ impl Session {
         &self,
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        /// Enough for what one client moves; more would only cost start-up time.
-        const TRANSFER_THREADS: usize = 2;
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(TRANSFER_THREADS)
+            .worker_threads(crate::transfer_threads())
             .enable_all()
             .build()?;
         let outcome = runtime.block_on(self.traced(work));

@@ -41,6 +41,10 @@ const REDIRECT_PAUSES: u32 = 4;
 /// How often deadlines are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Writes of up to so many bytes are small, and so many of them take the place of one request in the window.
+const SMALL_BYTES_MAX: usize = 128 << 10;
+const SMALL_PER_PLACE: usize = 4;
+
 /// What an ordered request asks.
 #[derive(Clone)]
 enum Kind {
@@ -58,6 +62,16 @@ struct Pending {
     since: Instant,
     /// When it was sent on the present stream.
     sent: Option<Instant>,
+}
+
+impl Pending {
+    /// How much of the window it takes.
+    fn weight(&self) -> usize {
+        match &self.kind {
+            Kind::Write(message) if message.len() <= SMALL_BYTES_MAX => 1,
+            _ => SMALL_PER_PLACE,
+        }
+    }
 }
 
 struct Watch {
@@ -168,6 +182,13 @@ impl Driver {
                     if pause.is_some() => {}
                 _ = check.tick(), if busy => self.check(Instant::now()),
             }
+            // What has come meanwhile shares one look at the window.
+            for _ in 0..commands.len() {
+                commands.try_recv().into_iter().for_each(|command| self.take(command));
+            }
+            while let Ok((number, event)) = incoming.try_recv() {
+                self.event(number, event);
+            }
         }
     }
 
@@ -200,9 +221,11 @@ impl Driver {
     // ---- sending ----------------------------------------------------------------------------------
 
     fn send_what_may_go(&mut self, events: &mpsc::UnboundedSender<(u64, StreamEvent)>) {
-        while self.pending.len() < self.settings.outstanding_max
+        let mut taken: usize = self.pending.values().map(Pending::weight).sum();
+        while taken < self.settings.outstanding_max.saturating_mul(SMALL_PER_PLACE)
             && let Some(next) = self.waiting.pop_front()
         {
+            taken += next.weight();
             self.pending.insert(self.next_seq, next);
             self.next_seq += 1;
         }

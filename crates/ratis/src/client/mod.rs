@@ -47,7 +47,7 @@ pub struct ClientSettings {
     /// as long the next time, and so on. Longer than an election takes, since a hanging leader is
     /// replaced by one.
     pub silence_timeout: Duration,
-    /// Requests on the way at once (`hdds.ratis.raft.client.async.outstanding-requests.max`).
+    /// Requests on the way at once (`hdds.ratis.raft.client.async.outstanding-requests.max`); four small writes count as one.
     pub outstanding_max: usize,
     /// The first pause before a retry; it doubles from there.
     pub retry_pause_min: Duration,

@@ -37,7 +37,6 @@ const ANSWERS_MAX: usize = 256;
 const SMALL_BYTES: u32 = 64 << 10;
 /// Memory for packets that is kept between a burst and the next, in bytes.
 const BUFFERS_KEPT_BYTES_MAX: usize = 64 << 20;
-const TRIM_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the data of a packet may take behind its header.
 const DATA_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -74,11 +73,10 @@ pub async fn serve(
     let buffers = Buffers::new(BUFFERS_KEPT_BYTES_MAX);
     let server = Arc::new(Server { handler, dialer, buffers, open: Mutex::default() });
     let mut incoming = pin!(protect(Box::pin(connections(listener)), tls));
-    let (mut served, mut trims) = (JoinSet::new(), tokio::time::interval(TRIM_INTERVAL));
+    let mut served = JoinSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return served.shutdown().await,
-            _ = trims.tick() => server.buffers.trim(),
             Some(_) = served.join_next() => {}
             Some(Ok(socket)) = incoming.next(), if served.len() < CONNECTIONS_MAX => {
                 served.spawn(converse(server.clone(), socket));

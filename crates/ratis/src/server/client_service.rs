@@ -20,8 +20,9 @@ use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 
 use crate::exception::Exception;
+use crate::frames::Messages;
 use crate::ids;
-use crate::server::stream::{Answered, Requests, respond};
+use crate::server::stream::{Answered, respond};
 use crate::server::window::SlidingWindow;
 
 /// The methods.
@@ -58,7 +59,7 @@ pub trait ClientHandler: Send + Sync + 'static {
     fn submit(&self, request: RaftClientRequestProto) -> Result<Submitted, Exception>;
 }
 
-/// The service. Written out instead of generated, for the way it reads: see [`super::stream`].
+/// The service. Written out instead of generated, for the way it reads: see [`crate::frames`].
 pub(crate) struct ClientService<H> {
     pub handler: Arc<H>,
     pub stop: CancellationToken,
@@ -94,7 +95,7 @@ impl<H: ClientHandler> Service<http::Request<Body>> for ClientService<H> {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let (head, body) = request.into_parts();
-        let requests = Requests::new(body, self.message_bytes_max, self.buffers.clone());
+        let requests = Messages::new(body, self.message_bytes_max, self.buffers.clone());
         let (handler, stop) = (self.handler.clone(), self.stop.clone().cancelled_owned());
         future::ready(Ok(match head.uri.path() {
             ORDERED_PATH => respond(ordered(handler, requests).take_until(stop)),

@@ -35,9 +35,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// large keys have in flight.
 const BUFFERS_KEPT_BYTES_MAX: usize = 192 << 20;
 
-/// How often what of it is not needed goes back to the system.
-const TRIM_INTERVAL: Duration = Duration::from_secs(10);
-
 /// Where the services listen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Addresses {
@@ -125,7 +122,7 @@ impl Services {
 
         let mut shared = RoutesBuilder::default();
         shared.add_service(peer_service);
-        let mut tasks = vec![tokio::spawn(trim(buffers, stop.clone()))];
+        let mut tasks = Vec::new();
         match client {
             Some((listener, _)) => {
                 let mut routes = RoutesBuilder::default();
@@ -159,12 +156,6 @@ impl Services {
                 task.abort();
             }
         }
-    }
-}
-
-async fn trim(buffers: Buffers, stop: CancellationToken) {
-    while stop.run_until_cancelled(tokio::time::sleep(TRIM_INTERVAL)).await.is_some() {
-        buffers.trim();
     }
 }
 

@@ -26,8 +26,9 @@ use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use crate::exception::Exception;
+use crate::frames::Messages;
 use crate::ids;
-use crate::server::stream::{Answered, Requests, respond};
+use crate::server::stream::{Answered, respond};
 
 /// The method of append streams.
 const APPEND_ENTRIES_PATH: &str = "/ratis.grpc.RaftServerProtocolService/appendEntries";
@@ -148,7 +149,7 @@ impl<H: PeerHandler> RaftServerProtocolService for PeerService<H> {
     }
 }
 
-/// The service as it is entered: append streams are read in our own way (see [`super::stream`]), all
+/// The service as it is entered: append streams are read in our own way (see [`crate::frames`]), all
 /// else goes to the generated one.
 pub(crate) struct PeerDoor<H: PeerHandler> {
     pub rest: RaftServerProtocolServiceServer<PeerService<H>>,
@@ -188,7 +189,7 @@ impl<H: PeerHandler> Service<http::Request<Body>> for PeerDoor<H> {
             return self.rest.call(request);
         }
         let body = request.into_body();
-        let requests = Requests::new(body, self.message_bytes_max, self.buffers.clone());
+        let requests = Messages::new(body, self.message_bytes_max, self.buffers.clone());
         let stop = self.stop.clone().cancelled_owned();
         let replies = append_entries(self.handler.clone(), requests).take_until(stop);
         Box::pin(future::ready(Ok(respond(replies))))

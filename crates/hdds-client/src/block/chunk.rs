@@ -1,0 +1,104 @@
+//! The data of a chunk, gathered where they are sent from.
+//!
+//! ```text
+//!  │ …room… │ length, command │ data │     the command has the checksums of the data, so it is written last
+//! ```
+
+use std::sync::LazyLock;
+
+use bulk_buffers::{Buffer, Buffers};
+use bytes::Bytes;
+use hdds_proto::datanode::ContainerCommandRequestProto;
+
+use crate::command::ratis_message;
+
+/// Memory for chunks, both ways: what a few writers and readers have in flight is kept for the next.
+pub(crate) static BUFFERS: LazyLock<Buffers> = LazyLock::new(|| Buffers::new(192 << 20));
+/// Fewer bytes stay in ordinary memory: a slow writer holds little more than what it has sent.
+const BULK_BYTES_MIN: usize = 256 << 10;
+/// Room for the command, in bytes.
+const ROOM_BYTES: usize = 32 << 10;
+
+/// Data for [`crate::BlockWriter::write_chunk`].
+#[derive(Default)]
+pub struct Chunk {
+    few: Vec<u8>,
+    /// In the place of `few`, with the length of the data.
+    bulk: Option<(Buffer, usize)>,
+}
+
+impl Chunk {
+    /// Adds data to a chunk that is going to have `expected` bytes in all.
+    pub fn extend(&mut self, more: &[u8], expected: usize) {
+        let (before, after) = (self.len(), self.len() + more.len());
+        let fits = self.bulk.as_ref().is_some_and(|(buffer, _)| ROOM_BYTES + after <= buffer.len());
+        if !fits && after >= BULK_BYTES_MIN {
+            let capacity = if after <= expected { expected } else { 2 * after };
+            *self = match BUFFERS.take(ROOM_BYTES + capacity) {
+                Ok(mut buffer) => {
+                    buffer[ROOM_BYTES..][..before].copy_from_slice(self);
+                    Self { few: Vec::new(), bulk: Some((buffer, before)) }
+                }
+                // No memory of that kind; an ordinary allocation may still succeed.
+                Err(_) => Self { few: self.to_vec(), bulk: None },
+            };
+        }
+        match &mut self.bulk {
+            Some((buffer, length)) => {
+                buffer[ROOM_BYTES..][before..after].copy_from_slice(more);
+                *length = after;
+            }
+            None => self.few.extend_from_slice(more),
+        }
+    }
+
+    /// As [`ratis_message`] makes it.
+    pub(super) fn into_message(mut self, command: &ContainerCommandRequestProto) -> Bytes {
+        if self.bulk.is_some() {
+            let head = ratis_message(command, &[]);
+            if let Some((mut buffer, length)) = self.bulk.take_if(|_| head.len() <= ROOM_BYTES) {
+                let begin = ROOM_BYTES - head.len();
+                buffer[begin..ROOM_BYTES].copy_from_slice(&head);
+                return buffer.freeze().slice(begin..ROOM_BYTES + length);
+            }
+        }
+        ratis_message(command, &self)
+    }
+}
+
+impl std::ops::Deref for Chunk {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        self.bulk.as_ref().map_or(&self.few, |(buffer, length)| &buffer[ROOM_BYTES..][..*length])
+    }
+}
+
+impl From<&[u8]> for Chunk {
+    fn from(data: &[u8]) -> Self {
+        let mut chunk = Self::default();
+        chunk.extend(data, data.len());
+        chunk
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_message_is_the_same_however_its_data_came_and_whatever_was_expected() {
+        let data: Vec<u8> = (0..1_300_000_u32).map(|at| (at % 251) as u8).collect();
+        for (length, piece, expected) in
+            [(9, 4, 9), (data.len(), 70_001, 4 << 20), (data.len(), 999, 1)]
+        {
+            for command_bytes in [36, ROOM_BYTES] {
+                let datanode_uuid = "d".repeat(command_bytes);
+                let command = ContainerCommandRequestProto { datanode_uuid, ..Default::default() };
+                let mut chunk = Chunk::default();
+                data[..length].chunks(piece).for_each(|piece| chunk.extend(piece, expected));
+                assert!(chunk.into_message(&command) == ratis_message(&command, &data[..length]));
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The connection to one datanode.
+//!
+//! Opening and ending a call costs both sides more than a small read. So the call of a read stays open for the next one.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use hdds_proto::datanode::{
+    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
+};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::block::BUFFERS;
+
+/// The one method.
+const SEND_PATH: &str = "/hadoop.hdds.datanode.XceiverClientProtocolService/send";
+/// Largest message either side takes: a chunk of 32 MB and what surrounds it.
+const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
+/// A call waits no longer for its next read: a Java datanode that stops waits for all calls.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+
+type Call = ratis::call::Call<Request, Response>;
+
+/// A connection to one datanode, and the bound on what is in flight there.
+pub(super) struct Line {
+    channel: Channel,
+    pub slots: Semaphore,
+    /// Calls without a request under way; `None` while no task is about to end them.
+    idle: Mutex<Option<Vec<Call>>>,
+}
+
+impl Line {
+    pub fn new(channel: Channel, requests_max: usize) -> Self {
+        Self { channel, slots: Semaphore::new(requests_max), idle: Mutex::default() }
+    }
+
+    /// Sends one command and waits for its answer.
+    pub async fn exchange(self: &Arc<Self>, request: Request) -> Result<Response, Status> {
+        let is_read =
+            matches!(request.cmd_type(), Type::GetBlock | Type::GetSmallFile | Type::ReadChunk);
+        let idle = self.idle.lock().as_mut().filter(|_| is_read).and_then(Vec::pop);
+        if let Some(mut call) = idle {
+            call.send(request.clone());
+            // The datanode may have ended the call meanwhile, and a read can be repeated.
+            if let Ok(answer) = call.reply().await {
+                self.keep(call);
+                return Ok(answer);
+            }
+        }
+        let opened = Call::open(
+            self.channel.clone(),
+            SEND_PATH,
+            request,
+            MESSAGE_BYTES_MAX,
+            BUFFERS.clone(),
+        );
+        let mut call = Box::pin(opened).await?;
+        let answer = call.reply().await?;
+        if is_read {
+            self.keep(call);
+        }
+        Ok(answer)
+    }
+
+    fn keep(self: &Arc<Self>, call: Call) {
+        let first = || {
+            tokio::spawn(end_idle(Arc::downgrade(self)));
+            Vec::new()
+        };
+        self.idle.lock().get_or_insert_with(first).push(call);
+    }
+}
+
+async fn end_idle(line: Weak<Line>) {
+    tokio::time::sleep(IDLE_MAX).await;
+    drop(line.upgrade().and_then(|line| line.idle.lock().take()));
+}

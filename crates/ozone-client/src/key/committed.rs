@@ -1,0 +1,120 @@
+//! The answer to `CommitKey`. The block in it names one of few pipelines, and a pipeline is most of the answer: each is decoded once.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hdds_client::{BlockLocation, Pipeline};
+use hdds_proto::common::TokenProto;
+use hdds_proto::hdds;
+use om_proto::Status;
+use parking_lot::Mutex;
+use prost::Message;
+
+use crate::ClientError;
+use crate::om::{decode, refusal};
+
+/// Pipelines that are remembered at most.
+const PIPELINES_MAX: usize = 1024;
+
+/// `OMResponse`, as far as it matters here.
+#[derive(Clone, PartialEq, Message)]
+struct Reply {
+    #[prost(string, optional, tag = "4")]
+    message: Option<String>,
+    #[prost(enumeration = "Status", required, tag = "5")]
+    status: i32,
+    #[prost(message, required, tag = "36")]
+    committed: Committed,
+}
+
+/// `CommitKeyResponse`.
+#[derive(Clone, PartialEq, Message)]
+struct Committed {
+    #[prost(string, optional, tag = "1000")]
+    version_id: Option<String>,
+    #[prost(message, optional, tag = "1001")]
+    reserved: Option<Block>,
+}
+
+/// `KeyLocation` with its pipeline as it came.
+#[derive(Clone, PartialEq, Message)]
+struct Block {
+    #[prost(message, required, tag = "1")]
+    id: hdds::BlockId,
+    #[prost(uint64, required, tag = "4")]
+    length: u64,
+    #[prost(message, optional, tag = "6")]
+    token: Option<TokenProto>,
+    #[prost(bytes = "bytes", required, tag = "7")]
+    pipeline: Bytes,
+}
+
+/// Reads answers.
+#[derive(Default)]
+pub(super) struct Answers(Mutex<HashMap<Bytes, Arc<Pipeline>>>);
+
+impl Answers {
+    /// Which version the key is, and the block for the next one.
+    pub fn read(
+        &self,
+        answer: Bytes,
+    ) -> Result<(Option<String>, Option<BlockLocation>), ClientError> {
+        let Reply { message, status, committed } = decode(answer)?;
+        if status != i32::from(Status::Ok) {
+            return Err(refusal(status, message));
+        }
+        let block = committed.reserved.and_then(|block| {
+            let bare =
+                BlockLocation::from_wire(&block.id, 0, block.length, block.token.as_ref(), None);
+            Some(BlockLocation { pipeline: Some(self.pipeline(&block.pipeline)?), ..bare })
+        });
+        Ok((committed.version_id, block))
+    }
+
+    fn pipeline(&self, encoded: &[u8]) -> Option<Arc<Pipeline>> {
+        let mut known = self.0.lock();
+        if let Some(pipeline) = known.get(encoded) {
+            return Some(Arc::clone(pipeline));
+        }
+        let pipeline = Arc::new(Pipeline::from_wire(&hdds::Pipeline::decode(encoded).ok()?)?);
+        if known.len() >= PIPELINES_MAX {
+            known.clear();
+        }
+        known.insert(Bytes::copy_from_slice(encoded), Arc::clone(&pipeline));
+        Some(pipeline)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use om_proto::{CommitKeyResponse, KeyLocation, OmResponse};
+
+    use super::*;
+
+    #[test]
+    fn an_answer_says_what_the_whole_message_says() {
+        let answers = Answers::default();
+        for leader in ["one", "one", "another"] {
+            let id = hdds::PipelineId { id: Some("0".repeat(32)), ..Default::default() };
+            let pipeline =
+                Some(hdds::Pipeline { id, leader_id: Some(leader.into()), ..Default::default() });
+            let mut block = KeyLocation {
+                length: 9,
+                pipeline,
+                token: Some(TokenProto::default()),
+                ..Default::default()
+            };
+            block.block_id.container_block_id.local_id = 7;
+            let expected = (Some("v".to_owned()), Some(super::super::location(&block)));
+            let committed =
+                CommitKeyResponse { version_id: Some("v".into()), reserved_block: Some(block) };
+            let answer =
+                OmResponse { commit_key_response: Some(committed.into()), ..Default::default() };
+            assert_eq!(answers.read(answer.encode_to_vec().into()).unwrap(), expected);
+        }
+        let refused = OmResponse { status: Status::KeyNotFound.into(), ..Default::default() };
+        let error = answers.read(refused.encode_to_vec().into()).unwrap_err();
+        assert_eq!(error.status(), Some(Status::KeyNotFound));
+    }
+}

@@ -1,0 +1,57 @@
+//! A gRPC call that answers each request with one reply, and stays open for the next.
+
+use bulk_buffers::Buffers;
+use futures_util::StreamExt;
+use prost::Message;
+use tokio::sync::mpsc;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::frames::Messages;
+use crate::gather;
+
+/// An open call; dropping it ends the call.
+pub struct Call<T, R> {
+    requests: mpsc::UnboundedSender<T>,
+    replies: Messages<R>,
+}
+
+impl<T: Message + 'static, R: Message + Default> Call<T, R> {
+    /// Opens a call with its first request: Java's servers say nothing before they have one. Bulk bytes of replies go into `buffers`.
+    ///
+    /// # Errors
+    /// The server cannot be reached or refuses the call.
+    pub async fn open(
+        channel: Channel,
+        path: &'static str,
+        first: T,
+        reply_bytes_max: usize,
+        buffers: Buffers,
+    ) -> Result<Self, Status> {
+        let (requests, queue) = mpsc::unbounded_channel();
+        // The queue is in our hands.
+        let _ = requests.send(first);
+        let response = gather::open(channel, path, queue).await?;
+        if !response.status().is_success() {
+            return Err(Status::unknown(format!("no gRPC server: HTTP {}", response.status())));
+        }
+        Ok(Self {
+            requests,
+            replies: Messages::new(response.into_body(), reply_bytes_max, buffers),
+        })
+    }
+
+    /// Sends a further request. If the call has ended, [`Self::reply`] says so.
+    pub fn send(&self, request: T) {
+        let _ = self.requests.send(request);
+    }
+
+    /// The next reply.
+    ///
+    /// # Errors
+    /// The call has ended, or the reply is malformed.
+    pub async fn reply(&mut self) -> Result<R, Status> {
+        let ended = || Err(Status::unavailable("the stream ended without an answer"));
+        self.replies.next().await.unwrap_or_else(ended)
+    }
+}
