@@ -362,6 +362,11 @@ impl Service {
         };
         let bucket = self.bucket_for_all(&first.bucket).await?;
         let openness = Openness::of(&bucket.metadata)?;
+        // Only a policy can refuse something to the owner.
+        let has_policies = openness.policy.is_some() || own.iter().next().is_some();
+        if !has_policies && name.is_some() && name == bucket.owner.as_deref() {
+            return Ok(());
+        }
         let context = context_of(&request.headers, &request.uri, name, &request.extensions);
 
         let bypass = request.headers.get("x-amz-bypass-governance-retention");
@@ -377,7 +382,7 @@ impl Service {
                 let (own, version) = (&own, version.as_deref());
                 let wish =
                     Wish { own, call, place, version, caller: name, context: context.clone() };
-                is_own |= self.decide(&bucket, &openness, wish).await?.is_own();
+                is_own |= Box::pin(self.decide(&bucket, &openness, wish)).await?.is_own();
             }
         }
         if !is_own {
@@ -557,7 +562,8 @@ impl Service {
         if let Some(known) = self.buckets.get(name) {
             return Ok(known);
         }
-        let found = self.own_client().bucket(self.volume(), name).await.map_err(failures::of)?;
+        let found =
+            Box::pin(self.own_client().bucket(self.volume(), name)).await.map_err(failures::of)?;
         Ok(self.buckets.keep(found))
     }
 

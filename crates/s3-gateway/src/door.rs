@@ -23,13 +23,19 @@ use crate::cors::Visitors;
 use crate::forms;
 use crate::guarded::{self, ChunkGuard, Refused};
 use crate::iam;
+use crate::intake::Intake;
 use crate::keys::{Keys, SigningKey};
 use crate::leave::Leave;
 use crate::place::Place;
+use crate::rate::Rate;
+use crate::room::Room;
 use crate::service::{RequestId, Service};
 use crate::sessions;
 use crate::signature::{self, Kind, Signed};
 use crate::tenants::Tenants;
+
+/// Twice what AWS takes: the token of a session carries its policy.
+const HEADER_BYTES_MAX: usize = 16 << 10;
 
 /// A service with s3s in front of it.
 fn routed(service: Service) -> anyhow::Result<S3Service> {
@@ -59,6 +65,9 @@ pub struct Door {
     keys: Option<Keys>,
     /// Whether users have policies.
     has_policies: bool,
+    /// For documents.
+    room: Room,
+    rate: Rate,
     audit: Option<Arc<AuditLog>>,
 }
 
@@ -75,6 +84,8 @@ impl Door {
         let has_policies = settings.access_control;
         let keys = settings.signatures.then(|| Keys::new(client.clone()));
         Ok(Self {
+            room: Room::new(settings.document_bytes),
+            rate: Rate::new(settings.rate),
             service: routed(service.clone())?,
             usual: service,
             tenants: Tenants::default(),
@@ -98,7 +109,7 @@ impl Door {
     }
 
     pub(crate) async fn call(&self, mut request: Request<Body>) -> S3Result<Response<Body>> {
-        tracing::debug!(method = %request.method(), uri = %request.uri(), "request");
+        tracing::debug!(method = %request.method(), path = request.uri().path(), "request");
         let of_tenant = self.tenants.enter(&self.usual, request.extensions_mut()).await?;
         let of_tenant = of_tenant
             .map(routed)
@@ -110,29 +121,51 @@ impl Door {
         })
     }
 
+    /// What is refused whoever sends it.
+    fn check_limits(&self, parts: &http::request::Parts) -> S3Result<()> {
+        let headers = parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+        if headers.sum::<usize>() > HEADER_BYTES_MAX {
+            let text =
+                format!("the headers of a request have {} KB at most", HEADER_BYTES_MAX >> 10);
+            return Err(S3Error::with_message(S3ErrorCode::RequestHeaderSectionTooLarge, text));
+        }
+        parts.extensions.get().map_or(Ok(()), |Remote(from)| self.rate.admit(*from))
+    }
+
     async fn answer(&self, request: Request<axum::body::Body>) -> Response<Body> {
         let id = uuid::Uuid::new_v4().simple().to_string();
         let (mut parts, body) = request.into_parts();
+        let boundary = forms::boundary(&parts);
         let (leave, body) = Leave::watch(&parts.headers, body);
+        if let Err(refusal) = self.check_limits(&parts) {
+            let mut answer = complete(Err(refusal), &id);
+            leave.end(answer.headers_mut());
+            return answer;
+        }
+        let (intake, body) = Intake::watch(body, &self.room, boundary.is_some());
+        if let Some(intake) = &intake {
+            parts.extensions.insert(intake.clone());
+        }
         parts.extensions.insert(RequestId(id.as_str().into()));
         if Place::is_in_host(&parts.headers, &self.sites) {
             let place = Place::of(&parts.uri, &parts.headers, &self.sites);
-            return complete(self.show(place, &parts).await, &id);
+            return complete(Box::pin(self.show(place, &parts)).await, &id);
         }
         let visit = self.visitors.visit(&parts);
         if parts.method == Method::OPTIONS {
-            return complete(self.visitors.answer(visit).await, &id);
+            return complete(Box::pin(self.visitors.answer(visit)).await, &id);
         }
         if iam::is_asked(&parts) {
-            return self.answer_iam(parts, body, &id).await;
+            return Box::pin(self.answer_iam(parts, body, &id)).await;
         }
-        let answered = if let Some(boundary) = forms::boundary(&parts) {
+        let answered = if let Some(boundary) = boundary {
             let keys = self.keys.as_ref();
-            forms::answer(parts, body, boundary, keys, |request| self.call(request)).await
+            Box::pin(forms::answer(parts, body, boundary, keys, |request| self.call(request))).await
         } else {
             self.answer_signed(parts, body).await
         };
-        let mut answer = complete(answered, &id);
+        let refusal = intake.and_then(|intake| intake.refusal());
+        let mut answer = complete(refusal.map_or(answered, Err), &id);
         self.visitors.tell(visit, answer.headers_mut()).await;
         leave.end(answer.headers_mut());
         answer

@@ -1,6 +1,7 @@
 //! Objects: their data, what is said of them, and their tags.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use crate::failures;
 use crate::part_sums;
 use crate::properties::{self, ETAG};
 use crate::refusals::refuse_subresources;
+use crate::room::Share;
 use crate::service::{Service, time};
 use crate::storage;
 use crate::sums::{self, Summed, Sums};
@@ -81,12 +83,28 @@ fn through(cipher: &mut Option<Cipher>, data: Bytes) -> Bytes {
     }
 }
 
+/// A piece on its way to a client; the last one outlives its reader.
+struct Sent {
+    data: Bytes,
+    _share: Arc<Share>,
+}
+
+impl AsRef<[u8]> for Sent {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
 /// Data that are read as fast as the client takes them.
-fn data(reader: KeyReader, cipher: Option<Cipher>) -> StreamingBlob {
-    let pieces = stream::try_unfold((reader, cipher), |(mut reader, mut cipher)| async move {
+fn data(reader: KeyReader, cipher: Option<Cipher>, share: Share) -> StreamingBlob {
+    let state = (Box::new(reader), cipher, Arc::new(share));
+    let pieces = stream::try_unfold(state, |(mut reader, mut cipher, share)| async move {
         let Some(piece) = reader.next().await? else { return Ok::<_, ClientError>(None) };
-        let piece = through(&mut cipher, piece);
-        Ok(Some((Frame::data(piece), (reader, cipher))))
+        let piece = Bytes::from_owner(Sent {
+            data: through(&mut cipher, piece),
+            _share: Arc::clone(&share),
+        });
+        Ok(Some((Frame::data(piece), (reader, cipher, share))))
     });
     Body::http_body_unsync(StreamBody::new(pieces)).into()
 }
@@ -158,6 +176,7 @@ impl Service {
             let folder = self.create_folder(&client, &input.bucket, &input.key, new.size).await?;
             return Ok(S3Response::new(folder));
         }
+        let _share = self.room.for_writing(&client.settings().blocks, input.content_length).await?;
         let object = (&*input.key, new.size, &tags);
         let expiration =
             self.expiration(&input.bucket, object, Utc::now().timestamp_millis()).await;
@@ -260,12 +279,15 @@ impl Service {
         let expiration =
             self.expiration(&input.bucket, (&input.key, size, &key.tags), modified).await;
         let cipher = self.decrypt(&key.metadata, customer.as_ref(), (&parts, offset)).await?;
-        let body = client.read(key, offset, length).await.map_err(failures::of)?;
+        let mut body = client.read(key, offset, length).await.map_err(failures::of)?;
+        let share = self.room.for_reading(&client.settings().blocks, &mut body).await?;
+        // A small object goes in one packet with its head, or is an error with a status.
+        let body = body.prefetched().await.map_err(failures::of)?;
         let output = GetObjectOutput {
             accept_ranges: Some("bytes".to_owned()),
             expiration,
             storage_class,
-            body: Some(data(body, cipher)),
+            body: Some(data(body, cipher, share)),
             content_length: Some(length.cast_signed()),
             content_range,
             e_tag: etag.map(ETag::Strong),
@@ -550,6 +572,7 @@ impl Service {
             false => source.tags.clone(),
         };
         let size = source.summary.data_size;
+        let _share = self.room.for_copying(&client.settings().blocks, size).await?;
         let new = NewKey { size, metadata, replication, ..NewKey::default() };
         let opened = client.create_key_if(
             self.volume(),

@@ -15,10 +15,12 @@ use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::access::Caller;
 use crate::audit;
 use crate::events::{self, Origin};
+use crate::intake::Intake;
 use crate::known::KnownBuckets;
 use crate::masters::Masters;
 use crate::metrics::Metrics;
 use crate::place::Place;
+use crate::room::Room;
 use crate::settings::Settings;
 use crate::webhooks::Webhooks;
 
@@ -36,6 +38,7 @@ pub struct Service {
     audit: Option<Arc<AuditLog>>,
     metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
+    pub room: Room,
 }
 
 impl Service {
@@ -48,9 +51,9 @@ impl Service {
         metrics: Arc<Metrics>,
         webhooks: Webhooks,
     ) -> Self {
-        let buckets = KnownBuckets::new(&settings.volume);
+        let (buckets, room) = (KnownBuckets::new(&settings.volume), Room::new(settings.data_bytes));
         let (settings, masters, webhooks) = (settings.into(), masters.into(), webhooks.into());
-        Self { client, settings, buckets, masters, audit, metrics, webhooks }
+        Self { client, settings, buckets, masters, audit, metrics, webhooks, room }
     }
 
     /// Notes a call that begins, where calls are noted.
@@ -166,6 +169,7 @@ macro_rules! serve {
                     mut request: S3Request<$input>,
                 ) -> S3Result<S3Response<$output>> {
                     let id = request.extensions.get::<RequestId>().cloned();
+                    request.extensions.get().into_iter().for_each(Intake::stream);
                     let input = &request.input;
                     let places: Vec<Place> = serve!(@places input $([$($part),*])?);
                     let entry = self.begin(stringify!($name), &request, &places);

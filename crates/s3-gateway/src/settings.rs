@@ -7,6 +7,11 @@ use ozone_client::replication::of_file_systems;
 use ozone_config::Configuration;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
+use crate::{rate, room};
+
+/// The least memory that a gateway can be given: the longest document fits into its eighth.
+const MEMORY_BYTES_MIN: u64 = 64 << 20;
+
 /// `ozone.s3g.*`.
 pub struct Settings {
     /// `ozone.s3g.http-address`, port 9878.
@@ -31,6 +36,11 @@ pub struct Settings {
     pub replication: Option<ReplicationConfig>,
     /// The Ozone Manager asks its own ACLs.
     pub ozone_acls: bool,
+    /// Of `ozonide.s3.memory.max`, 4 GB: for the data of objects, and an eighth for documents.
+    pub data_bytes: u64,
+    pub document_bytes: u64,
+    /// `ozonide.s3.requests.per.second`, 0: from one address.
+    pub rate: u64,
 }
 
 impl Settings {
@@ -72,7 +82,14 @@ impl Settings {
             })?,
         };
         let access_control = conf.boolean("ozonide.s3.access.control", false)?;
+        let memory = conf.size(room::KEY, 4 << 30)?;
+        if memory < MEMORY_BYTES_MIN {
+            return Err(conf.malformed(room::KEY, &format!("{memory}B"), "64MB or more").into());
+        }
         Ok(Self {
+            data_bytes: memory - memory / 8,
+            document_bytes: memory / 8,
+            rate: conf.integer(rate::KEY, 0)?,
             http: HttpSettings::read(conf, &keys)?,
             pages: HttpSettings::read(conf, &pages)?,
             volume: volume.unwrap_or_else(|| "s3v".to_owned()),

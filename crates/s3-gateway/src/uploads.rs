@@ -208,6 +208,7 @@ impl Service {
         let number = number(input.part_number)?;
         let size = input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0);
         let part = self.upload(&input.bucket, &input.key, &input.upload_id);
+        let _share = self.room.for_writing(&client.settings().blocks, input.content_length).await?;
         let writer = client.create_part(part, number, size).await.map_err(failures::of)?;
         let cipher =
             self.cipher_of_part(writer.upload_properties(), customer.as_ref(), number).await?;
@@ -266,6 +267,7 @@ impl Service {
         };
         let part = self.upload(&input.bucket, &input.key, &input.upload_id);
         let length = range.end - range.start;
+        let _share = self.room.for_copying(&client.settings().blocks, length).await?;
         let writer = client.create_part(part, number, length).await.map_err(failures::of)?;
         let place = (parts.as_slice(), range.start);
         let open = self.decrypt(&source.metadata, key.as_ref(), place).await?;

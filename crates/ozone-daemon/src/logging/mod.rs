@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::OnceLock;
 
 use ozone_config::Configuration;
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::filter::{LevelFilter, Targets, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -61,8 +61,11 @@ pub fn init_with(options: Options<'_>) {
         let colour = std::io::stderr().is_terminal();
         Box::new(fmt::layer().with_ansi(colour).with_writer(std::io::stderr))
     };
+    // Below INFO this library shows whole requests and answers, with the keys and tokens of clients.
+    let discreet =
+        filter_fn(|line| *line.level() <= LevelFilter::INFO || !within(line.target(), "s3s"));
     // Already set up: one process may start several daemons.
-    if tracing_subscriber::registry().with(filter).with(lines).try_init().is_ok() {
+    if tracing_subscriber::registry().with(filter).with(lines).with(discreet).try_init().is_ok() {
         let _ = LEVELS.set(handle);
     }
     if let Some(Err(error)) = parsed {

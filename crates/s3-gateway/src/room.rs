@@ -1,0 +1,120 @@
+//! Memory for the data of all requests together, however many clients there are and however slow.
+//!
+//! A transfer takes its share before its first byte, so none waits while it holds one. Where half is taken, readers make do with little.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hdds_client::BlockSettings;
+use ozone_client::key::{KeyReader, SMALL_BYTES_MAX};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The setting.
+pub const KEY: &str = "ozonide.s3.memory.max";
+/// Shares are counted in so many bytes.
+const UNIT: u64 = 1 << 10;
+/// How long a transfer waits for its share.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// What a narrow reader fetches at a time; it holds three such pieces at most.
+const NARROW_BYTES: NonZeroU64 = NonZeroU64::new(256 << 10).unwrap();
+
+/// Given back when it is dropped. Small objects need none: the number of connections bounds them.
+pub type Share = Option<OwnedSemaphorePermit>;
+
+/// Memory to share; clones share it.
+#[derive(Clone)]
+pub struct Room {
+    free: Arc<Semaphore>,
+    units: u32,
+}
+
+/// The answer that has SDKs try again later.
+pub fn full() -> S3Error {
+    let text = format!("the gateway has no memory left for this request ({KEY}): try again later");
+    S3Error::with_message(S3ErrorCode::SlowDown, text)
+}
+
+impl Room {
+    /// Of so many bytes.
+    pub fn new(bytes: u64) -> Self {
+        let units = u32::try_from(bytes / UNIT).unwrap_or(u32::MAX);
+        Self { free: Arc::new(Semaphore::new(units as usize)), units }
+    }
+
+    /// Who needs more than there is gets all of it.
+    fn units(&self, bytes: u64) -> u32 {
+        u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(self.units)
+    }
+
+    /// A share, if there is one now.
+    pub fn try_take(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.free).try_acquire_many_owned(self.units(bytes)).ok()
+    }
+
+    async fn take(&self, bytes: u64) -> S3Result<Share> {
+        if bytes <= SMALL_BYTES_MAX as u64 {
+            return Ok(None);
+        }
+        let share = Arc::clone(&self.free).acquire_many_owned(self.units(bytes));
+        tokio::time::timeout(PATIENCE, share).await.map(Result::ok).map_err(|_| full())
+    }
+
+    /// For an upload of this length.
+    pub async fn for_writing(
+        &self,
+        blocks: &BlockSettings,
+        length: Option<i64>,
+    ) -> S3Result<Share> {
+        self.take(held_by_writer(blocks).min(length.map_or(u64::MAX, i64::cast_unsigned))).await
+    }
+
+    /// For a copy of this length.
+    pub async fn for_copying(&self, blocks: &BlockSettings, length: u64) -> S3Result<Share> {
+        self.take(held_by_writer(blocks).min(length) + held_by_reader(blocks).min(length)).await
+    }
+
+    /// For a download that has not begun.
+    pub async fn for_reading(
+        &self,
+        blocks: &BlockSettings,
+        reader: &mut KeyReader,
+    ) -> S3Result<Share> {
+        let wide = held_by_reader(blocks).min(reader.length());
+        if self.free.available_permits() >= self.units as usize / 2 + self.units(wide) as usize {
+            return self.take(wide).await;
+        }
+        reader.narrow(NARROW_BYTES);
+        self.take(wide.min(3 * NARROW_BYTES.get())).await
+    }
+}
+
+/// What is not acknowledged, and the chunk that is being gathered.
+fn held_by_writer(blocks: &BlockSettings) -> u64 {
+    blocks.unacknowledged_bytes_max + blocks.chunk_bytes as u64
+}
+
+/// What is read ahead, and the chunk that is being sent.
+fn held_by_reader(blocks: &BlockSettings) -> u64 {
+    ((blocks.read_ahead_chunks + 1) * blocks.chunk_bytes) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_upload_waits_for_room_and_is_told_to_come_back_if_none_is_made() {
+        let (room, blocks) = (Room::new(40 << 20), BlockSettings::default());
+        let first = room.for_writing(&blocks, None).await.unwrap();
+        let refused = room.for_writing(&blocks, Some(8 << 20)).await.unwrap_err();
+        assert_eq!(*refused.code(), S3ErrorCode::SlowDown);
+        tokio::spawn(async move {
+            tokio::time::sleep(PATIENCE / 2).await;
+            drop(first);
+        });
+        let _all = room.for_copying(&blocks, 1 << 40).await.unwrap();
+        assert!(room.for_writing(&blocks, Some(10_000)).await.is_ok(), "small objects pass");
+    }
+}
