@@ -19,8 +19,8 @@ const BEGAN_HERE: &str = "BeganWithOzonide";
 const SERVICE: &str = "AutomaticPipelines";
 /// What every datanode carries at least, whatever its disks: as in Ozone unless told otherwise.
 const USUAL: u64 = 2;
-/// Pipelines for each disk with Raft logs, at first and at most.
-const SHARE: (f64, f64) = (0.2, 1.0);
+/// Pipelines for each disk with Raft logs, at first and at most. With fewer, a large datanode that is left with one less gets half the data.
+const SHARE: (f64, f64) = (0.3, 1.0);
 /// Part of their time that writers of logs should work: beyond, writes wait for each other.
 const BUSY: f64 = 0.4;
 /// Leaders that are moved in one turn.
@@ -322,12 +322,12 @@ mod tests {
         let mut world = large(PipelineLimit::Automatic);
         let mut total = [0; 10];
         let counts = |world: &World| [1, 9].map(|number| carried(world, number));
-        assert_eq!(counts(&world), [2, 4]);
+        assert_eq!(counts(&world), [3, 6]);
         work(&mut world, 0.3, &mut total);
-        assert_eq!(counts(&world), [2, 4], "there is no reason for more");
+        assert_eq!(counts(&world), [3, 6], "there is no reason for more");
         work(&mut world, 0.8, &mut total);
         let [small, large] = counts(&world);
-        assert!(small >= 3 && large >= 6, "{small} {large}");
+        assert!(small >= 5 && large >= 9, "{small} {large}");
         for _ in 0..9 {
             work(&mut world, 0.9, &mut total);
         }
@@ -342,7 +342,7 @@ mod tests {
             world.core.limits().of(node)
         };
         let mut new = large(PipelineLimit::Usual);
-        assert_eq!(limit(&new), 4);
+        assert_eq!(limit(&new), 6);
         new = new.restart();
         assert!(new.core.tuning.is_automatic);
 
