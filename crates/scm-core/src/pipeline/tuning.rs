@@ -80,7 +80,11 @@ impl Limits {
             PipelineLimit::Fixed(limit) => limit,
             PipelineLimit::PerLogDisk(count) => count * logs as u64,
             PipelineLimit::Usual => USUAL,
-            PipelineLimit::Automatic => ((self.share * logs as f64).ceil() as u64).max(USUAL),
+            PipelineLimit::Automatic => match (self.share * logs as f64).ceil() as u64 {
+                ..=USUAL => USUAL,
+                // In threes they come out even on any number of datanodes.
+                more => more.next_multiple_of(3).min(logs as u64),
+            },
         }
     }
 
@@ -182,7 +186,7 @@ impl Core {
                 "A datanode carries up to {USUAL} of RATIS/THREE, as ever in this cluster; with ozone.scm.datanode.pipeline.limit=0 SCM chooses"
             ),
             PipelineLimit::Automatic => format!(
-                "A datanode carries {USUAL} of RATIS/THREE, or {:.1} for each disk with Raft logs if that is more. There will be more once the \
+                "A datanode carries {USUAL} of RATIS/THREE, or about {:.1} for each disk with Raft logs if that is more. There will be more once the \
                  writers of logs work more than {:.0} % of their time; now it is {:.0} %",
                 self.tuning.share,
                 100.0 * BUSY,
@@ -288,10 +292,13 @@ mod tests {
     fn large(limit: PipelineLimit) -> World {
         let rules = Rules { pipeline_limit: limit, auto_factor_one: false, ..Rules::default() };
         let mut world = World::new(rules);
+        // All are there before the first pipeline is made.
+        world.core.rules.pipeline_limit = PipelineLimit::Fixed(0);
         for number in 1..=9 {
             world.register_with(number, details(number), Vec::new());
             report(&mut world, number, logs(number), 0);
         }
+        world.core.rules.pipeline_limit = limit;
         tend(&mut world);
         world
     }
@@ -325,9 +332,9 @@ mod tests {
         assert_eq!(counts(&world), [3, 6]);
         work(&mut world, 0.3, &mut total);
         assert_eq!(counts(&world), [3, 6], "there is no reason for more");
-        work(&mut world, 0.8, &mut total);
+        work(&mut world, 0.5, &mut total);
         let [small, large] = counts(&world);
-        assert!(small >= 5 && large >= 9, "{small} {large}");
+        assert!(small == 6 && large >= 8, "{small} {large}");
         for _ in 0..9 {
             work(&mut world, 0.9, &mut total);
         }
