@@ -89,8 +89,12 @@ impl<T: Message + Default> Messages<T> {
     /// Takes in one frame. `false` at the end of the body.
     fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<Result<bool, Status>> {
         Poll::Ready(match ready!(Pin::new(&mut self.body).poll_frame(context)) {
-            Some(Ok(frame)) => {
-                let status = frame.trailers_ref().and_then(Status::from_header_map);
+            Some(Ok(mut frame)) => {
+                let status = frame.trailers_mut().and_then(|trailers| {
+                    // tonic panics where these are no Base64, and nobody here reads them.
+                    trailers.remove("grpc-status-details-bin");
+                    Status::from_header_map(trailers)
+                });
                 if let Ok(data) = frame.into_data() {
                     self.frames.push(data);
                 }
@@ -284,6 +288,28 @@ mod tests {
             assert!(read(&bytes, frame, usize::MAX) == expected, "frames of {frame}");
         }
         assert_eq!(read(&bytes.slice(..50), 1, usize::MAX).len(), 3, "two, then the torn one");
+    }
+
+    #[test]
+    fn trailers_with_malformed_details_end_the_stream_with_their_status() {
+        struct Trailers;
+        impl http_body::Body for Trailers {
+            type Data = Bytes;
+            type Error = Infallible;
+
+            fn poll_frame(
+                self: Pin<&mut Self>,
+                _: &mut Context<'_>,
+            ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+                let fields = [("grpc-status", "14"), ("grpc-status-details-bin", "!")];
+                let fields =
+                    fields.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+                Poll::Ready(Some(Ok(Frame::trailers(fields.into_iter().collect()))))
+            }
+        }
+        let mut messages = Messages::<()>::new(Body::new(Trailers), 0, Buffers::new(0));
+        let first = futures_util::FutureExt::now_or_never(messages.next()).flatten();
+        assert_eq!(first.unwrap().unwrap_err().code(), Code::Unavailable);
     }
 
     #[test]
