@@ -15,11 +15,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tonic::transport::{Channel, Endpoint, Error};
+use tonic::transport::{Endpoint, Error};
 use tower::Service;
 
 use crate::pieces::InPieces;
-use crate::{Credentials, Peers};
+use crate::{Channel, Credentials, Peers};
 
 /// The kernel asks a silent other side: after this time, this often, and so many times.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
@@ -68,10 +68,10 @@ impl Dialer {
 
     /// A channel that connects when it is used.
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
-        match &self.tls {
+        Channel(match &self.tls {
             None => endpoint.connect_lazy(),
             Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
-        }
+        })
     }
 
     /// A connection to `host:port`, for another protocol than gRPC.
@@ -93,10 +93,10 @@ impl Dialer {
     /// # Errors
     /// Nobody answers, or not with a certificate that we trust.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        match &self.tls {
-            None => endpoint.connect().await,
-            Some(tls) => endpoint.connect_with_connector(tls.clone()).await,
-        }
+        Ok(Channel(match &self.tls {
+            None => endpoint.connect().await?,
+            Some(tls) => endpoint.connect_with_connector(tls.clone()).await?,
+        }))
     }
 }
 

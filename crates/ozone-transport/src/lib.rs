@@ -10,11 +10,13 @@
 
 mod accept;
 mod chain;
+mod channel;
 mod credentials;
 mod dial;
 mod pieces;
 
 pub use accept::{Connection, connections, protect, secured};
+pub use channel::{Channel, forget_details};
 pub use credentials::{Credentials, Peers, certificates};
 pub use dial::{Dialer, Duplex, Trust};
 pub use rustls;

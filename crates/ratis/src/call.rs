@@ -2,10 +2,10 @@
 
 use bulk_buffers::Buffers;
 use futures_util::StreamExt;
+use ozone_transport::Channel;
 use prost::Message;
 use tokio::sync::mpsc;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use crate::frames::Messages;
 use crate::gather;

@@ -91,8 +91,7 @@ impl<T: Message + Default> Messages<T> {
         Poll::Ready(match ready!(Pin::new(&mut self.body).poll_frame(context)) {
             Some(Ok(mut frame)) => {
                 let status = frame.trailers_mut().and_then(|trailers| {
-                    // tonic panics where these are no Base64, and nobody here reads them.
-                    trailers.remove("grpc-status-details-bin");
+                    ozone_transport::forget_details(trailers);
                     Status::from_header_map(trailers)
                 });
                 if let Ok(data) = frame.into_data() {

@@ -16,12 +16,12 @@ use std::task::{Context, Poll};
 use bytes::buf::UninitSlice;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body::Frame;
+use ozone_transport::Channel;
 use prost::Message;
 use tokio::sync::mpsc;
 use tonic::body::Body;
 use tonic::codec::Codec;
 use tonic::codegen::{Service, http};
-use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use tonic_prost::ProstCodec;
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream;
+use ozone_transport::Channel;
 use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, GroupAddRequestProto,
     GroupManagementRequestProto, GroupRemoveRequestProto, InstallSnapshotReplyProto,
@@ -14,7 +15,6 @@ use ratis_proto::grpc::admin_protocol_service_client::AdminProtocolServiceClient
 use ratis_proto::grpc::raft_server_protocol_service_client::RaftServerProtocolServiceClient;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tonic::transport::Channel;
 use tonic::{Request, Status};
 use uuid::Uuid;
 

@@ -14,12 +14,12 @@ use hdds_proto::datanode::{CopyContainerRequestProto, SendContainerRequest};
 use hdds_proto::hdds::DatanodeDetailsProto;
 use hdds_types::ContainerId;
 use ozone_daemon::archive::{self, PIECES_MAX, Pieces};
-use ozone_transport::Dialer;
+use ozone_transport::{Channel, Dialer};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use super::{CONNECT_TIMEOUT, Compression, MESSAGE_BYTES_MAX, PORT};
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
 };
+use ozone_transport::Channel;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use crate::block::BUFFERS;
 

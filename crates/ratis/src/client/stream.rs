@@ -1,11 +1,11 @@
 //! One gRPC stream of a client to one server.
 
 use futures_util::StreamExt;
+use ozone_transport::Channel;
 use ratis_proto::common::{RaftClientReplyProto, RaftClientRequestProto};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use crate::gather;
 
