@@ -140,6 +140,20 @@ async fn a_failed_block_gives_back_exactly_what_is_not_acknowledged() {
 }
 
 #[tokio::test]
+async fn a_chunk_whose_wait_for_room_was_given_up_is_given_back() {
+    let cluster = FakeCluster::start(1).await;
+    let _held = cluster.ring.hold();
+    let mut writer = BlockWriter::new(&cluster.datanodes, &cluster.location(MB)).unwrap();
+    let data = text(16 * CHUNK);
+    let waits = |chunk| {
+        futures_util::FutureExt::now_or_never(writer.write(Bytes::copy_from_slice(chunk), false))
+            .is_none()
+    };
+    let sent = data.chunks(CHUNK).position(waits).unwrap();
+    assert!(writer.abandon().1.concat() == data[..(sent + 1) * CHUNK]);
+}
+
+#[tokio::test]
 async fn a_closed_container_is_excluded_not_its_pipeline() {
     let cluster = FakeCluster::start(1).await;
     cluster.ring.fail_at(1, Failure::ContainerClosed);

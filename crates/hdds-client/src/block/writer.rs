@@ -50,6 +50,8 @@ pub struct BlockWriter {
     bcsid: u64,
     /// Chunks that are not acknowledged.
     kept: VecDeque<Bytes>,
+    /// Those behind them that were not sent: there was no room, and the wait failed or was given up.
+    unsent: Vec<Chunk>,
     in_flight: VecDeque<InFlight>,
     last_reply: Option<RingReply>,
     failed: Vec<String>,
@@ -103,6 +105,7 @@ impl BlockWriter {
             acknowledged: 0,
             bcsid: 0,
             kept: VecDeque::new(),
+            unsent: Vec::new(),
             in_flight: VecDeque::new(),
             last_reply: None,
             failed: Vec::new(),
@@ -134,10 +137,10 @@ impl BlockWriter {
     /// # Errors
     /// As there.
     pub async fn write_chunk(&mut self, data: Chunk, last: bool) -> Result<(), BlockError> {
-        if let Err(error) = self.make_room(data.len() as u64).await {
-            self.kept.push_back(Bytes::copy_from_slice(&data));
-            return Err(error);
-        }
+        let more = data.len() as u64;
+        self.unsent.push(data);
+        self.make_room(more).await?;
+        let data = self.unsent.pop().unwrap_or_default();
         let info = self.describe(&data);
         self.length += data.len() as u64;
         self.chunks.push(info.clone());
@@ -175,7 +178,8 @@ impl BlockWriter {
     pub fn abandon(self) -> (Option<Written>, Vec<Bytes>) {
         let written = (self.acknowledged > 0)
             .then(|| Written { length: self.acknowledged, ..self.written() });
-        (written, self.kept.into())
+        let unsent = self.unsent.iter().map(|chunk| Bytes::copy_from_slice(chunk));
+        (written, self.kept.into_iter().chain(unsent).collect())
     }
 
     /// What new blocks should avoid after `error`.
