@@ -54,7 +54,13 @@ class Limits(Raw):
         return dict(self.request.headers)
 
     def test_a_document_that_is_said_to_be_too_long_is_refused_before_it_is_sent(self):
-        self.assertEqual(self.ask("POST", f"/{self.bucket}?delete", {"Content-Length": 1 << 30}), (400, "MaxMessageLengthExceeded"))
+        for more in ({}, {"Expect": "100-continue"}):
+            self.assertEqual(self.ask("POST", f"/{self.bucket}?delete", {"Content-Length": 1 << 30} | more), (400, "MaxMessageLengthExceeded"))
+
+    def test_chunks_that_are_longer_than_their_object_are_refused_before_their_end(self):
+        path = f"/{self.bucket}/longer"
+        headers = self.signed("PUT", path, x_amz_content_sha256="STREAMING-UNSIGNED-PAYLOAD-TRAILER", x_amz_decoded_content_length="10")
+        self.assertEqual(self.ask("PUT", path, headers | {"Content-Length": 1 << 30}, b"1000000\r\n" + bytes(9000)), (400, "IncompleteBody"))
 
     def test_entities_and_deep_documents_are_malformed(self):
         entities = "".join(f'<!ENTITY e{n + 1} "{f"&e{n};" * 10}">' for n in range(12))

@@ -3,14 +3,16 @@
 //! Who gets an answer instead of leave sends no body. What comes next on such a connection is read wrongly by some SDKs (botocore), so the
 //! answer ends it.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 
-use futures_util::{StreamExt, stream};
+use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderMap, HeaderValue};
-use http_body::Body as _;
-use ozone_http::axum::body::Body;
+use http_body::{Body as _, Frame, SizeHint};
+use ozone_http::axum::{self, body::Body};
 
 /// Whether a client waits, and whether it was given leave.
 pub struct Leave {
@@ -28,12 +30,7 @@ impl Leave {
         if !waits || body.is_end_stream() {
             return (leave, body);
         }
-        let mut data = body.into_data_stream();
-        let watched = stream::poll_fn(move |context| {
-            given.store(true, Ordering::Relaxed);
-            data.poll_next_unpin(context)
-        });
-        (leave, Body::from_stream(watched))
+        (leave, Body::new(Awaited { body, given }))
     }
 
     /// Ends the connection with the answer if the client still waits.
@@ -44,8 +41,33 @@ impl Leave {
     }
 }
 
+/// A body that is sent once it is asked for.
+struct Awaited {
+    body: Body,
+    given: Arc<AtomicBool>,
+}
+
+impl http_body::Body for Awaited {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        self.given.store(true, Ordering::Relaxed);
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use futures_util::StreamExt;
+
     use super::*;
 
     async fn ends(expects: bool, body: &'static str, reads: bool) -> bool {

@@ -52,6 +52,12 @@ pub(crate) async fn write(
                 S3Error::with_message(S3ErrorCode::IncompleteBody, error.to_string())
             })?;
             written += piece.len() as u64;
+            // Its share of the memory follows from its length.
+            if let Some(length) = length.filter(|length| length.cast_unsigned() < written) {
+                let text =
+                    format!("the body is longer than the {length} bytes that its headers name");
+                return Err(S3Error::with_message(S3ErrorCode::IncompleteBody, text));
+            }
             sums.update(&piece);
             let piece = through(&mut cipher, piece);
             writer.write(piece).await.map_err(failures::of)?;
