@@ -18,7 +18,7 @@ use prost::Message;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::pack::Place;
-use crate::rows::{Database, Rows};
+use crate::rows::{Database, Rows, decode};
 use crate::tables::{self, BLOCK_DATA, FINALIZE_BLOCKS, LAST_CHUNK_INFO};
 use crate::{ChunkLayout, Code, Container, ContainerStore, Schema, StoreError};
 
@@ -353,7 +353,8 @@ impl<'a> PutBatch<'a> {
         self.store.check_not_finalized(container, local_id)?;
         self.store.ensure_on_disk(container)?;
         let rows = container.rows()?;
-        let stored = rows.raw(BLOCK_DATA, local_id)?;
+        let is_first = container.committed.lock().insert(local_id);
+        let stored = if is_first { None } else { rows.raw(BLOCK_DATA, local_id)? };
         let mut packed = Packed::default();
         if container.layout() == ChunkLayout::Packed {
             packed.before = stored.as_deref().and_then(Place::of_row);
@@ -362,7 +363,8 @@ impl<'a> PutBatch<'a> {
         if !data.chunks.is_empty() && packed.now.is_none() {
             self.store.finish_block(container, &data, eof)?;
         }
-        let is_new = self.put_rows(&rows, &data, eof, packed)? && stored.is_none();
+        let is_new =
+            self.put_rows(&rows, &data, stored.as_deref(), eof, packed)? && stored.is_none();
         self.count(container, index, is_new, packed.growth());
         Ok(CommittedBlock { block_id, length })
     }
@@ -372,6 +374,7 @@ impl<'a> PutBatch<'a> {
         &mut self,
         rows: &Rows<'_>,
         data: &BlockData,
+        stored: Option<&[u8]>,
         eof: bool,
         packed: Packed,
     ) -> Result<bool, StoreError> {
@@ -385,9 +388,11 @@ impl<'a> PutBatch<'a> {
                     format!("block {local_id} is complete: send its whole list of chunks");
                 return Err(StoreError::new(Code::ChunkFileInconsistency, message));
             }
-            return self.put_incremental(rows, data, eof);
+            let stored = stored.map(|row| decode(BLOCK_DATA, row)).transpose()?;
+            self.put_incremental(rows, data, stored, eof)?;
+        } else {
+            rows.put_block(&mut self.batch, local_id, data, packed.now);
         }
-        rows.put_block(&mut self.batch, local_id, data, packed.now);
         Ok(!in_batch)
     }
 
@@ -398,8 +403,9 @@ impl<'a> PutBatch<'a> {
         &mut self,
         rows: &Rows<'_>,
         data: &BlockData,
+        stored: Option<BlockData>,
         eof: bool,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(), StoreError> {
         if self.store.layout() < LAYOUT_OF_INCREMENTAL {
             return Err(StoreError::new(
                 Code::UnsupportedRequest,
@@ -407,8 +413,6 @@ impl<'a> PutBatch<'a> {
             ));
         }
         let local_id = data.block_id.local_id;
-        let stored = rows.block(local_id)?;
-        let is_new = stored.is_none();
         let mut block = stored.unwrap_or_else(|| BlockData { chunks: Vec::new(), ..data.clone() });
         block.block_id = data.block_id;
         let mut chunks = data.chunks.clone();
@@ -428,7 +432,7 @@ impl<'a> PutBatch<'a> {
         append(&mut block.chunks, chunks)?;
         block.size = Some(sum(&block.chunks));
         rows.put(&mut self.batch, BLOCK_DATA, local_id, block.encode_to_vec());
-        Ok(is_new)
+        Ok(())
     }
 
     fn count(&mut self, container: &Arc<Container>, index: u64, is_new: bool, packed: i64) {

@@ -9,6 +9,7 @@ use hdds_types::ContainerId;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashSet;
 
+use crate::committed::Committed;
 use crate::descriptor::Descriptor;
 use crate::own_database::OwnDatabase;
 use crate::rows::{Database, Rows};
@@ -88,6 +89,7 @@ pub struct Container {
     /// This process has looked for small blocks with files of their own.
     pub(crate) swept: AtomicBool,
     pub(crate) finalized: RwLock<FxHashSet<i64>>,
+    pub(crate) committed: Mutex<Committed>,
     /// Held to read while it is packed, and to write while blocks are removed from it.
     pub(crate) content: RwLock<()>,
     /// Figures.
@@ -122,6 +124,10 @@ impl Container {
             replica_index: descriptor.replica_index,
             state: RwLock::new(descriptor.state),
             on_disk: AtomicBool::new(matches!(presence, Presence::OnDisk)),
+            committed: Mutex::new(match presence {
+                Presence::Reserved => Committed::NONE,
+                _ => Committed::UNKNOWN,
+            }),
             presence: Mutex::new(presence),
             close_asked: AtomicBool::new(false),
             swept: AtomicBool::new(false),

@@ -24,6 +24,7 @@ mod block_file;
 mod care;
 pub mod chunk;
 mod chunk_files;
+mod committed;
 pub mod container;
 mod create;
 mod delete;

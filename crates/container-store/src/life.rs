@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
 
+use crate::committed::Committed;
 use crate::tables;
 use crate::{Code, Container, ContainerStore, ReplicaEvent, ReplicaState, StoreError};
 
@@ -98,6 +99,7 @@ impl ContainerStore {
     /// earlier ones with it.
     fn settle(&self, container: &Container) -> Result<(), StoreError> {
         let volume = container.volume();
+        *container.committed.lock() = Committed::UNKNOWN;
         let packs = volume.persist(|| volume.open_packs.close(container.id()));
         packs.map_err(|error| self.write_failed(container, &container.chunks_dir(), &error))?;
         let mut batch = Batch::default();
