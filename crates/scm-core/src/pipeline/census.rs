@@ -16,6 +16,8 @@ const ONE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::One);
 const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Three);
 /// A load of as much as a datanode may carry.
 const FULL: u64 = 1_000_000;
+/// For the sake of newcomers a datanode takes one more for each so many pipelines that it may carry.
+const SPARE_ONE_IN: u64 = 3;
 
 /// How much a datanode has to do, in relation to what it may, and a random number: equal ones come in any order, so
 /// that the same three do not always meet.
@@ -39,6 +41,8 @@ pub(super) struct Census {
     order: BTreeMap<Place, Candidate>,
     /// The same before anybody asked for an order.
     unordered: Vec<(Place, Candidate)>,
+    /// Of them, those that carry what they may, and can take one more beside a newcomer.
+    spare: Vec<(Place, Candidate)>,
     /// Of them, those with none of their own.
     alone: Vec<NodeIndex>,
     racks: usize,
@@ -53,6 +57,7 @@ impl Core {
             suitable: 0,
             order: BTreeMap::new(),
             unordered: Vec::new(),
+            spare: Vec::new(),
             alone: Vec::new(),
             racks: 0,
         };
@@ -120,21 +125,41 @@ impl Core {
             THREE => {
                 self.check_limit(census)?;
                 let members = census.three()?;
-                let leader = self.choose_leader(census, &members);
-                for node in &members {
-                    let part = census.of(*node);
-                    part.carried.add(THREE, leader == Some(*node));
-                    let old = part.place.take().and_then(|place| census.order.remove(&place));
-                    if let Some(candidate) = old {
-                        let filed = census.file(candidate, self.rng.next_u64());
-                        census.order.extend(filed);
-                    }
-                }
-                census.in_all.threes += 1;
+                let leader = self.count_in(census, &members);
                 Ok((members, leader))
             }
             other => Err(PlacementError::Unsupported(other)),
         }
+    }
+
+    /// As [`Self::place`], for a datanode that lacks several pipelines because all others have theirs: two of them take one more.
+    pub(super) fn place_newcomer(
+        &mut self,
+        census: &mut Census,
+    ) -> Option<(SmallVec<[NodeIndex; 3]>, Option<NodeIndex>)> {
+        self.check_limit(census).ok()?;
+        let members = census.around_newcomer()?;
+        census.spare.retain(|(_, spare)| !members.contains(&spare.node));
+        let leader = self.count_in(census, &members);
+        Some((members, leader))
+    }
+
+    /// Counts a new pipeline of three members, and says who should lead it.
+    fn count_in(&mut self, census: &mut Census, members: &[NodeIndex]) -> Option<NodeIndex> {
+        let leader = self.choose_leader(census, members);
+        for index in members {
+            let part = census.of(*index);
+            part.carried.add(THREE, leader == Some(*index));
+            if let Some(place) = part.place.take() {
+                census.order.remove(&place);
+            }
+            let chance = self.rng.next_u64();
+            let filed =
+                self.nodes.at(*index).and_then(|node| census.file(Candidate::new(node, 0), chance));
+            census.order.extend(filed);
+        }
+        census.in_all.threes += 1;
+        leader
     }
 
     /// Who leads least, in relation to what it may carry, and fastest. Of two racks it is in the one with two members, so that data go
@@ -193,16 +218,49 @@ impl Census {
     /// Where a datanode belongs by its load, if it may carry more.
     fn file(&mut self, candidate: Candidate, chance: u64) -> Option<(Place, Candidate)> {
         let part = self.of(candidate.node);
-        let room = part.carried.threes < part.limit;
-        part.place = room.then(|| (part.carried.threes * FULL / part.limit, chance));
-        part.place.map(|place| (place, candidate))
+        let Part { carried, limit, .. } = *part;
+        let place = ((carried.threes * FULL).checked_div(limit)?, chance);
+        if carried.threes < limit {
+            part.place = Some(place);
+            return Some((place, candidate));
+        }
+        if carried.threes < limit + limit.div_ceil(SPARE_ONE_IN) {
+            self.spare.push((place, candidate));
+        }
+        None
+    }
+
+    fn sort(&mut self) {
+        if !self.unordered.is_empty() {
+            self.order = std::mem::take(&mut self.unordered).into_iter().collect();
+        }
+    }
+
+    /// The least loaded one that lacks several pipelines, with the least loaded two that can stand beside it.
+    fn around_newcomer(&mut self) -> Option<SmallVec<[NodeIndex; 3]>> {
+        self.sort();
+        let newcomer = self.order.values().find(|candidate| {
+            let part = &self.parts[candidate.node.0 as usize];
+            part.carried.threes + 1 < part.limit
+        })?;
+        self.spare.sort_by_key(|(place, _)| *place);
+        let others = self.order.values().filter(|other| other.node != newcomer.node);
+        let others = others.chain(self.spare.iter().map(|(_, spare)| spare));
+        let wanted = Wanted {
+            count: 2,
+            beside: &[newcomer.rack],
+            racks: self.racks,
+            strict: true,
+            compared: 1,
+        };
+        let mut members = choose(others, wanted);
+        members.push(newcomer.node);
+        (members.len() == THREE.required_nodes()).then_some(members)
     }
 
     /// The least loaded; over two racks where there are several.
     fn three(&mut self) -> Result<SmallVec<[NodeIndex; 3]>, PlacementError> {
-        if !self.unordered.is_empty() {
-            self.order = std::mem::take(&mut self.unordered).into_iter().collect();
-        }
+        self.sort();
         let required = THREE.required_nodes();
         let found = if self.suitable < required { self.suitable } else { self.order.len() };
         let none = PlacementError::Nodes { required, found };

@@ -13,6 +13,8 @@ use crate::{Call, Core, Millis, ScmError, convert};
 
 /// Pipelines asked for in one step; more come with the next, so that nobody waits long.
 const PIPELINES_PER_STEP_MAX: usize = 40;
+/// Pipelines for newcomers in one turn.
+const NEWCOMERS_PER_TURN_MAX: usize = 10;
 /// For each so many datanodes that register, the next census at the end of a step waits so much longer.
 const CENSUS_NODES: usize = 100;
 const CENSUS_MS: Millis = 20;
@@ -88,6 +90,20 @@ impl Core {
                     return self.want_pipelines();
                 }
             }
+        }
+    }
+
+    /// Makes pipelines for datanodes that came when the others had theirs: one or two cannot form any by themselves.
+    pub(super) fn take_in_newcomers(&mut self, now: Millis) {
+        let mut census = self.take_census();
+        for _ in 0..NEWCOMERS_PER_TURN_MAX {
+            let Some((members, leader)) = self.place_newcomer(&mut census) else { return };
+            self.propose_pipeline(
+                ReplicationConfig::Ratis(ReplicationFactor::Three),
+                &members,
+                leader,
+                now,
+            );
         }
     }
 

@@ -136,11 +136,15 @@ impl Core {
 
     /// Looks from time to time whether pipelines and leaders are as they should be.
     pub fn tend_pipelines(&mut self, now: Millis) {
-        if self.leader_term.is_some() && !self.safe_mode.is_active() {
+        let decides = self.leader_term.is_some() && !self.safe_mode.is_active();
+        if decides {
             self.allow_more(now);
             self.spread_leaders();
         }
         self.create_pipelines(now);
+        if decides && self.limits().rule == PipelineLimit::Automatic && !self.pipelines_wanted {
+            self.take_in_newcomers(now);
+        }
     }
 
     /// Allows more pipelines where writes wait for logs.
@@ -340,6 +344,25 @@ mod tests {
         }
         assert_eq!(counts(&world), [10, 20], "each log has its pipeline");
         assert!(world.core.explain_pipelines()[1].contains("now it is 90 %"));
+    }
+
+    #[test]
+    fn a_single_new_datanode_gets_pipelines_unless_a_limit_is_set() {
+        for (limit, wanted) in [(PipelineLimit::Automatic, 5), (PipelineLimit::Fixed(3), 0)] {
+            let mut world = large(limit);
+            let others =
+                |world: &World| [1, 2, 3, 4, 5, 6, 7, 8, 9].map(|number| carried(world, number));
+            let before = others(&world);
+            world.register_with(10, details(10), Vec::new());
+            report(&mut world, 10, 20, 0);
+            for _ in 0..3 {
+                tend(&mut world);
+                assert_eq!(carried(&world, 10), wanted, "{limit:?}");
+            }
+            assert!(
+                others(&world).into_iter().zip(before).all(|(now, before)| 3 * now <= 4 * before)
+            );
+        }
     }
 
     #[test]
