@@ -184,3 +184,37 @@ fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
     assert!(!succeeded && told.contains("would not lie in"), "{told}");
     assert!(ozone(home, "sh key get -R /vol/objects/none none").1.contains("No key begins with"));
 }
+
+#[test]
+fn files_of_many_folders_are_moved_but_for_those_that_fail() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let _cluster = Cluster::start(&home.join("cluster"));
+    let done = |words: &str| assert_eq!(ozone(home, words), (true, String::new()), "{words}");
+    for number in 0..150 {
+        std::fs::create_dir_all(home.join(format!("tree/{number}/empty"))).unwrap();
+        std::fs::write(home.join(format!("tree/{number}/same")), content(number)).unwrap();
+        std::fs::write(home.join(format!("tree/f{number}")), content(number)).unwrap();
+    }
+    std::fs::write(home.join("tree/f5"), vec![5; 5 << 20]).unwrap();
+    let wanted = files_below(&home.join("tree"));
+    done("fs -mkdir -p /vol/files/flat /vol/files/moved/tree");
+    done("fs -put tree /vol/files/up");
+    std::fs::create_dir(home.join("back")).unwrap();
+    done("fs -get /vol/files/up/* back");
+    assert!(files_below(&home.join("back")) == wanted);
+    assert!(home.join("back/149/empty").is_dir());
+
+    // Of arguments with one name the first counts.
+    let (_, told) = ozone(home, "fs -cp /vol/files/up/1?/same /vol/files/flat");
+    assert_eq!(told, "cp: `/vol/files/flat/same': File exists\n".repeat(9));
+
+    done("fs -put tree/f4 tree/f5 tree/f6 /vol/files/moved/tree");
+    let (succeeded, told) = ozone(home, "fs -moveFromLocal tree /vol/files/moved");
+    let exists = |name| format!("moveFromLocal: `/vol/files/moved/tree/{name}': File exists\n");
+    let left = ["f4", "f5", "f6"];
+    assert!(!succeeded && told.starts_with(&left.map(exists).concat()), "{told}");
+    assert!(files_below(&home.join("tree")).into_keys().eq(left));
+    done("fs -get /vol/files/moved/tree moved");
+    assert!(files_below(&home.join("moved")) == wanted);
+}

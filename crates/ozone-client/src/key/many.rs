@@ -3,6 +3,7 @@
 //! One key spends most of its time waiting for syncs and answers. Hundreds in flight share them.
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use hadoop_rpc::trace;
 use tokio_util::task::AbortOnDropHandle;
@@ -20,16 +21,19 @@ where
     F: Future + Send + 'static,
     F::Output: Send,
 {
-    let tasks = jobs.map(|job| {
-        let (id, job) = (trace::current(), Box::pin(job));
-        AbortOnDropHandle::new(tokio::spawn(
-            async move { trace::traced(Some(&id), "many", job).await },
-        ))
-    });
-    tasks.buffered(count.max(1)).map(|ended| match ended {
-        Ok(output) => output,
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
-    })
+    jobs.map(begin).buffered(count.max(1))
+}
+
+/// Runs a job as a task of the current runtime. It goes on while nobody waits for it, and ends when this is dropped.
+pub fn begin<F>(job: F) -> impl Future<Output = F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send,
+{
+    let (id, job) = (trace::current(), Box::pin(job));
+    let task = tokio::spawn(async move { trace::traced(Some(&id), "many", job).await });
+    AbortOnDropHandle::new(task)
+        .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
 impl OzoneClient {

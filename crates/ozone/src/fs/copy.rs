@@ -3,14 +3,12 @@
 //! A new file is written beside its name (`NAME._COPYING_`) and then renamed, so that nobody sees half of it,
 //! unless `-d` says that it is not needed. One that is there stays until the new one is whole.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::HashSet;
 
-use ozone_client::key::SMALL_BYTES_MAX;
+use ozone_client::fs::FileStatus;
 use ozone_client::key::many::IN_FLIGHT;
-use parking_lot::Mutex;
 
-use super::many::{self, Manner};
+use super::many::{Arrived, Manner, UnderWay};
 use super::options::{Format, Given, MANY};
 use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
@@ -19,12 +17,8 @@ use super::walk::{self, Command, Outcome};
 use crate::leaving::Step;
 use crate::progress::Progress;
 
-/// Files of a directory that are copied at once although they are not small: each has a thread.
-const THREADS_MAX: usize = 64;
-/// Entries of a directory among which such files are looked for.
-const GROUP: usize = 8192;
-/// Larger files go one after the other: each fills the network.
-const TOGETHER_BYTES_MAX: u64 = 4 << 20;
+/// Fewer arguments are copied one after the other.
+const TOGETHER_MIN: usize = 8;
 /// What a file is called while it is copied.
 const COPYING: &str = "._COPYING_";
 
@@ -61,8 +55,9 @@ pub struct Transfer {
     threads: usize,
     /// The directory of the target is new: nothing can be in the way there.
     is_new: bool,
-    /// Files that were copied together with others, by their path, and what became of them.
-    copied: HashMap<String, Outcome>,
+    /// The arguments are many, and none can get into the way of another.
+    together: bool,
+    under_way: UnderWay,
 }
 
 impl Transfer {
@@ -81,7 +76,8 @@ impl Transfer {
             single: false,
             threads: IN_FLIGHT,
             is_new: false,
-            copied: HashMap::new(),
+            together: false,
+            under_way: UnderWay::default(),
         }
     }
 
@@ -155,50 +151,63 @@ impl Transfer {
         if !target.is_directory() {
             return Err(Trouble::is_not_directory(&target.text));
         }
-        target.child(source.path.name())
-    }
-
-    /// Copies small files of one directory together.
-    fn copy_together(&mut self, sources: &[Item]) -> Outcome {
-        let Self { threads: count, overwrite, is_new, single, .. } = *self;
-        let manner = Manner { count, overwrite, is_new, single };
-        for (source, target) in many::copy(sources, self.target()?, manner) {
-            let outcome = target.and_then(|target| self.complete(source, &target));
-            self.copied.insert(source.path.path.clone(), outcome);
-        }
-        let is_left = |item: &&Item| {
-            item.is_file()
-                && item.length() <= TOGETHER_BYTES_MAX
-                && !self.copied.contains_key(&item.path.path)
-        };
-        let sources: Vec<&Item> = sources.iter().filter(is_left).collect();
-        if sources.len() < 2 || self.threads < 2 {
-            return Ok(());
-        }
-        let (next, copied) = (AtomicUsize::new(0), Mutex::new(HashMap::new()));
-        let this = &*self;
-        std::thread::scope(|scope| {
-            for _ in 0..self.threads.min(THREADS_MAX).min(sources.len()) {
-                scope.spawn(|| {
-                    while let Some(source) = sources.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        let target = this.target_in_directory(source);
-                        let outcome = target.and_then(|target| this.copy_file(source, &target));
-                        copied.lock().insert(source.path.path.clone(), outcome);
-                    }
-                });
-            }
-        });
-        // Files of the directories above may still wait for their turn in the walk.
-        self.copied.extend(copied.into_inner());
-        Ok(())
-    }
-
-    fn target_in_directory(&self, source: &Item) -> Result<Item, Trouble> {
-        let target = self.target()?;
         if self.is_new {
             return Ok(target.new_child(source.path.name()));
         }
         target.child(source.path.name())
+    }
+
+    /// Waits until at most so many files are on their way, and tells of those that failed.
+    fn wait(&mut self, shell: &mut Shell, count: usize) -> Outcome {
+        while let Some(arrived) = self.under_way.next_beyond(count) {
+            let done = arrived.and_then(|arrived| match arrived {
+                Arrived::Copied(source, target) => self.complete(&source, &target),
+                Arrived::Left(source, mut target) => {
+                    target.refresh().and_then(|()| self.copy_file(&source, &target))
+                }
+                Arrived::Made => Ok(()),
+            });
+            done.or_else(|trouble| shell.report(trouble))?;
+        }
+        Ok(())
+    }
+
+    /// A trouble is told after those of the files before it.
+    fn in_turn<T>(&mut self, shell: &mut Shell, outcome: Result<T, Trouble>) -> Result<T, Trouble> {
+        self.wait(shell, if outcome.is_ok() { self.threads - 1 } else { 0 })?;
+        outcome
+    }
+
+    fn send(&mut self, shell: &Shell, source: &Item) -> Outcome {
+        let Self { overwrite, is_new, single, .. } = *self;
+        if self.verb == Verb::Move {
+            return self.move_to(source, &self.target_of(shell, source)?);
+        }
+        if (shell.depth > 0 || self.together)
+            && let Some(directory) = &self.target
+            && self.under_way.copy(source, directory, Manner { overwrite, is_new, single })
+        {
+            return Ok(());
+        }
+        let target = self.target_of(shell, source)?;
+        if source.is_directory() { Ok(()) } else { self.copy_file(source, &target) }
+    }
+
+    /// Where the entries of a directory go, and whether that is new.
+    fn directory_for(&mut self, shell: &Shell, source: &Item) -> Result<(Item, bool), Trouble> {
+        let mut target = self.target_of(shell, source)?;
+        if target.is_directory() {
+            return Ok((target, false));
+        }
+        if target.exists() {
+            return Err(Trouble::is_not_directory(&target.text));
+        }
+        let is_under_way = self.is_new && self.under_way.make(&target);
+        if !is_under_way && !target.system.mkdirs(&target.path)? {
+            return Err(Trouble::failed_to("mkdir", &target.text, None));
+        }
+        target.status = Some(FileStatus { is_directory: true, ..FileStatus::default() });
+        Ok((target, true))
     }
 
     fn copy_file(&self, source: &Item, target: &Item) -> Outcome {
@@ -215,7 +224,15 @@ impl Transfer {
         if self.write_crc && target.system.is_local() {
             super::crc::write_beside(&target.path.path)?;
         }
-        self.preserve(source, target)
+        self.preserve(source, target)?;
+        self.remove_moved(source)
+    }
+
+    fn remove_moved(&self, source: &Item) -> Outcome {
+        if self.verb == Verb::MoveFromLocal && !source.system.delete(&source.path, false)? {
+            return Err(Trouble::failed_to("remove", &source.text, None));
+        }
+        Ok(())
     }
 
     /// Writes all of `reader` to `target`. What is there stays until the new file is whole.
@@ -223,9 +240,7 @@ impl Transfer {
         let verb = if self.verb == Verb::Get { "get" } else { "put" };
         // A local file is put together beside its place anyhow; one of Ozone that is replaced changes at once
         // when the new one is whole, while it would be gone between deleting and renaming.
-        // A small one is written and committed at once, and in a new directory nothing is in its way.
-        let is_small = self.is_new && (1..=SMALL_BYTES_MAX as u64).contains(&size);
-        if self.direct || is_small || target.exists() || target.system.is_local() {
+        if self.direct || target.exists() || target.system.is_local() {
             let mut writer = self.create(target, size)?;
             pour(&mut reader, &mut writer, verb)?;
             return writer.close();
@@ -389,7 +404,15 @@ impl Command for Transfer {
             let full = target.path.to_string();
             return Err(Trouble::missing_in_full(&target.text, &full));
         }
-        walk::arguments(self, shell, items)
+        let mut names = HashSet::new();
+        // A directory of the same file system may hold the target.
+        let may_hold = |item: &Item| item.is_directory() && item.system.root == target.system.root;
+        self.together = items.len() >= TOGETHER_MIN
+            && items
+                .iter()
+                .all(|item| item.exists() && !may_hold(item) && names.insert(item.path.name()));
+        walk::arguments(self, shell, items)?;
+        self.wait(shell, 0)
     }
 
     fn path_argument(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
@@ -412,57 +435,31 @@ impl Command for Transfer {
                 )));
             }
         }
-        walk::path_argument(self, shell, source)
-    }
-
-    fn arrange(&mut self, _: &mut Shell, parent: Option<&Item>, items: &mut [Item]) -> Outcome {
-        if parent.is_some() && self.verb != Verb::Move { self.copy_together(items) } else { Ok(()) }
-    }
-
-    fn group(&self) -> usize {
-        if self.verb == Verb::Move { 1 } else { GROUP }
+        walk::path_argument(self, shell, source)?;
+        if self.together { Ok(()) } else { self.wait(shell, 0) }
     }
 
     fn path(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
-        if let Some(outcome) = self.copied.remove(&source.path.path) {
-            return outcome;
-        }
-        let target = self.target_of(shell, source)?;
-        if self.verb == Verb::Move {
-            return self.move_to(source, &target);
-        }
-        if self.verb == Verb::MoveFromLocal && target.is_directory() && source.is_file() {
-            return Err(Trouble::exists(&target.text));
-        }
-        if source.is_directory() { Ok(()) } else { self.copy_file(source, &target) }
+        let sent = self.send(shell, source);
+        self.in_turn(shell, sent)
     }
 
     fn after(&mut self, _shell: &mut Shell, source: &Item) -> Outcome {
-        if self.verb == Verb::MoveFromLocal && !source.system.delete(&source.path, false)? {
-            return Err(Trouble::failed_to("remove", &source.text, None));
-        }
-        Ok(())
+        if source.is_directory() { self.remove_moved(source) } else { Ok(()) }
     }
 
     fn enter(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
-        let mut target = self.target_of(shell, source)?;
-        let mut is_new = false;
-        if target.exists() {
-            if !target.is_directory() {
-                return Err(Trouble::is_not_directory(&target.text));
-            }
-        } else {
-            if !target.system.mkdirs(&target.path)? {
-                return Err(Trouble::failed_to("mkdir", &target.text, None));
-            }
-            target.refresh()?;
-            is_new = true;
-        }
+        let found = self.directory_for(shell, source);
+        let (target, is_new) = self.in_turn(shell, found)?;
         self.above.push((self.target.replace(target), std::mem::replace(&mut self.is_new, is_new)));
         Ok(())
     }
 
-    fn leave(&mut self, _shell: &mut Shell, source: &Item, whole: bool) -> Outcome {
+    fn leave(&mut self, shell: &mut Shell, source: &Item, whole: bool) -> Outcome {
+        // What is done to a directory itself comes after its entries.
+        if !whole || self.keep_times || self.keep_mode || self.verb == Verb::MoveFromLocal {
+            self.wait(shell, 0)?;
+        }
         let (above, was_new) = self.above.pop().unwrap_or_default();
         let target = std::mem::replace(&mut self.target, above);
         self.is_new = was_new;

@@ -1,14 +1,15 @@
-//! Small files of a directory, hundreds at once.
+//! The small files of a tree, hundreds at once, however few of them share a directory.
 //!
-//! The thread of the command reads and writes local files, one after the other; whatever waits for a cluster is a task.
+//! The thread of the command walks the tree, and reads and writes local files; whatever waits for a cluster is a task.
+//! A file of Ozone appears when it is whole, so these need no other name meanwhile.
 
-use std::pin::pin;
+use std::collections::VecDeque;
 
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
+use futures_util::future::{BoxFuture, FutureExt};
 use ozone_client::fs::{FsError, OzoneFileSystem};
-use ozone_client::key::SMALL_BYTES_MAX;
-use ozone_client::key::many::at_once;
+use ozone_client::key::many::begin;
+use tokio::runtime::Handle;
 
 use super::shell::Item;
 use super::system::about;
@@ -16,11 +17,14 @@ use super::trouble::Trouble;
 use super::walk::Outcome;
 use crate::infile;
 
-/// How the files are copied.
+/// Larger files go one after the other: each fills the network.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+/// Bytes of all files that are on their way.
+const BYTES_MAX: u64 = 64 << 20;
+
+/// How a file is copied.
 #[derive(Clone, Copy)]
 pub struct Manner {
-    /// Files on their way at once.
-    pub count: usize,
     /// Files that are there are replaced.
     pub overwrite: bool,
     /// The directory is new: nothing can be in the way.
@@ -35,40 +39,83 @@ enum Carried {
     Stored,
     /// It is to be written on this machine.
     Fetched(Bytes),
-    /// It is not small after all, or cannot be read: the usual way copies it, or tells why not.
+    /// It has grown, or cannot be read.
     Left,
 }
 
-/// Copies the small ones of `sources` into a directory. Returns each that was tried, with its copy.
-pub fn copy<'a>(
-    sources: &'a [Item],
-    directory: &Item,
-    manner: Manner,
-) -> Vec<(&'a Item, Result<Item, Trouble>)> {
-    let is_small = |item: &&Item| item.is_file() && item.length() <= SMALL_BYTES_MAX as u64;
-    let small: Vec<&Item> = sources.iter().filter(is_small).collect();
-    let runtime = directory.system.runtime().or_else(|| small.first()?.system.runtime());
-    let Some(runtime) = runtime.filter(|_| small.len() > 1) else { return Vec::new() };
-    let jobs = stream::iter(&small).map(|&source| {
-        let local =
-            source.system.local_path(&source.path).and_then(|path| infile::small(path.as_ref()));
+/// What has come to the end of its way.
+pub enum Arrived {
+    /// A file and its copy.
+    Copied(Item, Item),
+    /// A file and its place: the usual way copies it, or tells why not.
+    Left(Item, Item),
+    /// A directory.
+    Made,
+}
+
+/// The end of a task, and what is left to do then on the thread of the command.
+type Arrival = BoxFuture<'static, Result<Arrived, Trouble>>;
+
+/// What is on its way. It arrives in the order in which it was sent.
+#[derive(Default)]
+pub struct UnderWay {
+    /// With the bytes of each.
+    arrivals: VecDeque<(u64, Handle, Arrival)>,
+    bytes: u64,
+}
+
+impl UnderWay {
+    /// Sends a file off into a directory; `false` if it is none for this way.
+    pub fn copy(&mut self, source: &Item, directory: &Item, manner: Manner) -> bool {
+        let length = source.length();
+        let runtime = directory.system.runtime().or_else(|| source.system.runtime());
+        let Some(runtime) = runtime.filter(|_| source.is_file() && length <= FILE_BYTES_MAX) else {
+            return false;
+        };
+        let local = source
+            .system
+            .local_path(&source.path)
+            .and_then(|path| infile::up_to(length, path.as_ref()));
         let (source, target) = (source.clone(), directory.new_child(source.path.name()));
-        async move { (carry(&source, local, &target, manner).await, target) }
-    });
-    runtime.block_on(async {
-        let mut done = Vec::with_capacity(small.len());
-        let mut carried = pin!(at_once(manner.count, jobs).zip(stream::iter(&small)));
-        while let Some(((carried, target), source)) = carried.next().await {
-            let outcome = match carried {
-                Ok(Carried::Stored) => Ok(()),
-                Ok(Carried::Fetched(data)) => write_local(&target, data, manner),
-                Ok(Carried::Left) => continue,
-                Err(trouble) => Err(trouble),
-            };
-            done.push((*source, outcome.map(|()| target)));
+        let _within = runtime.enter();
+        let task =
+            begin(async move { (carry(&source, local, &target, manner).await, source, target) });
+        let arrival = task.map(move |(carried, source, target)| {
+            match carried? {
+                Carried::Stored => {}
+                Carried::Fetched(data) => write_local(&target, data, manner)?,
+                Carried::Left => return Ok(Arrived::Left(source, target)),
+            }
+            Ok(Arrived::Copied(source, target))
+        });
+        self.bytes += length;
+        self.arrivals.push_back((length, runtime.clone(), arrival.boxed()));
+        true
+    }
+
+    /// Has a directory of a cluster made; `false` for a local one. Its entries need not wait: each makes the parents that it lacks.
+    pub fn make(&mut self, directory: &Item) -> bool {
+        let Some(runtime) = directory.system.runtime() else { return false };
+        let (directory, _within) = (directory.clone(), runtime.enter());
+        let task = begin(async move {
+            match directory.system.ozone() {
+                Some(fs) if fs.mkdirs(&directory.path.path).await? => Ok(Arrived::Made),
+                _ => Err(Trouble::failed_to("mkdir", &directory.text, None)),
+            }
+        });
+        self.arrivals.push_back((0, runtime.clone(), task.boxed()));
+        true
+    }
+
+    /// Waits for the oldest if more than `count`, or too many bytes, are on their way.
+    pub fn next_beyond(&mut self, count: usize) -> Option<Result<Arrived, Trouble>> {
+        if self.arrivals.len() <= count && self.bytes <= BYTES_MAX {
+            return None;
         }
-        done
-    })
+        let (bytes, runtime, arrival) = self.arrivals.pop_front()?;
+        self.bytes -= bytes;
+        Some(runtime.block_on(arrival))
+    }
 }
 
 async fn carry(
@@ -103,7 +150,7 @@ async fn carry(
 
 async fn fetch(fs: &OzoneFileSystem, source: &Item) -> Result<Option<Bytes>, Trouble> {
     let mut reader = fs.open(&source.path.path).await?;
-    if reader.length() > SMALL_BYTES_MAX as u64 {
+    if reader.length() > source.length() {
         return Ok(None);
     }
     let mut data = Vec::new();
