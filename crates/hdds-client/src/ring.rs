@@ -56,6 +56,11 @@ pub trait Ring: Send + Sync {
         index: u64,
         level: WatchLevel,
     ) -> BoxFuture<'static, Result<Vec<(String, u64)>, RingError>>;
+
+    /// The members (by UUID) for whose lack the group had no majority when writes failed last.
+    fn absent(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// The Raft group of a pipeline, over the network.
@@ -109,6 +114,10 @@ impl Ring for RatisRing {
         };
         let answer = self.client.watch(index, level);
         Box::pin(async move { answer.await.map(|done| commits(&done.commits)).map_err(error) })
+    }
+
+    fn absent(&self) -> Vec<String> {
+        self.client.absent()
     }
 }
 

@@ -489,6 +489,25 @@ async fn a_pipeline_that_breaks_is_excluded_and_nothing_is_lost_or_sent_twice() 
 }
 
 #[tokio::test]
+async fn a_writer_passes_by_many_pipelines_without_a_majority_and_avoids_their_dead() {
+    let (bad, good) = (FakeCluster::start(3).await, FakeCluster::start(3).await);
+    bad.ring.fail_at(1, Failure::NoMajority);
+    let (om, server) = om_with_blocks([vec![wire(&bad); 8], vec![wire(&good)]].concat()).await;
+    let client = OzoneClient::new(&small_chunks(&[&server]), &OmAddress::Configured).unwrap();
+    for cluster in [&bad, &good] {
+        client.datanodes().install_ring(cluster.pipeline.id, cluster.ring.clone());
+    }
+    let mut writer = client.create_key("vol1", "buck1", "k", NewKey::default()).await.unwrap();
+    writer.write(Bytes::from_static(b"hello")).await.unwrap();
+    writer.close().await.unwrap();
+    assert_eq!(good.ring.stored(9), b"hello");
+    let calls = om.calls.lock();
+    let allocate = calls.iter().find_map(|(_, r)| r.allocate_block_request.clone()).unwrap();
+    let dead: Vec<_> = bad.pipeline.nodes[1..].iter().map(|node| node.uuid.clone()).collect();
+    assert_eq!(allocate.exclude_list.unwrap().datanodes, dead);
+}
+
+#[tokio::test]
 async fn a_writer_gives_up_after_the_configured_number_of_blocks() {
     let bad = FakeCluster::start(1).await;
     bad.ring.fail_at(1, Failure::GroupGone);

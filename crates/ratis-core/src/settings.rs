@@ -105,7 +105,7 @@ pub(crate) struct Jitter(pub(crate) u64);
 /// leader is known to be gone; at the earliest after half of that, so that the others know it, too.
 const HURRIED_SHARE: Millis = 25;
 /// The same in milliseconds, for groups with long timeouts.
-const HURRIED_MAX: Millis = 200;
+const HURRIED_MAX: Millis = 100;
 
 impl Jitter {
     /// A timeout between shortest and longest, for a leader that promised this heartbeat.

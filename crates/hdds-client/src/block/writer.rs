@@ -190,6 +190,11 @@ impl BlockWriter {
         }
     }
 
+    /// UUIDs of the members that are not there, if the block has failed for that.
+    pub fn absent_nodes(&self) -> Vec<String> {
+        self.ring.absent()
+    }
+
     /// The pipeline written to.
     pub fn pipeline(&self) -> &Arc<Pipeline> {
         &self.pipeline

@@ -195,6 +195,9 @@ impl NodeState {
 pub enum Failure {
     /// The group is not there any more.
     GroupGone,
+    /// All members but the first are dead.
+    #[allow(dead_code)] // the key tests of ozone-client use it
+    NoMajority,
     /// The state machine refuses: the container is closed.
     ContainerClosed,
     /// The command is logged, but fails when applied.
@@ -283,6 +286,7 @@ impl Ring for FakeRing {
         let failing = self.failure.lock().filter(|(from, _)| nth >= *from).map(|(_, how)| how);
         let index = self.index.fetch_add(1, Ordering::SeqCst);
         let outcome = match failing {
+            Some(Failure::NoMajority) => Err(RingError::Unusable("no majority".to_owned())),
             Some(Failure::GroupGone) => Err(RingError::Unusable("group gone".to_owned())),
             Some(Failure::ContainerClosed) => Err(RingError::StateMachine {
                 class: "org.apache.hadoop.hdds.scm.container.common.helpers.\
@@ -318,6 +322,13 @@ impl Ring for FakeRing {
             Err(RingError::NotReplicated { commits })
         };
         Box::pin(std::future::ready(outcome))
+    }
+
+    fn absent(&self) -> Vec<String> {
+        match *self.failure.lock() {
+            Some((_, Failure::NoMajority)) => self.peers[1..].to_vec(),
+            _ => Vec::new(),
+        }
     }
 }
 

@@ -287,6 +287,28 @@ async fn our_client_survives_the_death_of_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn our_client_names_the_dead_when_no_majority_is_left() {
+    for leader_survives in [true, false] {
+        let root = tempfile::tempdir().unwrap();
+        let (nodes, peers) = ring(root.path(), &["a", "b", "c"]).await;
+        let client = client(&peers, None);
+        client.write(Bytes::from_static(b"first")).await.unwrap();
+        let survivor = nodes.iter().find(|n| n.leads(GROUP) == leader_survives).unwrap();
+        let mut dead = Vec::new();
+        for node in nodes.iter().filter(|node| node.name != survivor.name) {
+            node.raft.shutdown().await;
+            dead.push(node.name.clone());
+        }
+        let failed = client.write(Bytes::from_static(b"second")).await;
+        assert!(matches!(failed, Err(ClientError::NoMajority(_))), "{failed:?}");
+        let mut absent = client.absent();
+        absent.sort();
+        assert_eq!(absent, dead);
+        survivor.raft.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn our_client_fails_at_once_when_the_group_is_gone() {
     let root = tempfile::tempdir().unwrap();
     let (nodes, peers) = ring(root.path(), &["one"]).await;

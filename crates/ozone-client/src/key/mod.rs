@@ -7,6 +7,7 @@ pub mod gdpr;
 mod lease;
 pub mod many;
 mod reader;
+mod retries;
 mod small;
 mod tags;
 mod tree;

@@ -138,8 +138,7 @@ impl KeyWriter {
             Ok(written) => written,
             Err(error) => {
                 tracing::debug!(%error, "a small key is opened and written anew");
-                self.exclude.add(writer.exclusion(&error));
-                self.client.blocks.forget_ring(writer.pipeline());
+                self.avoid(&writer, &error);
                 return Ok(None);
             }
         };

@@ -9,6 +9,7 @@
 //! the Ozone Manager cleans up after a week.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -22,6 +23,7 @@ use om_proto::{
 
 use super::encryption::Cipher;
 use super::gdpr::{self, Encryptor};
+use super::retries::Retries;
 use super::small::{SMALL_BYTES_MAX, Unopened};
 use super::{Key, KeySummary, key_args, location};
 use crate::bucket::pairs;
@@ -89,7 +91,7 @@ pub struct KeyWriter {
     /// Of the upload, if this is a part.
     upload_properties: BTreeMap<String, String>,
     pub(super) exclude: ExcludeList,
-    retries: u32,
+    retries: Retries,
     /// A small key that is not open yet.
     unopened: Option<Box<Unopened>>,
 }
@@ -365,7 +367,7 @@ impl OzoneClient {
             buffer: Chunk::default(),
             upload_properties: BTreeMap::new(),
             exclude: ExcludeList::default(),
-            retries: 0,
+            retries: Retries::default(),
             unopened: None,
         }
     }
@@ -579,12 +581,16 @@ impl KeyWriter {
         let mut error = error;
         let mut again: VecDeque<Bytes> = VecDeque::new();
         loop {
+            let lacks_members =
+                self.current.as_ref().is_some_and(|block| !block.absent_nodes().is_empty());
             again = self.leave_block(&error, again);
-            if self.retries >= self.client.settings.write_retries_max {
+            let settings = &self.client.settings;
+            let patience = lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
+            let retries = self.retries.count(patience, Instant::now());
+            if retries > settings.write_retries_max {
                 return Err(error.into());
             }
-            self.retries += 1;
-            tracing::debug!(%error, retries = self.retries, "writing goes on in another block");
+            tracing::debug!(%error, retries, "writing goes on in another block");
             tokio::time::sleep(self.client.settings.write_retry_interval).await;
             match self.send_again(&mut again).await? {
                 None => return Ok(()),
@@ -593,11 +599,17 @@ impl KeyWriter {
         }
     }
 
+    /// Keeps further blocks of the key away from where this one has failed.
+    pub(super) fn avoid(&mut self, block: &BlockWriter, error: &BlockError) {
+        self.exclude.add(block.exclusion(error));
+        block.absent_nodes().into_iter().for_each(|node| self.exclude.add(Exclude::Node(node)));
+        self.client.blocks.forget_ring(block.pipeline());
+    }
+
     /// Takes the failed block away; returns its unacknowledged chunks before those in `rest`.
     fn leave_block(&mut self, error: &BlockError, rest: VecDeque<Bytes>) -> VecDeque<Bytes> {
         let Some(block) = self.current.take() else { return rest };
-        self.exclude.add(block.exclusion(error));
-        self.client.blocks.forget_ring(block.pipeline());
+        self.avoid(&block, error);
         let (written, unacknowledged) = block.abandon();
         if let Some(written) = written {
             self.done.push((written.block, written.length));

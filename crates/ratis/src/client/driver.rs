@@ -7,6 +7,7 @@
 //! | stream broken, AlreadyClosed, no answer in time | again at the next peer after a pause |
 //! | StateMachine | only this request fails |
 //! | GroupMismatch | everything fails: the pipeline is gone |
+//! | nothing succeeds for a moment, and most members take no connection | everything fails |
 //!
 //! On a new stream the oldest request goes first and alone (`isFirst`); the others follow when it is
 //! answered. Otherwise a server that becomes ready in between could take a later one before it.
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 use parking_lot::Mutex;
 use ratis_proto::common::{
     ClientMessageEntryProto, RaftClientReplyProto, RaftClientRequestProto, RaftPeerProto,
@@ -27,6 +29,8 @@ use tonic::Status;
 use uuid::Uuid;
 
 use crate::channel::{Channels, Lane};
+use crate::client::roll_call;
+use crate::client::search::{Search, Setback};
 use crate::client::stream::{Stream, StreamEvent};
 use crate::client::{Answer, ClientError, ClientReply, ClientSettings, Command, Known};
 use crate::exception::{self, Exception};
@@ -35,15 +39,16 @@ use crate::ids;
 /// Answered calls told to the server in one request, at most.
 const REPLIED_CALLS_MAX: usize = 256;
 
-/// Shortest pauses before a request goes to another leader than the one tried last, after failures: two
-/// servers may name each other for a while.
-const REDIRECT_PAUSES: u32 = 4;
+/// When requests have waited for so long without any success, it is looked which members are there; and again after the interval.
+const ROLL_CALL_AFTER: Duration = Duration::from_millis(300);
+const ROLL_CALL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often deadlines are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Writes of up to so many bytes are small, and so many of them take the place of one request in the window.
-const SMALL_BYTES_MAX: usize = 128 << 10;
-const SMALL_PER_PLACE: usize = 4;
+/// The place of one request in the window has so many parts.
+const PARTS_PER_PLACE: usize = 16;
+/// Writes of up to so many bytes take only so many parts.
+const SMALL_WRITES: [(usize, usize); 2] = [(16 << 10, 1), (128 << 10, 4)];
 
 /// What an ordered request asks.
 #[derive(Clone)]
@@ -67,10 +72,9 @@ struct Pending {
 impl Pending {
     /// How much of the window it takes.
     fn weight(&self) -> usize {
-        match &self.kind {
-            Kind::Write(message) if message.len() <= SMALL_BYTES_MAX => 1,
-            _ => SMALL_PER_PLACE,
-        }
+        let Kind::Write(message) = &self.kind else { return PARTS_PER_PLACE };
+        let small = SMALL_WRITES.iter().find(|(bytes, _)| message.len() <= *bytes);
+        small.map_or(PARTS_PER_PLACE, |(_, parts)| *parts)
     }
 }
 
@@ -107,7 +111,7 @@ pub(crate) struct Driver {
 
     /// Nothing is sent before.
     pause_until: Option<Instant>,
-    failures: u32,
+    search: Option<Search>,
     last_failure: String,
     /// Members that could not be reached since any of them answered last, and since when.
     unreachable: HashSet<Bytes>,
@@ -118,6 +122,9 @@ pub(crate) struct Driver {
     heard: Instant,
     /// Servers left in a row because they said nothing.
     silences: u32,
+    /// When the next roll call is due, unless a request succeeds first.
+    roll_call_due: Option<Instant>,
+    roll_call: Option<BoxFuture<'static, Option<Vec<Bytes>>>>,
 }
 
 impl Driver {
@@ -151,13 +158,15 @@ impl Driver {
             next_call: 1,
             replied: Vec::new(),
             pause_until: None,
-            failures: 0,
+            search: None,
             last_failure: "no server was asked yet".to_owned(),
             unreachable: HashSet::new(),
             unreachable_since: None,
             leaderless_since: None,
             heard: now,
             silences: 0,
+            roll_call_due: None,
+            roll_call: None,
         };
         driver.enqueue(Kind::Dummy, None, now);
         driver
@@ -180,6 +189,7 @@ impl Driver {
                 Some((number, event)) = incoming.recv() => self.event(number, event),
                 () = tokio::time::sleep_until(pause.unwrap_or_else(tokio::time::Instant::now)),
                     if pause.is_some() => {}
+                Some(absent) = OptionFuture::from(self.roll_call.as_mut()) => self.called(absent),
                 _ = check.tick(), if busy => self.check(Instant::now()),
             }
             // What has come meanwhile shares one look at the window.
@@ -222,7 +232,7 @@ impl Driver {
 
     fn send_what_may_go(&mut self, events: &mpsc::UnboundedSender<(u64, StreamEvent)>) {
         let mut taken: usize = self.pending.values().map(Pending::weight).sum();
-        while taken < self.settings.outstanding_max.saturating_mul(SMALL_PER_PLACE)
+        while taken < self.settings.outstanding_max.saturating_mul(PARTS_PER_PLACE)
             && let Some(next) = self.waiting.pop_front()
         {
             taken += next.weight();
@@ -248,12 +258,10 @@ impl Driver {
         events: &mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Option<Stream> {
         let peer = self.peers.get(self.target)?;
-        let address =
-            if peer.client_address.is_empty() { &peer.address } else { &peer.client_address };
-        let channel = match self.channels.get(address, Lane::Data) {
+        let channel = match self.channels.get(roll_call::address(peer), Lane::Data) {
             Ok(channel) => channel,
             Err(error) => {
-                self.move_on(None, error.to_string());
+                self.retry(Setback::Unreachable, error.to_string());
                 return None;
             }
         };
@@ -379,11 +387,11 @@ impl Driver {
             Some(
                 exception @ (Exception::ResourceUnavailable(_) | Exception::ServerNotReady(_)),
             ) => {
-                self.pause(exception.to_string());
+                self.retry(Setback::NotReady, exception.to_string());
             }
             Some(exception @ Exception::Other { .. }) => {
                 self.fail_oldest(ClientError::Refused(exception.to_string()));
-                self.move_on(None, exception.to_string());
+                self.retry(Setback::NotLeader(None), exception.to_string());
             }
             other => {
                 let reason = other.map_or_else(|| status.message().to_owned(), |e| e.to_string());
@@ -391,7 +399,7 @@ impl Driver {
                 if self.pending.values().any(|p| p.sent.is_some())
                     || self.watches.values().any(|w| w.sent)
                 {
-                    self.move_on(None, reason);
+                    self.retry(Setback::Unreachable, reason);
                 }
             }
         }
@@ -407,13 +415,14 @@ impl Driver {
                 if !peers.is_empty() {
                     self.learn(peers);
                 }
-                self.move_on(leader.map(|l| l.id), "not the leader".to_owned());
+                let named = leader.and_then(|l| self.peers.iter().position(|p| p.id == l.id));
+                self.retry(Setback::NotLeader(named), "not the leader".to_owned());
             }
             Some(exception @ (Exception::LeaderNotReady { .. } | Exception::SteppingDown(_))) => {
-                self.pause(exception.to_string());
+                self.retry(Setback::NotReady, exception.to_string());
             }
             Some(exception @ Exception::AlreadyClosed(_)) => {
-                self.move_on(None, exception.to_string());
+                self.retry(Setback::Unreachable, exception.to_string());
             }
             Some(Exception::StateMachine { class, message }) => {
                 self.answer(call, Err(ClientError::StateMachine { class, message }));
@@ -426,11 +435,12 @@ impl Driver {
     }
 
     fn success(&mut self, call: u64, reply: RaftClientReplyProto) {
-        self.failures = 0;
+        self.search = None;
         self.silences = 0;
         self.leaderless_since = None;
         {
             let mut known = self.known.lock();
+            known.absent.clear();
             known.leader = self.peers.get(self.target).map(|p| p.id.clone());
             for info in &reply.commit_infos {
                 let Some(server) = &info.server else { continue };
@@ -450,6 +460,7 @@ impl Driver {
 
     /// Ends a request.
     fn answer(&mut self, call: u64, result: Result<ClientReply, ClientError>) {
+        (self.roll_call_due, self.roll_call) = (None, None);
         if let Some(watch) = self.watches.remove(&call) {
             // Whoever asked may have gone.
             let _ = watch.reply.send(result);
@@ -476,39 +487,14 @@ impl Driver {
 
     // ---- retries ----------------------------------------------------------------------------------
 
-    /// Everything again at the suggested leader at once, or at the next peer after a pause.
-    fn move_on(&mut self, to: Option<Bytes>, reason: String) {
-        let suggested = to.and_then(|id| self.peers.iter().position(|p| p.id == id));
-        match suggested {
-            Some(at) if at != self.target && self.failures == 0 => {
-                self.target = at;
-                self.failures += 1;
-                self.give_up_streams(reason);
-            }
-            // A leader was found after a while without one: no need to be as patient as before.
-            Some(at) if at != self.target => {
-                self.target = at;
-                let pause = self.settings.retry_pause_min.saturating_mul(REDIRECT_PAUSES);
-                self.pause_for(pause, reason);
-            }
-            Some(_) => self.pause(reason),
-            None => {
-                self.target = (self.target + 1) % self.peers.len().max(1);
-                self.pause(reason);
-            }
-        }
-    }
-
-    /// Everything again after a pause.
-    fn pause(&mut self, reason: String) {
-        let factor = 1_u32 << self.failures.min(10);
-        let pause = self.settings.retry_pause_min.saturating_mul(factor);
-        self.pause_for(pause, reason);
-    }
-
-    fn pause_for(&mut self, pause: Duration, reason: String) {
-        self.pause_until = Some(Instant::now() + pause.min(self.settings.retry_pause_max));
-        self.failures += 1;
+    /// Everything again, where and when the search says.
+    fn retry(&mut self, setback: Setback, reason: String) {
+        let now = Instant::now();
+        let search = self.search.get_or_insert_with(|| Search::new(now));
+        let (next, pause) =
+            search.next((self.target, self.peers.len()), setback, &self.settings, now);
+        self.target = next;
+        self.pause_until = Some(now + pause);
         self.give_up_streams(reason);
     }
 
@@ -516,7 +502,7 @@ impl Driver {
         if !self.pending.is_empty() || !self.watches.is_empty() {
             self.leaderless_since.get_or_insert_with(Instant::now);
         }
-        tracing::debug!(group = %self.group, reason, failures = self.failures, "raft client retries");
+        tracing::debug!(group = %self.group, reason, "raft client retries");
         self.last_failure = reason;
         self.ordered = None;
         self.unordered = None;
@@ -536,6 +522,16 @@ impl Driver {
             let _ = watch.reply.send(Err(error.clone()));
         }
         self.give_up_streams(error.to_string());
+        (self.roll_call_due, self.roll_call) = (None, None);
+    }
+
+    /// A roll call has ended.
+    fn called(&mut self, absent: Option<Vec<Bytes>>) {
+        self.roll_call = None;
+        let Some(absent) = absent else { return };
+        let names: Vec<String> = absent.iter().map(|id| ids::peer_text(id)).collect();
+        self.known.lock().absent.clone_from(&names);
+        self.fail_all(&ClientError::NoMajority(names));
     }
 
     /// A gRPC error without a call id is about the oldest request, as replies come in order.
@@ -551,6 +547,10 @@ impl Driver {
     fn check(&mut self, now: Instant) {
         let settings = self.settings;
         let late = |since: Instant, limit: Duration| now.duration_since(since) > limit;
+        if now >= *self.roll_call_due.get_or_insert(now + ROLL_CALL_AFTER) {
+            self.roll_call_due = Some(now + ROLL_CALL_INTERVAL);
+            self.roll_call = Some(roll_call::missed_for_a_majority(self.peers.clone()).boxed());
+        }
         let all_refuse = self.peers.iter().all(|p| self.unreachable.contains(&p.id));
         if all_refuse
             && self.unreachable_since.is_some_and(|s| late(s, settings.unreachable_timeout))
@@ -570,7 +570,7 @@ impl Driver {
         let heard = self.heard;
         if self.pending.values().any(|p| p.sent.is_some_and(|s| late(s.max(heard), patience))) {
             self.silences += 1;
-            self.move_on(None, format!("no answer within {patience:?}"));
+            self.retry(Setback::Unreachable, format!("no answer within {patience:?}"));
         }
         let expired: Vec<u64> = self
             .pending

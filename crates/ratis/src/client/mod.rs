@@ -12,6 +12,8 @@
 //! Start reading at [`RaftClient`]; the rules of retry are in `driver.rs`.
 
 mod driver;
+mod roll_call;
+mod search;
 mod stream;
 
 use std::sync::Arc;
@@ -47,9 +49,9 @@ pub struct ClientSettings {
     /// as long the next time, and so on. Longer than an election takes, since a hanging leader is
     /// replaced by one.
     pub silence_timeout: Duration,
-    /// Requests on the way at once (`hdds.ratis.raft.client.async.outstanding-requests.max`); four small writes count as one.
+    /// Requests on the way at once (`hdds.ratis.raft.client.async.outstanding-requests.max`); four small writes count as one, or sixteen of up to 16 KB.
     pub outstanding_max: usize,
-    /// The first pause before a retry; it doubles from there.
+    /// The shortest pause before a retry.
     pub retry_pause_min: Duration,
     /// The longest pause before a retry.
     pub retry_pause_max: Duration,
@@ -67,7 +69,7 @@ impl Default for ClientSettings {
             leaderless_timeout: Duration::from_secs(10),
             silence_timeout: Duration::from_secs(6),
             outstanding_max: 32,
-            retry_pause_min: Duration::from_millis(50),
+            retry_pause_min: Duration::from_millis(20),
             retry_pause_max: Duration::from_secs(1),
             message_bytes_max: 64 << 20,
         }
@@ -109,6 +111,9 @@ pub enum ClientError {
     /// The group is gone: use another pipeline.
     #[error("the group is not there any more: {0}")]
     GroupMismatch(String),
+    /// These members take no connection, and the others are too few: use another pipeline.
+    #[error("no majority: {} cannot be reached", .0.join(" and "))]
+    NoMajority(Vec<String>),
     /// No member answered in time; the text is the last failure.
     #[error("gave up after {after:?}: {last}")]
     TimedOut {
@@ -138,6 +143,7 @@ type Answer = oneshot::Sender<Result<ClientReply, ClientError>>;
 struct Known {
     leader: Option<Bytes>,
     commits: Vec<(Bytes, u64)>,
+    absent: Vec<String>,
 }
 
 /// A client of one group. Clones share the streams; the last one closes them.
@@ -220,6 +226,11 @@ impl RaftClient {
     /// Id of the peer that answered last, presumably the leader.
     pub fn leader(&self) -> Option<String> {
         self.known.lock().leader.as_ref().map(|id| ids::peer_text(id))
+    }
+
+    /// Ids of the members for whose lack requests have failed since one succeeded last.
+    pub fn absent(&self) -> Vec<String> {
+        self.known.lock().absent.clone()
     }
 
     /// The latest known commit index of every peer, by id; updated by every successful reply.

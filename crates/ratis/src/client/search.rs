@@ -1,0 +1,115 @@
+//! Whom a client asks next while it looks for the leader, and how soon.
+//!
+//! A pause is a share of the time that the search has taken: a leader that is elected within a moment is found within a moment,
+//! and a group that stays without one is asked ever less often.
+
+use std::time::{Duration, Instant};
+
+use crate::client::ClientSettings;
+
+/// A pause is this part of the search so far.
+const PAUSE_DIVISOR: u32 = 4;
+/// Members name their leader for a while after it has died. For so long one that was not reached is not believed to lead.
+const DOUBT: Duration = Duration::from_millis(500);
+
+/// Why a member is left, or asked again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Setback {
+    /// There is no connection to it.
+    Unreachable,
+    /// It does not lead, and names the member at this position, or none.
+    NotLeader(Option<usize>),
+    /// It leads, or is about to, and takes nothing now.
+    NotReady,
+}
+
+/// From the first setback until a request succeeds.
+pub(super) struct Search {
+    began: Instant,
+    /// The member that was not reached last, and when.
+    unreachable: Option<(usize, Instant)>,
+    /// Members may name each other for a while: only the first name is followed without a pause.
+    was_redirected: bool,
+}
+
+impl Search {
+    pub fn new(now: Instant) -> Self {
+        Self { began: now, unreachable: None, was_redirected: false }
+    }
+
+    /// Which of `members` to ask after a setback at the one at `asked`, and after which pause.
+    pub fn next(
+        &mut self,
+        (asked, members): (usize, usize),
+        setback: Setback,
+        settings: &ClientSettings,
+        now: Instant,
+    ) -> (usize, Duration) {
+        let pause = (now - self.began) / PAUSE_DIVISOR;
+        let pause = pause.max(settings.retry_pause_min).min(settings.retry_pause_max);
+        if setback == Setback::Unreachable {
+            self.unreachable = Some((asked, now));
+        }
+        let doubted = self.unreachable.filter(|(_, at)| now - *at < DOUBT).map(|(who, _)| who);
+        match setback {
+            Setback::NotReady => (asked, pause),
+            Setback::NotLeader(Some(named)) if named == asked || Some(named) == doubted => {
+                (asked, pause)
+            }
+            Setback::NotLeader(Some(named)) => {
+                let is_first = !std::mem::replace(&mut self.was_redirected, true);
+                (named, if is_first { Duration::ZERO } else { pause })
+            }
+            Setback::Unreachable | Setback::NotLeader(None) => {
+                let mut others = (1..=members).map(|step| (asked + step) % members);
+                (others.find(|other| Some(*other) != doubted).unwrap_or(asked), pause)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// When a client that asks the first of three members finds who says nothing against it, and with how many requests.
+    fn search(answer: impl Fn(usize, u128) -> Option<Setback>) -> (u128, u32) {
+        let (began, settings) = (Instant::now(), ClientSettings::default());
+        let (mut search, mut now, mut asked, mut requests) = (Search::new(began), began, 0, 1);
+        while let Some(setback) = answer(asked, (now - began).as_millis()) {
+            let (next, pause) = search.next((asked, 3), setback, &settings, now);
+            (asked, now, requests) = (next, now + pause, requests + 1);
+        }
+        ((now - began).as_millis(), requests)
+    }
+
+    #[test]
+    fn the_successor_of_a_dead_leader_is_found_soon_after_its_election() {
+        for (elected, successor) in (50..450).flat_map(|elected| [(elected, 1), (elected, 2)]) {
+            for names_the_dead in [true, false] {
+                let (found, _) = search(|asked, now| match asked {
+                    0 => Some(Setback::Unreachable),
+                    _ if now < elected => Some(Setback::NotLeader(names_the_dead.then_some(0))),
+                    _ => (asked != successor).then_some(Setback::NotLeader(Some(successor))),
+                });
+                assert!(found <= elected + (elected / 4).max(20), "{elected}: {found}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_leader_that_was_out_of_reach_for_a_moment_is_found_again() {
+        let (found, _) = search(|asked, now| match asked {
+            0 => (now < 100).then_some(Setback::Unreachable),
+            _ => Some(Setback::NotLeader(Some(0))),
+        });
+        assert!(found < 700, "{found}");
+    }
+
+    #[test]
+    fn members_that_name_each_other_are_asked_ever_less_often() {
+        let (_, requests) =
+            search(|asked, now| (now < 10_000).then_some(Setback::NotLeader(Some(1 - asked))));
+        assert!(requests < 35, "{requests}");
+    }
+}
