@@ -88,6 +88,23 @@ class Access(unittest.TestCase):
         self.refused("AccessDenied", self.bob.delete_object, Bucket=self.bucket, **version)
         self.refused("AccessDenied", self.bob.delete_objects, Bucket=self.bucket, Delete={"Objects": [version]})
 
+    def test_a_policy_can_ask_for_conditions_and_an_etag_needs_the_right_to_read(self):
+        name = {"Bucket": self.bucket, "Key": "team/a"}
+        rule = {"Effect": "Allow", "Principal": "*", "Resource": f"arn:aws:s3:::{self.bucket}/*"}
+        deletes = rule | {"Action": "s3:DeleteObject", "Condition": {"Null": {"s3:if-match": "false"}}}
+        creates = rule | {"Action": "s3:PutObject", "Condition": {"Null": {"s3:if-none-match": "false"}}}
+        self.allow(deletes, creates)
+        etag = self.alice.head_object(**name)["ETag"]
+        self.refused("AccessDenied", self.bob.delete_object, **name)
+        self.refused("AccessDenied", self.bob.delete_objects, Bucket=self.bucket, Delete={"Objects": [{"Key": "team/a"}]})
+        self.refused("AccessDenied", self.bob.delete_object, **name, IfMatch=etag)
+        self.bob.delete_object(**name, IfMatch="*")
+        self.refused("AccessDenied", self.bob.put_object, **name, Body=b"1")
+        self.bob.put_object(**name, Body=b"1", IfNoneMatch="*")
+        self.allow(deletes, rule | {"Action": "s3:GetObject"})
+        done = self.bob.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "team/a", "ETag": etag}]})
+        self.assertEqual([it["Key"] for it in done["Deleted"]], ["team/a"])
+
     def test_a_policy_can_ask_for_https(self):
         place = f"arn:aws:s3:::{self.bucket}/*"
         condition = {"Bool": {"aws:SecureTransport": "false"}}

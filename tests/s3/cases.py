@@ -185,6 +185,25 @@ class Objects(Case):
         self.s3.put_object(**name, Body=b"2", IfMatch="*")
         self.assertEqual(self.get("a"), b"2")
 
+    def test_a_deletion_can_depend_on_the_etag(self):
+        name = {"Bucket": self.bucket, "Key": "a"}
+        self.refused("NoSuchKey", 404, self.s3.delete_object, **name, IfMatch="*")
+        etag = self.s3.put_object(**name, Body=b"1")["ETag"]
+        self.refused("PreconditionFailed", 412, self.s3.delete_object, **name, IfMatch='"other"')
+        self.refused("NotImplemented", 501, self.s3.delete_object, **name, IfMatchSize=2)
+        self.refused("NotImplemented", 501, self.s3.delete_objects, Bucket=self.bucket, Delete={"Objects": [{"Key": "a", "Size": 2}]})
+        self.assertEqual(self.get("a"), b"1")
+        self.s3.delete_object(**name, IfMatch=etag)
+        self.refused("NoSuchKey", 404, self.s3.delete_object, **name, IfMatch=etag)
+
+    def test_each_of_many_deletions_has_its_own_condition(self):
+        etags = {key: self.s3.put_object(Bucket=self.bucket, Key=key, Body=key.encode())["ETag"] for key in "abcd"}
+        objects = [{"Key": "a", "ETag": etags["a"]}, {"Key": "b", "ETag": etags["a"]}, {"Key": "c", "ETag": "*"}, {"Key": "d"}]
+        done = self.s3.delete_objects(Bucket=self.bucket, Delete={"Objects": objects})
+        self.assertEqual(sorted(it["Key"] for it in done["Deleted"]), ["a", "c", "d"])
+        self.assertEqual([(it["Key"], it["Code"]) for it in done["Errors"]], [("b", "PreconditionFailed")])
+        self.assertEqual([it["Key"] for it in self.s3.list_objects_v2(Bucket=self.bucket)["Contents"]], ["b"])
+
     def test_attributes_are_told_as_they_are_asked_for(self):
         etag = self.s3.put_object(Bucket=self.bucket, Key="a", Body=b"123", Tagging="k=v", ChecksumAlgorithm="SHA256")["ETag"]
         told = self.s3.get_object_attributes(Bucket=self.bucket, Key="a", ObjectAttributes=["ETag", "ObjectSize", "ObjectParts", "Checksum"])

@@ -47,6 +47,15 @@ class Versions(Case):
         self.assertEqual(len(self.s3.delete_objects(**b, Delete={"Objects": entries})["Deleted"]), 4)
         self.s3.delete_bucket(**b)
 
+    def test_a_deletion_under_a_condition_looks_at_the_newest_version(self):
+        name = {"Bucket": self.bucket, "Key": "a"}
+        old, new = (self.s3.put_object(**name, Body=data) for data in (b"1", b"2"))
+        self.refused("PreconditionFailed", 412, self.s3.delete_object, **name, IfMatch=old["ETag"])
+        self.refused("NotImplemented", 501, self.s3.delete_object, **name, IfMatch=new["ETag"], VersionId=old["VersionId"])
+        self.assertTrue(self.s3.delete_object(**name, IfMatch=new["ETag"])["DeleteMarker"])
+        self.refused("PreconditionFailed", 412, self.s3.delete_object, **name, IfMatch="*")
+        self.assertEqual(len(self.s3.list_object_versions(Bucket=self.bucket)["DeleteMarkers"]), 1)
+
     def test_all_versions_are_listed_in_pages_of_any_size(self):
         newest = {}
         for key in ("a", "b/1", "b/2", "ü x&y"):

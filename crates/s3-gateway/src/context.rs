@@ -48,6 +48,7 @@ pub fn context_of(
         match name.as_str() {
             "referer" => add("aws:referer".to_owned(), value),
             "user-agent" => add("aws:useragent".to_owned(), value),
+            "if-match" | "if-none-match" => add(format!("s3:{name}"), value),
             name if name.starts_with("x-amz-") => add(format!("s3:{name}"), value),
             _ => {}
         }
@@ -77,9 +78,13 @@ pub fn context_of(
 /// Adds what only the body of a call says, of the object at this position in it.
 pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> Context {
     if let Some(many) = input.downcast_ref::<s3s::dto::DeleteObjectsInput>() {
-        let version = many.delete.objects.get(at).and_then(|object| object.version_id.clone());
-        context.remove("s3:versionid");
-        context.extend(version.map(|version| ("s3:versionid".to_owned(), vec![version])));
+        let object = many.delete.objects.get(at);
+        let version = object.and_then(|object| object.version_id.clone());
+        let etag = object.and_then(|object| Some(object.e_tag.as_ref()?.value().to_owned()));
+        for (name, value) in [("s3:versionid", version), ("s3:if-match", etag)] {
+            context.remove(name);
+            context.extend(value.map(|value| (name.to_owned(), vec![value])));
+        }
     }
     if let Some(new) = input.downcast_ref::<s3s::dto::CreateBucketInput>() {
         let location =

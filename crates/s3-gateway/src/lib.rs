@@ -25,6 +25,7 @@ mod configuration;
 mod context;
 mod cors;
 mod customer_keys;
+mod deletion;
 mod door;
 mod encryption;
 mod events;

@@ -7,14 +7,14 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use chrono::Utc;
 use futures_util::{StreamExt, stream};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderValue};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use om_proto::s3::{NULL_VERSION, VERSIONING};
-use om_proto::{BucketLayoutProto, Status};
+use om_proto::BucketLayoutProto;
+use om_proto::s3::NULL_VERSION;
 use ozone_client::key::versions::Version;
 use ozone_client::key::{Condition, Key, KeyPart, KeyReader, KeyWriter, NewKey};
-use ozone_client::{ClientError, OmError, OzoneClient};
+use ozone_client::{ClientError, OzoneClient};
 use s3s::dto::*;
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
@@ -350,155 +350,6 @@ impl Service {
         Ok(S3Response::with_headers(output, headers))
     }
 
-    pub(crate) async fn delete_object(
-        &self,
-        request: S3Request<DeleteObjectInput>,
-    ) -> S3Result<S3Response<DeleteObjectOutput>> {
-        refuse_subresources(&request.uri, &["versionId"])?;
-        let client = self.client(&request)?;
-        let input = request.input;
-        if input.if_match.is_some() {
-            let text = "deleting under a condition is not supported yet";
-            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
-        }
-        let bypass = input.bypass_governance_retention == Some(true);
-        let output = match input.version_id {
-            None => {
-                let version_id = self.delete(&client, &input.bucket, &input.key).await?;
-                let delete_marker = version_id.is_some().then_some(true);
-                DeleteObjectOutput { delete_marker, version_id, ..DeleteObjectOutput::default() }
-            }
-            Some(id) => {
-                let versions = vec![(input.key, id.clone())];
-                let deleted =
-                    self.delete_versions(&client, &input.bucket, versions, bypass).await?;
-                let is_marker = deleted.into_iter().next().transpose().map_err(refused)?;
-                DeleteObjectOutput {
-                    delete_marker: (is_marker == Some(true)).then_some(true),
-                    version_id: Some(id),
-                    ..DeleteObjectOutput::default()
-                }
-            }
-        };
-        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
-    }
-
-    /// One that is not there is no error. Returns the mark that stays where versions are kept.
-    async fn delete(
-        &self,
-        client: &OzoneClient,
-        bucket: &str,
-        key: &str,
-    ) -> S3Result<Option<String>> {
-        match client.delete_object(self.volume(), bucket, key).await {
-            Err(error)
-                if !matches!(
-                    error.status(),
-                    Some(Status::KeyNotFound | Status::FileNotFound | Status::DirectoryNotEmpty)
-                ) =>
-            {
-                Err(failures::of(error))
-            }
-            deleted => Ok(deleted.ok().flatten()),
-        }
-    }
-
-    async fn delete_versions(
-        &self,
-        client: &OzoneClient,
-        bucket: &str,
-        versions: Vec<(String, String)>,
-        bypass: bool,
-    ) -> S3Result<Vec<Result<bool, OmError>>> {
-        let is_null = |(_, id): &(String, String)| id == NULL_VERSION;
-        if versions.iter().all(is_null) {
-            // Ozone Managers of Java know no versions, and objects of other buckets have but one.
-            let found = client.bucket(self.volume(), bucket).await.map_err(failures::of)?;
-            if !found.metadata.contains_key(VERSIONING) {
-                let mut deleted = Vec::with_capacity(versions.len());
-                for (key, _) in versions {
-                    self.delete(client, bucket, &key).await?;
-                    deleted.push(Ok(false));
-                }
-                return Ok(deleted);
-            }
-        }
-        let deleted = client.delete_versions(self.volume(), bucket, versions, bypass).await;
-        deleted.map_err(failures::of)
-    }
-
-    pub(crate) async fn delete_objects(
-        &self,
-        request: S3Request<DeleteObjectsInput>,
-    ) -> S3Result<S3Response<DeleteObjectsOutput>> {
-        let client = self.client(&request)?;
-        let DeleteObjectsInput { bucket, delete, bypass_governance_retention, .. } = request.input;
-        if delete.objects.is_empty() || delete.objects.len() > 1000 {
-            return Err(S3Error::new(S3ErrorCode::MalformedXML));
-        }
-        let is_plain = |object: &ObjectIdentifier| object.version_id.is_none();
-        let (plain, versions): (Vec<_>, Vec<_>) = delete.objects.into_iter().partition(is_plain);
-        let names: Vec<String> = plain.into_iter().map(|object| object.key).collect();
-        let (mut deleted, mut errors) = (Vec::new(), Vec::new());
-        let left = |key: String, version_id: Option<String>, error: &S3Error| Error {
-            code: Some(error.code().as_str().to_owned()),
-            key: Some(key),
-            message: error.message().map(str::to_owned),
-            version_id,
-        };
-        let marked = |key: String, marker: Option<String>| DeletedObject {
-            key: Some(key),
-            delete_marker: marker.is_some().then_some(true),
-            delete_marker_version_id: marker,
-            ..DeletedObject::default()
-        };
-        let at_once = match names.is_empty() {
-            true => None,
-            false => client.delete_objects(self.volume(), &bucket, names.clone()).await.ok(),
-        };
-        if let Some(mut markers) = at_once {
-            deleted.extend(names.into_iter().map(|key| {
-                let marker = markers.remove(&key);
-                marked(key, marker)
-            }));
-        } else {
-            // Which of them it is, and why.
-            for key in names {
-                match self.delete(&client, &bucket, &key).await {
-                    Ok(marker) => deleted.push(marked(key, marker)),
-                    Err(error) if error.code() == &S3ErrorCode::NoSuchBucket => return Err(error),
-                    Err(error) => errors.push(left(key, None, &error)),
-                }
-            }
-        }
-        if !versions.is_empty() {
-            let pair =
-                |object: ObjectIdentifier| (object.key, object.version_id.unwrap_or_default());
-            let versions: Vec<(String, String)> = versions.into_iter().map(pair).collect();
-            let bypass = bypass_governance_retention == Some(true);
-            let outcomes = self.delete_versions(&client, &bucket, versions.clone(), bypass).await?;
-            for ((key, id), outcome) in versions.into_iter().zip(outcomes) {
-                match outcome {
-                    Ok(is_marker) => deleted.push(DeletedObject {
-                        key: Some(key),
-                        delete_marker: is_marker.then_some(true),
-                        delete_marker_version_id: is_marker.then(|| id.clone()),
-                        version_id: Some(id),
-                    }),
-                    Err(error) => errors.push(left(key, Some(id), &refused(error))),
-                }
-            }
-        }
-        if delete.quiet == Some(true) {
-            deleted.clear();
-        }
-        Ok(S3Response::new(DeleteObjectsOutput {
-            deleted: Some(deleted),
-            errors: Some(errors),
-            ..DeleteObjectsOutput::default()
-        }))
-    }
-
     /// The source of a copy, if the conditions hold.
     pub(crate) async fn find_source(
         &self,
@@ -613,11 +464,6 @@ impl Service {
             ..CopyObjectOutput::default()
         }))
     }
-}
-
-/// Why a version stays.
-fn refused(error: OmError) -> S3Error {
-    failures::of(ClientError::Om(error))
 }
 
 /// From one key to another.

@@ -18,7 +18,7 @@ const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
 pub const ARN: &str = "arn:aws:s3:::";
 
 /// What a condition can be about, in small letters; what begins with `s3:x-amz-` is the header of that name.
-const KEYS: [&str; 17] = [
+const KEYS: [&str; 19] = [
     "aws:currenttime",
     "aws:epochtime",
     "aws:referer",
@@ -29,6 +29,8 @@ const KEYS: [&str; 17] = [
     "aws:username",
     "s3:authtype",
     "s3:delimiter",
+    "s3:if-match",
+    "s3:if-none-match",
     "s3:locationconstraint",
     "s3:max-keys",
     "s3:prefix",

@@ -76,8 +76,11 @@ fn prepare_named(
 }
 
 /// If-Match on the ETag of an existing key.
-pub(crate) fn check_etag(args: &KeyArgs, existing: Option<&KeyInfo>) -> Result<(), OmError> {
-    let Some(expected) = &args.expected_e_tag else { return Ok(()) };
+pub(crate) fn check_etag(
+    expected: Option<&str>,
+    existing: Option<&KeyInfo>,
+) -> Result<(), OmError> {
+    let Some(expected) = expected else { return Ok(()) };
     let Some(existing) = existing else {
         return Err(OmError::new(Status::KeyNotFound, "Key not found for If-Match"));
     };

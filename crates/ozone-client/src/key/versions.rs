@@ -173,11 +173,28 @@ impl OzoneClient {
         bucket: &str,
         key: &str,
     ) -> Result<Option<String>, ClientError> {
-        let args = KeyArgs {
-            recursive: Some(false),
-            leave_marker: Some(true),
-            ..key_args(volume, bucket, key)
-        };
+        self.delete_marking(KeyArgs { leave_marker: Some(true), ..key_args(volume, bucket, key) })
+            .await
+    }
+
+    /// As [`Self::delete_object`], if the key is there and has `etag`, where one is given. Ozone Managers of Java do not
+    /// compare it.
+    ///
+    /// # Errors
+    /// `KEY_NOT_FOUND`, `ETAG_MISMATCH`, `ETAG_NOT_AVAILABLE`, or see [`ClientError`].
+    pub async fn delete_object_if(
+        &self,
+        volume: &str,
+        bucket: &str,
+        key: &str,
+        etag: Option<&str>,
+    ) -> Result<Option<String>, ClientError> {
+        let delete_if_etag = etag.map(str::to_owned);
+        self.delete_marking(KeyArgs { delete_if_etag, ..key_args(volume, bucket, key) }).await
+    }
+
+    async fn delete_marking(&self, args: KeyArgs) -> Result<Option<String>, ClientError> {
+        let args = KeyArgs { recursive: Some(false), ..args };
         let request = OmRequest {
             cmd_type: Type::DeleteKey.into(),
             delete_key_request: Some(Box::new(DeleteKeyRequest { key_args: args })),
@@ -188,7 +205,7 @@ impl OzoneClient {
         Ok(marker.map(|marker| marker.version_id))
     }
 
-    /// The same for many keys: the marks that stay, by key.
+    /// As [`Self::delete_object`] for many keys: the marks that stay, by key.
     ///
     /// # Errors
     /// Some could not be deleted or were not there, or see [`ClientError`].

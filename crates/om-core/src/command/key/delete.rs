@@ -47,7 +47,13 @@ impl Write for DeleteKeyRequest {
         let args = &self.key_args;
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let when = (args.modification_time.unwrap_or(0), tx.at);
-        let marker = match bucket.walk(tx.ns, &args.key_name, false)?.leaf {
+        let leaf = bucket.walk(tx.ns, &args.key_name, false)?.leaf;
+        let existing = match &leaf {
+            Leaf::File(found) | Leaf::Folder(found) => Some(found),
+            Leaf::Free | Leaf::BelowFile(_) => None,
+        };
+        super::check_etag(args.delete_if_etag.as_deref(), existing)?;
+        let marker = match leaf {
             Leaf::File(key) => delete_file(tx.ns, &mut bucket, key, when)?,
             Leaf::Folder(folder) => {
                 if !args.recursive.unwrap_or(false) && has_children(tx.ns, &bucket, &folder)? {

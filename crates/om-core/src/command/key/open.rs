@@ -261,7 +261,7 @@ pub(crate) fn check_expectations(
     existing: Option<&KeyInfo>,
 ) -> Result<(), OmError> {
     check_generation(args, existing)?;
-    super::check_etag(args, existing)
+    super::check_etag(args.expected_e_tag.as_deref(), existing)
 }
 
 /// The key is as old as the client believes.

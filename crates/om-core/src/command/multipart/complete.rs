@@ -48,7 +48,7 @@ impl Write for MultipartUploadCompleteRequest {
             Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
         };
         open::check_generation(&args, existing.as_ref())?;
-        check_etag(&args, existing.as_ref())?;
+        check_etag(args.expected_e_tag.as_deref(), existing.as_ref())?;
         let (size, blocks) = failure.check_parts(&self.parts_list, &upload.part_key_info_list)?;
         let open_row = super::open_row(&bucket, &args.key_name, &upload);
         let Some(open) = tx.ns.get(bucket.layout.open_keys(), &open_row)? else {

@@ -138,6 +138,27 @@ fn atomic_writes_hold_to_their_generation_at_create_and_at_commit() {
 }
 
 #[test]
+fn a_key_is_deleted_only_if_it_has_the_expected_etag() {
+    let mut om = obs();
+    let expecting = |etag: &str| {
+        let mut request = delete_key("key", false);
+        request.delete_key_request.as_mut().unwrap().key_args.delete_if_etag = Some(etag.into());
+        request
+    };
+    assert_eq!(om.refused(expecting("abc")).0, Status::KeyNotFound);
+    om.put("key", 5);
+    assert_eq!(om.refused(expecting("abc")).0, Status::EtagNotAvailable);
+    let mut request = create_key("key", 0);
+    let etag = KeyValue { key: "ETag".into(), value: Some("abc".into()) };
+    request.create_key_request.as_mut().unwrap().key_args.metadata = vec![etag];
+    let open = om.ok(request).create_key_response.unwrap();
+    om.ok(commit_key("key", &open, 0));
+    assert_eq!(om.refused(expecting("other")).0, Status::EtagMismatch);
+    om.ok(expecting("abc"));
+    assert_eq!(om.refused(delete_key("key", false)).0, Status::KeyNotFound);
+}
+
+#[test]
 fn an_etag_in_the_metadata_is_what_if_match_compares() {
     let mut om = obs();
     let etag = KeyValue { key: "ETag".into(), value: Some("abc".into()) };
