@@ -7,6 +7,7 @@ use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, Repli
 use smallvec::SmallVec;
 use thiserror::Error;
 
+use super::census::Census;
 use crate::ledger::Pipeline;
 use crate::node::{Command, Node, NodeIndex};
 use crate::{Call, Core, Millis, ScmError, convert};
@@ -75,11 +76,16 @@ impl Core {
     /// Makes as many pipelines as limits allow (`BackgroundPipelineCreator`). Only the leader does, and
     /// in safe mode only once enough datanodes registered.
     pub fn create_pipelines(&mut self, now: Millis) {
+        self.fill_limits(now);
+    }
+
+    /// Gives the census that it took, if no further pipeline fits the limits.
+    pub(super) fn fill_limits(&mut self, now: Millis) -> Option<Census> {
         self.pipelines_wanted = false;
         self.census_after = now + (self.nodes.len() / CENSUS_NODES) as Millis * CENSUS_MS;
         let allowed = self.safe_mode.allows_pipelines(self.rules.pipelines_in_safe_mode);
         if self.leader_term.is_none() || !allowed {
-            return;
+            return None;
         }
         let (mut census, mut made) = (self.take_census(), 0);
         for replication in self.kinds_made_ahead() {
@@ -87,15 +93,16 @@ impl Core {
                 self.propose_pipeline(replication, &members, leader, now);
                 made += 1;
                 if made == PIPELINES_PER_STEP_MAX {
-                    return self.want_pipelines();
+                    self.want_pipelines();
+                    return None;
                 }
             }
         }
+        Some(census)
     }
 
     /// Makes pipelines for datanodes that came when the others had theirs: one or two cannot form any by themselves.
-    pub(super) fn take_in_newcomers(&mut self, now: Millis) {
-        let mut census = self.take_census();
+    pub(super) fn take_in_newcomers(&mut self, mut census: Census, now: Millis) {
         for _ in 0..NEWCOMERS_PER_TURN_MAX {
             let Some((members, leader)) = self.place_newcomer(&mut census) else { return };
             self.propose_pipeline(

@@ -141,9 +141,11 @@ impl Core {
             self.allow_more(now);
             self.spread_leaders();
         }
-        self.create_pipelines(now);
-        if decides && self.limits().rule == PipelineLimit::Automatic && !self.pipelines_wanted {
-            self.take_in_newcomers(now);
+        if let Some(census) = self.fill_limits(now)
+            && decides
+            && self.limits().rule == PipelineLimit::Automatic
+        {
+            self.take_in_newcomers(census, now);
         }
     }
 
