@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 /// Ids that are known one by one.
-const HIGHEST_MAX: usize = 1024;
+const HIGHEST_MAX: usize = 4096;
 
 /// The highest ids that were committed to a container.
 pub(crate) struct Committed {

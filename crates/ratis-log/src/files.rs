@@ -42,9 +42,10 @@ impl Frames {
         next: u64,
         keeps: impl Fn(&LogEntryProto) -> bool,
     ) -> Self {
+        let room = entries.iter().map(|entry| format::usual_bytes(entry, keeps(entry))).sum();
         let mut frames = Self {
             first: entries.first().map_or(next, |entry| entry.index),
-            bytes: Vec::new(),
+            bytes: Vec::with_capacity(room),
             lengths: Vec::with_capacity(entries.len()),
         };
         for entry in entries {

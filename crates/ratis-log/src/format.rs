@@ -43,6 +43,18 @@ pub fn encode_with(entry: &LogEntryProto, kept: bool, out: &mut Vec<u8>) -> usiz
     out.len() - start
 }
 
+/// Bytes that are enough to encode an entry of a state machine, without going through its fields.
+pub(crate) fn usual_bytes(entry: &LogEntryProto, kept: bool) -> usize {
+    /// Length, place, client and checksum.
+    const FRAME_BYTES: usize = 96;
+    let Some(log_entry_proto::LogEntryBody::StateMachineLogEntry(body)) = &entry.log_entry_body
+    else {
+        return FRAME_BYTES;
+    };
+    let bulk = body.state_machine_entry.as_ref().filter(|_| kept);
+    FRAME_BYTES + body.log_data.len() + bulk.map_or(0, |bulk| bulk.state_machine_data.len())
+}
+
 /// The entry as it goes to disk if it carries bulk bytes: without them, but with the size of the
 /// full entry (`LogProtoUtils.removeStateMachineData`). `None` if it can be written as it is. Java refuses a log with bulk
 /// bytes in their place: those that are `kept` are in a field that it does not know.

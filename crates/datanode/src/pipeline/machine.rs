@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::StateMachineLogEntryProto;
 
+use super::small::{Outline, is_small_block};
 use super::{io, message, not_open, refused, snapshot};
 use crate::dispatch::write::{self, Origin};
 use crate::dispatch::{self, Dispatcher, reply};
@@ -441,8 +442,8 @@ impl StateMachine for ContainerStateMachine {
         if !(1..=PACKED_BYTES_MAX).contains(&bytes) {
             return false;
         }
-        let Ok(request) = Request::decode(entry.log_data.clone()) else { return false };
-        let is_kept = is_small_block(&request, bytes);
+        let Ok(request) = Outline::decode(entry.log_data.as_ref()) else { return false };
+        let is_kept = request.is_small_block(bytes);
         if is_kept {
             let _traced = trace::enter(request.trace_id.as_deref(), "WriteChunk");
             tracing::debug!(container = request.container_id, bytes, "writing chunk");
@@ -473,16 +474,6 @@ impl StateMachine for ContainerStateMachine {
         };
         self.outbox.close_pipeline(PipelineId(self.group), Reason::PipelineFailed, message);
     }
-}
-
-/// Whether a WriteChunk is a whole small block, data and commit: then its data come with the entry of the log, and no disk
-/// thread has to write them first.
-fn is_small_block(request: &Request, bytes: usize) -> bool {
-    let Some(write) = &request.write_chunk else { return false };
-    let commit = write.block.as_ref().filter(|put| put.eof == Some(true));
-    let chunks = commit.map(|put| put.block_data.chunks.as_slice());
-    (1..=PACKED_BYTES_MAX).contains(&bytes)
-        && matches!(chunks, Some([chunk]) if chunk.offset == 0 && chunk.len == bytes as u64)
 }
 
 fn committed(kind: Type, request: &Request, block: CommittedBlock) -> Response {

@@ -13,6 +13,7 @@
 
 mod machine;
 pub mod message;
+mod small;
 pub mod snapshot;
 pub mod stream;
 

@@ -12,7 +12,7 @@ use super::{KeyReader, KeySummary, NewKey};
 use crate::{Bucket, ClientError, OzoneClient};
 
 /// Keys on their way at once.
-pub const IN_FLIGHT: usize = 256;
+pub const IN_FLIGHT: usize = 1024;
 
 /// Runs up to `count` jobs at once and yields what they return, in their order. They go on while the caller is busy with a
 /// result, and end when the stream is dropped.

@@ -1,7 +1,7 @@
 //! Commands with a destination: `-put`, `-get`, `-cp`, `-mv`, `-moveFromLocal`.
 //!
 //! A new file is written beside its name (`NAME._COPYING_`) and then renamed, so that nobody sees half of it,
-//! unless `-d` says that it is not needed. One that is there stays until the new one is whole.
+//! unless `-d` says that it is not needed, or it goes the way of small files (`many.rs`). One that is there stays until the new one is whole.
 
 use std::collections::HashSet;
 

@@ -75,7 +75,7 @@ impl UnderWay {
         let local = source
             .system
             .local_path(&source.path)
-            .and_then(|path| infile::up_to(length, path.as_ref()));
+            .and_then(|path| infile::listed(path.as_ref(), length));
         let (source, target) = (source.clone(), directory.new_child(source.path.name()));
         let _within = runtime.enter();
         let task =
