@@ -32,6 +32,13 @@ use crate::pipeline::message;
 
 /// Wait before SCM is asked to close a pipeline that cannot be made here: it makes a new one at once.
 const PIPELINE_FAILED_PAUSE: Duration = Duration::from_secs(1);
+/// Orders of which SCM gives a datanode only so many. Java's warns in its log each time that it has not been told their number.
+const THROTTLED: [Type; 4] = [
+    Type::DeleteBlocksCommand,
+    Type::DeleteContainerCommand,
+    Type::ReplicateContainerCommand,
+    Type::ReconstructEcContainersCommand,
+];
 
 /// An order and what it is carried out on.
 pub struct Order {
@@ -76,13 +83,15 @@ impl Commands {
         }
     }
 
-    /// How many of each type wait.
-    pub fn queue_report(&self) -> CommandQueueReportProto {
-        let waiting = self.waiting.lock();
-        CommandQueueReportProto {
-            command: waiting.keys().copied().collect(),
-            count: waiting.values().copied().collect(),
+    /// How many of each type wait, with `copies` that have left this queue for their own.
+    pub fn queue_report(&self, copies: u32) -> CommandQueueReportProto {
+        let mut counts = self.waiting.lock().clone();
+        for kind in THROTTLED {
+            counts.entry(kind.into()).or_default();
         }
+        *counts.entry(Type::ReplicateContainerCommand.into()).or_default() += copies;
+        let (command, count) = counts.into_iter().unzip();
+        CommandQueueReportProto { command, count }
     }
 }
 
@@ -481,5 +490,25 @@ async fn set_state(node: &Arc<Node>, command: &SetNodeOperationalStateCommandPro
     let written = tokio::task::spawn_blocking(move || identity.write(&path)).await;
     if let Ok(Err(error)) = written {
         tracing::error!("operational state not saved: {error:#}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scm_is_told_once_of_each_kind_that_it_throttles_how_many_orders_wait() {
+        let (commands, _) = Commands::new(9);
+        commands.waiting.lock().insert(Type::ReplicateContainerCommand.into(), 2);
+        let report = commands.queue_report(3);
+        let told: Vec<_> = report.command().zip(report.count.iter().copied()).collect();
+        let expected = [
+            (Type::DeleteBlocksCommand, 0),
+            (Type::DeleteContainerCommand, 0),
+            (Type::ReplicateContainerCommand, 5),
+            (Type::ReconstructEcContainersCommand, 0),
+        ];
+        assert_eq!(told, expected);
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use hdds_client::scm::ScmDatanodeClient;
-use hdds_proto::hdds::scm_command_proto::Type as CommandType;
 use hdds_proto::hdds::{
     CommandStatusReportsProto, ContainerActionsProto, ExtendedDatanodeDetailsProto,
     IncrementalContainerReportProto, PipelineActionsProto, ScmCommandProto,
@@ -209,14 +208,8 @@ impl Endpoint {
         request.container_report = containers.then(|| reports::container_report(services));
         request.pipeline_reports = pipelines.then(|| reports::pipeline_report(services));
         request.data_node_layout_version = Some(reports::layout(services));
-        let mut orders = self.node.commands.queue_report();
-        // Those in the queue above are about to join them.
-        let copies = self.node.copies.count();
-        if copies > 0 {
-            orders.command.push(CommandType::ReplicateContainerCommand.into());
-            orders.count.push(copies);
-        }
-        request.command_queue_report = Some(orders);
+        request.command_queue_report =
+            Some(self.node.commands.queue_report(self.node.copies.count()));
         let begun = Instant::now();
         let answer = self.client.send_heartbeat(request).await;
         self.node.heartbeats.done(begun.elapsed(), answer.is_err());
