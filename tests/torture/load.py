@@ -43,7 +43,7 @@ class Load:
             "--recovery-limit",
             str(options.recovery_limit),
             "--key-bytes-max",
-            str(key_bytes_max(root)),
+            str(options.key_bytes_max or key_bytes_max(root)),
             "--evidence",
             str(root / "evidence"),
             "--replicas",
