@@ -185,6 +185,17 @@ class Objects(Case):
         self.s3.put_object(**name, Body=b"2", IfMatch="*")
         self.assertEqual(self.get("a"), b"2")
 
+    def test_a_copy_can_depend_on_what_it_would_replace(self):
+        self.s3.put_object(Bucket=self.bucket, Key="a", Body=b"1")
+        etag = self.s3.put_object(Bucket=self.bucket, Key="b", Body=b"2")["ETag"]
+        copy = {"Bucket": self.bucket, "CopySource": f"{self.bucket}/a"}
+        self.refused("PreconditionFailed", 412, self.s3.copy_object, **copy, Key="b", IfNoneMatch="*")
+        self.refused("PreconditionFailed", 412, self.s3.copy_object, **copy, Key="b", IfMatch='"other"')
+        self.assertEqual(self.get("b"), b"2")
+        self.s3.copy_object(**copy, Key="b", IfMatch=etag)
+        self.s3.copy_object(**copy, Key="c", IfNoneMatch="*")
+        self.assertEqual((self.get("b"), self.get("c")), (b"1", b"1"))
+
     def test_a_deletion_can_depend_on_the_etag(self):
         name = {"Bucket": self.bucket, "Key": "a"}
         self.refused("NoSuchKey", 404, self.s3.delete_object, **name, IfMatch="*")

@@ -2,7 +2,7 @@
 
 use chrono::DateTime;
 use http::header::{ETAG, LAST_MODIFIED};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use ozone_client::OzoneClient;
 use ozone_client::key::{Condition, Key};
 use s3s::dto::*;
@@ -46,6 +46,14 @@ impl Conditions {
         }
         Ok(())
     }
+}
+
+/// The condition in a header of a call for which s3s does not read it.
+pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> S3Result<Option<ETagCondition>> {
+    let found = headers.get(name).map(|value| ETagCondition::parse_http_header(value.as_bytes()));
+    found.transpose().map_err(|_| {
+        S3Error::with_message(S3ErrorCode::InvalidArgument, format!("{name} is an ETag or *"))
+    })
 }
 
 /// Caches go on with what they have, and want to know what that is.

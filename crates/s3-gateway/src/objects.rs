@@ -7,13 +7,14 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use chrono::Utc;
 use futures_util::{StreamExt, stream};
+use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use om_proto::BucketLayoutProto;
 use om_proto::s3::NULL_VERSION;
 use ozone_client::key::versions::Version;
-use ozone_client::key::{Condition, Key, KeyPart, KeyReader, KeyWriter, NewKey};
+use ozone_client::key::{Key, KeyPart, KeyReader, KeyWriter, NewKey};
 use ozone_client::{ClientError, OzoneClient};
 use s3s::dto::*;
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
@@ -22,7 +23,7 @@ use crate::admission::OBJECT_ACL;
 use crate::attributes::PartOfObject;
 use crate::chunked::Trailers;
 use crate::cipher::Cipher;
-use crate::conditions::Conditions;
+use crate::conditions::{Conditions, in_header};
 use crate::customer_keys::{self, ALGORITHM, CustomerKey};
 use crate::encryption;
 use crate::failures;
@@ -385,7 +386,11 @@ impl Service {
         let encrypted = self.encrypt(&request, &request.input.bucket, &mut opened_to).await?;
         let replication = storage::of_request(&request.headers, self.settings.replication)?;
         let request_sum = part_sums::Wanted::of_request(&request.headers)?.map(|sum| sum.name);
+        let if_match = in_header(&request.headers, &IF_MATCH)?;
+        let if_none_match = in_header(&request.headers, &IF_NONE_MATCH)?;
         let input = request.input;
+        let place = (&*input.bucket, &*input.key);
+        let condition = self.write_condition(&client, place, if_match, if_none_match).await?;
         let conditions = Conditions {
             if_match: input.copy_source_if_match,
             if_none_match: input.copy_source_if_none_match,
@@ -431,14 +436,8 @@ impl Service {
         let size = source.summary.data_size;
         let _share = self.room.for_copying(&client.settings().blocks, size).await?;
         let new = NewKey { size, metadata, replication, ..NewKey::default() };
-        let opened = client.create_key_if(
-            self.volume(),
-            &input.bucket,
-            &input.key,
-            new,
-            tags,
-            Condition::None,
-        );
+        let opened =
+            client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
         let writer = opened.await.map_err(failures::of)?;
         let reader = reader.read(source, 0, size).await.map_err(failures::of)?;
         let (summed, version_id) = Box::pin(copy((reader, open), (writer, close), sums)).await?;
