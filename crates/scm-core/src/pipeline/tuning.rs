@@ -1,7 +1,8 @@
 //! How many pipelines datanodes carry where SCM decides, and who leads them.
 //!
 //! More pipelines use more disks for Raft logs; fewer put more writes into each sync and cost less. So there are as many as it takes
-//! until the logs are not what writers wait for: a datanode with twice the disks carries twice as many.
+//! until the logs are not what writers wait for, or until more would be in the way of the data: a datanode with twice the disks
+//! carries twice as many.
 
 use hdds_proto::hdds::CreatePipelineCommandProto;
 use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
@@ -20,7 +21,8 @@ const SERVICE: &str = "AutomaticPipelines";
 /// What every datanode carries at least, whatever its disks: as in Ozone unless told otherwise.
 const USUAL: u64 = 2;
 /// Pipelines for each disk with Raft logs, at first and at most. With fewer, a large datanode that is left with one less gets half the data.
-const SHARE: (f64, f64) = (0.3, 1.0);
+/// With more, no disk has time for the data: a busy log syncs all the time, however little it has to write.
+const SHARE: (f64, f64) = (0.3, 0.6);
 /// Part of their time that writers of logs should work: beyond, writes wait for each other.
 const BUSY: f64 = 0.4;
 /// Leaders that are moved in one turn.
@@ -86,6 +88,11 @@ impl Limits {
                 more => more.next_multiple_of(3).min(logs as u64),
             },
         }
+    }
+
+    /// Before anything was observed.
+    pub fn at_first(self) -> Self {
+        Self { share: SHARE.0, ..self }
     }
 
     /// The one that holds for every datanode, if there is one.
@@ -192,9 +199,10 @@ impl Core {
                 "A datanode carries up to {USUAL} of RATIS/THREE, as ever in this cluster; with ozone.scm.datanode.pipeline.limit=0 SCM chooses"
             ),
             PipelineLimit::Automatic => format!(
-                "A datanode carries {USUAL} of RATIS/THREE, or about {:.1} for each disk with Raft logs if that is more. There will be more once the \
+                "A datanode carries {USUAL} of RATIS/THREE, or about {:.1} for each disk with Raft logs if that is more. It grows, up to {:.1}, while the \
                  writers of logs work more than {:.0} % of their time; now it is {:.0} %",
                 self.tuning.share,
+                SHARE.1,
                 100.0 * BUSY,
                 100.0 * self.tuning.busy
             ),
@@ -284,6 +292,7 @@ mod tests {
     /// A datanode with so many logs, whose writers have worked so long altogether.
     fn report(world: &mut World, number: u8, logs: usize, worked: u64) {
         let mut report = node_report(100 << 30);
+        report.storage_report = vec![report.storage_report[0].clone(); logs];
         let log = report.metadata_storage_report[0].clone();
         let first = MetadataStorageReportProto { worked: Some(worked), ..log.clone() };
         let other = MetadataStorageReportProto { worked: Some(0), ..log };
@@ -344,8 +353,22 @@ mod tests {
         for _ in 0..9 {
             work(&mut world, 0.9, &mut total);
         }
-        assert_eq!(counts(&world), [10, 20], "each log has its pipeline");
+        assert_eq!(counts(&world), [6, 12], "some disks are left to the data");
         assert!(world.core.explain_pipelines()[1].contains("now it is 90 %"));
+    }
+
+    #[test]
+    fn containers_of_later_pipelines_take_as_much_as_those_of_the_first() {
+        let mut world = large(PipelineLimit::Automatic);
+        world.allocate(500);
+        work(&mut world, 0.9, &mut [0; 10]);
+        assert_eq!(carried(&world, 1), 6);
+        for _ in 0..20 {
+            world.allocate(100);
+        }
+        for id in world.pipelines(THREE, PipelineState::Open) {
+            assert_eq!(world.core.ledger.open_containers(id).count(), 10);
+        }
     }
 
     #[test]
