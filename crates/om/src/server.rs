@@ -123,6 +123,8 @@ pub(crate) struct Service {
     pub https_port: u16,
     /// Asks the pages of the others.
     pub pages: PageClient,
+    /// Those of them that are known to be ours.
+    pub ours: digests::Ours,
     /// In milliseconds since 1970.
     pub started_ms: u64,
 }
@@ -446,6 +448,7 @@ fn service(
         https_port: settings.https.port,
         started_ms: now_ms(),
         pages: state.installer.pages.clone(),
+        ours: digests::Ours::default(),
         groups: state.groups,
         ids: UniqueIds::default(),
         settings,

@@ -177,7 +177,7 @@ impl Service {
     ) -> Result<(), OmError> {
         request.layout_version = Some(Box::new(LayoutVersion { version: LAYOUT_VERSION }));
         self.upgrade.check(request)?;
-        agreement::check_versions(self, request).await?;
+        agreement::check_members(self, request).await?;
         let caller = self.sender(request, user, principal);
         let wanted = self
             .look(|ns| command::prepare(request, ns, &caller))

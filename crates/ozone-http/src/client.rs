@@ -49,6 +49,14 @@ pub struct PageClient {
     login: Option<Arc<Login>>,
 }
 
+/// A daemon answers, but not with the page.
+#[derive(Debug, thiserror::Error)]
+#[error("{address} answers {status}")]
+pub(crate) struct NotShown {
+    address: String,
+    pub status: StatusCode,
+}
+
 impl std::fmt::Debug for PageClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "PageClient({})", self.scheme())
@@ -113,7 +121,8 @@ impl PageClient {
     /// As for [`Self::send`]; or it is not shown, or longer.
     pub async fn get(&self, address: &str, path: &str, bytes_max: usize) -> anyhow::Result<Bytes> {
         let answer = self.send(address, path, Request::default()).await?;
-        ensure!(answer.status() == StatusCode::OK, "{address} answers {}", answer.status());
+        let status = answer.status();
+        ensure!(status == StatusCode::OK, NotShown { address: address.to_owned(), status });
         let body = Limited::new(answer.into_body(), bytes_max).collect().await;
         Ok(body.map_err(|error| anyhow!(error))?.to_bytes())
     }

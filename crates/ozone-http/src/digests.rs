@@ -4,15 +4,19 @@
 
 use std::collections::HashSet;
 use std::fs::File;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
 use axum::routing::get;
+use http::StatusCode;
 use ozone_db::digest::{self, Digests, judge};
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::PageClient;
+use crate::client::NotShown;
 
 const PATH: &str = "/digests";
 /// Between two comparisons. It costs a small message for each member.
@@ -28,6 +32,28 @@ pub struct Other {
     pub name: String,
     /// Host and port of its pages.
     pub address: String,
+}
+
+/// The members that showed sums when they last answered: they are not of Java Ozone, although they may not run now.
+#[derive(Clone, Default, Debug)]
+pub struct Ours(Arc<Mutex<HashSet<String>>>);
+
+impl Ours {
+    /// Whether it is one of them.
+    pub fn has(&self, other: &Other) -> bool {
+        self.0.lock().contains(&other.name)
+    }
+
+    async fn ask(&self, client: &PageClient, other: &Other) -> anyhow::Result<Digests> {
+        let answer = ask(client, other).await;
+        let refusal = answer.as_ref().err().and_then(|error| error.downcast_ref::<NotShown>());
+        if answer.is_ok() {
+            self.0.lock().insert(other.name.clone());
+        } else if refusal.is_some_and(|refusal| refusal.status == StatusCode::NOT_FOUND) {
+            self.0.lock().remove(&other.name);
+        }
+        answer
+    }
 }
 
 /// Has this process know which program it is; see [`ozone_db::digest`]. Where its file cannot be read, it compares
@@ -50,8 +76,13 @@ pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Router
 
 /// Compares again and again, and names each difference in the log. Ends, with the reason, when a majority of the
 /// ring agrees on other rows than this member has: it must not serve them.
-pub async fn outvoted(client: PageClient, own: impl Fn() -> Digests, others: Vec<Other>) -> String {
-    let mut comparison = Comparison::new(client, others);
+pub async fn outvoted(
+    client: PageClient,
+    own: impl Fn() -> Digests,
+    others: Vec<Other>,
+    ours: Ours,
+) -> String {
+    let mut comparison = Comparison::new(client, others, ours);
     loop {
         sleep(INTERVAL).await;
         if let Some(reason) = comparison.compare(&own).await {
@@ -61,10 +92,10 @@ pub async fn outvoted(client: PageClient, own: impl Fn() -> Digests, others: Vec
 }
 
 /// Those that show no sums: they are of Java Ozone, or do not run.
-pub async fn silent(client: &PageClient, others: Vec<Other>) -> Vec<String> {
+pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &Ours) -> Vec<String> {
     let mut silent = Vec::new();
     for other in &others {
-        if ask(client, other).await.is_err() {
+        if ours.ask(client, other).await.is_err() {
             silent.push(other.name.clone());
         }
     }
@@ -75,20 +106,21 @@ pub async fn silent(client: &PageClient, others: Vec<Other>) -> Vec<String> {
 pub(crate) struct Comparison {
     client: PageClient,
     others: Vec<Other>,
+    ours: Ours,
     /// Differences that are in the log: with whom, and since when.
     named: HashSet<(String, u64)>,
 }
 
 impl Comparison {
-    pub(crate) fn new(client: PageClient, others: Vec<Other>) -> Self {
-        Self { client, others, named: HashSet::new() }
+    pub(crate) fn new(client: PageClient, others: Vec<Other>, ours: Ours) -> Self {
+        Self { client, others, ours, named: HashSet::new() }
     }
 
     /// Says what differs, if this member is outvoted.
     pub(crate) async fn compare(&mut self, own: impl Fn() -> Digests) -> Option<String> {
         let (mut names, mut digests) = (Vec::new(), Vec::new());
         for other in &self.others {
-            match ask(&self.client, other).await {
+            match self.ours.ask(&self.client, other).await {
                 Ok(answer) => {
                     names.push(&other.name);
                     digests.push(answer);

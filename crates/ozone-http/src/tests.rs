@@ -11,7 +11,7 @@ use ozone_db::digest::Digests;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::digests::{self, Comparison, Other};
+use crate::digests::{self, Comparison, Other, Ours};
 use crate::{Bean, Daemon, HttpKeys, HttpServer, HttpSettings, PageClient, Ports};
 
 /// Those of an Ozone Manager, without guard.
@@ -193,7 +193,8 @@ async fn only_who_holds_other_rows_than_the_majority_is_outvoted() {
         servers.push(HttpServer::serve(ports, &settings, daemon, page));
     }
     let conf = Configuration::default();
-    let mut comparison = Comparison::new(PageClient::read(&conf, None).unwrap(), others);
+    let mut comparison =
+        Comparison::new(PageClient::read(&conf, None).unwrap(), others, Ours::default());
     assert_eq!(comparison.compare(|| digests_of(b"right")).await, None);
     let reason = comparison.compare(|| digests_of(b"wrong")).await.unwrap();
     assert!(reason.contains("keyTable differ from those of om1"), "{reason}");
@@ -201,4 +202,24 @@ async fn only_who_holds_other_rows_than_the_majority_is_outvoted() {
     // Nobody can tell who is wrong while one is away.
     servers.remove(0).shutdown().await;
     assert_eq!(comparison.compare(|| digests_of(b"wrong")).await, None);
+}
+
+#[tokio::test]
+async fn a_member_counts_as_ours_until_another_program_answers_in_its_place() {
+    let (client, ours) =
+        (PageClient::read(&Configuration::default(), None).unwrap(), Ours::default());
+    for (page, is_ours) in
+        [(digests::page(|| digests_of(b"right")), true), (axum::Router::new(), false)]
+    {
+        let (daemon, settings) = daemon(&[("ozone.om.http-address", "127.0.0.1:0")]);
+        let ports = Ports::open(&settings).await.unwrap();
+        let address = ports.plain_address().unwrap().to_string();
+        let other = Other { name: "om1".to_owned(), address };
+        let server = HttpServer::serve(ports, &settings, daemon, page);
+        assert_eq!(digests::silent(&client, vec![other.clone()], &ours).await.is_empty(), is_ours);
+        assert_eq!(ours.has(&other), is_ours);
+        server.shutdown().await;
+        assert_eq!(digests::silent(&client, vec![other.clone()], &ours).await, ["om1"]);
+        assert_eq!(ours.has(&other), is_ours, "that it is down says nothing");
+    }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use om_core::OmError;
+use om_core::versions::Versioning;
 use om_proto::{OmRequest, Status};
 use ozone_daemon::outvoted;
 use ozone_http::digests::{self, Other};
@@ -35,23 +36,39 @@ fn is_about_versions(request: &OmRequest) -> bool {
     given.any(|pair| names.contains(&pair.key.as_str()))
 }
 
-/// Refuses to have a bucket keep versions for the first time while a member may not know how: it would give up what the
-/// others keep.
+/// Whether a request is one that only we know, for a bucket that is no proof yet that all members do.
+fn is_unproven(service: &Service, request: &OmRequest) -> bool {
+    let deleted = request.delete_versions_request.as_ref();
+    let deleted = deleted.map(|body| (&body.volume_name, &body.bucket_name));
+    let changed = request.set_key_properties_request.as_ref();
+    let changed = changed.map(|body| (&body.key_args.volume_name, &body.key_args.bucket_name));
+    [deleted, changed].into_iter().flatten().any(|(volume, bucket)| {
+        let found = service.look(|ns| ns.resolve(volume, bucket));
+        found.is_ok_and(|bucket| bucket.versioning == Versioning::Off)
+    })
+}
+
+/// Refuses what a member may not know how to do. One of Java Ozone would give up the versions that the others keep, and it ends at
+/// an entry of the log that it cannot read, at each start again.
 ///
 /// # Errors
 /// `NOT_SUPPORTED_OPERATION`.
-pub(crate) async fn check_versions(service: &Service, request: &OmRequest) -> Result<(), OmError> {
+pub(crate) async fn check_members(service: &Service, request: &OmRequest) -> Result<(), OmError> {
     // A Java member would take an encrypted secret for the secret itself.
     let is_sealed = service.settings.rules.vault.is_some() && crate::vault::has_secret(request);
-    if !is_about_versions(request) && !is_sealed {
+    let is_lasting = is_about_versions(request) || is_sealed;
+    if !is_lasting && !is_unproven(service, request) {
         return Ok(());
     }
-    let silent = Box::pin(digests::silent(&service.pages, others(service))).await;
+    let mut doubtful = others(service);
+    // What is done every day goes on while a member is down.
+    doubtful.retain(|other| is_lasting || !service.ours.has(other));
+    let silent = Box::pin(digests::silent(&service.pages, doubtful, &service.ours)).await;
     if silent.is_empty() {
         return Ok(());
     }
     let message = format!(
-        "versions, lifecycle rules, encrypted secrets and policies of users can be kept once all Ozone Managers run and know how to; {} does not answer, or is of Java Ozone",
+        "versions, ACLs of objects, lifecycle rules, encrypted secrets and policies of users can be kept once all Ozone Managers run and know how to; {} does not answer, or is of Java Ozone",
         silent.join(", ")
     );
     Err(OmError::new(Status::NotSupportedOperation, message))
@@ -64,7 +81,7 @@ pub(crate) async fn watch(service: Arc<Service>, stop: CancellationToken) {
         return;
     }
     let own = || service.tables.get().digests();
-    let compared = digests::outvoted(service.pages.clone(), own, others);
+    let compared = digests::outvoted(service.pages.clone(), own, others, service.ours.clone());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     let noted = outvoted::note(&service.settings.directory, &reason);
     tracing::error!(

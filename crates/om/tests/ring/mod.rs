@@ -241,6 +241,49 @@ async fn three_go_on_when_their_leader_stops_and_hold_the_same_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_that_only_we_know_stay_out_of_the_log_until_every_member_was_seen_to_be_ours() {
+    let mut ring = Ring::of(3, &[]).await;
+    for node in 0..3 {
+        ring.start(node).await;
+    }
+    ring.ok(create_volume("vol")).await;
+    ring.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
+    ring.put("key").await;
+    for node in 0..3 {
+        ring.await_key(node, "key").await;
+    }
+    for node in 0..3 {
+        ring.stop(node).await;
+    }
+    let (volume_name, bucket_name) = ("vol".to_owned(), "buck".to_owned());
+    let delete = om_proto::DeleteVersionsRequest { volume_name, bucket_name, ..Default::default() };
+    let change = om_proto::SetKeyPropertiesRequest { key_args: args("key"), ..Default::default() };
+    let own = [
+        OmRequest { delete_versions_request: Some(Box::new(delete)), ..kind(Type::DeleteVersions) },
+        OmRequest {
+            set_key_properties_request: Some(Box::new(change)),
+            ..kind(Type::SetKeyProperties)
+        },
+    ];
+
+    ring.start(0).await;
+    ring.start(1).await;
+    let leader = ring.put("key").await;
+    for request in &own {
+        let refused = ring.ask(leader, request).await.unwrap();
+        assert_eq!(refused.status(), Status::NotSupportedOperation);
+        assert!(refused.message().contains("om3 does not answer"), "{}", refused.message());
+    }
+
+    ring.start(2).await;
+    assert_eq!(ring.ok(own[0].clone()).await.0, leader);
+    ring.stop(2).await;
+    for request in own {
+        ring.ok(request).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_that_the_log_does_not_reach_any_more_takes_over_the_state_of_the_leader() {
     let settings = [
         ("ozone.om.ratis.snapshot.auto.trigger.threshold", "20"),

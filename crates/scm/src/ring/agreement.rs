@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ozone_daemon::outvoted;
 use ozone_http::PageClient;
-use ozone_http::digests::{self, Other};
+use ozone_http::digests::{self, Other, Ours};
 use tokio_util::sync::CancellationToken;
 
 use super::Member;
@@ -29,7 +29,7 @@ pub async fn watch(
     if others.is_empty() {
         return;
     }
-    let compared = digests::outvoted(pages, || machine.digests(), others);
+    let compared = digests::outvoted(pages, || machine.digests(), others, Ours::default());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     if let Err(error) = outvoted::note(machine.directory(), &reason) {
         tracing::error!(%error, "a later start will not know that the rows differ");
