@@ -191,11 +191,11 @@ impl Core {
     }
 
     /// Open containers per owner: by the member with the fewest volumes
-    /// (`PipelineManagerImpl.openContainerLimit`). Pipelines that SCM adds under load get as many as the first ones have: so every
+    /// (`PipelineManagerImpl.openContainerLimit`). The first pipelines leave room for those that SCM adds under load: so every
     /// container takes as much as any other, and disks with equally many are equally busy.
     fn open_container_limit(&self, pipeline: PipelineId) -> u64 {
         let Some(record) = self.ledger.pipeline(pipeline) else { return 1 };
-        let limits = self.limits().at_first();
+        let limits = self.limits().at_most();
         let limit_of = |node: &crate::node::Node| {
             let volumes = node.healthy_volumes().max(1) as u64;
             let wanted = self.rules.containers_per_owner.max(1) * volumes;

@@ -90,9 +90,9 @@ impl Limits {
         }
     }
 
-    /// Before anything was observed.
-    pub fn at_first(self) -> Self {
-        Self { share: SHARE.0, ..self }
+    /// What they come to under load.
+    pub fn at_most(self) -> Self {
+        Self { share: SHARE.1, ..self }
     }
 
     /// The one that holds for every datanode, if there is one.
@@ -367,7 +367,7 @@ mod tests {
             world.allocate(100);
         }
         for id in world.pipelines(THREE, PipelineState::Open) {
-            assert_eq!(world.core.ledger.open_containers(id).count(), 10);
+            assert_eq!(world.core.ledger.open_containers(id).count(), 5);
         }
     }
 
