@@ -20,7 +20,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::pack::Place;
 use crate::rows::{Database, Rows, decode};
 use crate::tables::{self, BLOCK_DATA, FINALIZE_BLOCKS, LAST_CHUNK_INFO};
-use crate::{ChunkLayout, Code, Container, ContainerStore, Schema, StoreError};
+use crate::{ChunkLayout, Code, Container, ContainerStore, Schema, StoreError, is_shared};
 
 /// Blocks in one answer at most (`OZONE_SCM_CONTAINER_LIST_MAX_COUNT` times ten).
 const LIST_BLOCKS_MAX: usize = 10_000;
@@ -63,6 +63,8 @@ struct PutBatch<'a> {
     /// Blocks that are new in this batch.
     fresh: FxHashSet<(ContainerId, i64)>,
     effects: FxHashMap<ContainerId, Effect>,
+    /// Containers of which a put failed here alone: a later one would raise the BCSID past the gap.
+    failed: FxHashMap<ContainerId, StoreError>,
 }
 
 /// What a batch changes in a container's counters.
@@ -139,7 +141,13 @@ impl ContainerStore {
                 commit(&mut batch, &mut results, batch_begins);
                 batch_begins = results.len();
             }
-            results.push((at, place.and_then(|place| batch.add(&container, put, place))));
+            let result = place.and_then(|place| batch.add(&container, put, place));
+            if let Err(error) = &result
+                && !is_shared(error.code)
+            {
+                batch.failed.insert(container.id(), error.clone());
+            }
+            results.push((at, result));
         }
         commit(&mut batch, &mut results, batch_begins);
         results
@@ -305,7 +313,9 @@ fn commit(
     results: &mut [(usize, Result<CommittedBlock, StoreError>)],
     batch_begins: usize,
 ) {
+    let touched: Vec<ContainerId> = batch.effects.keys().copied().collect();
     let Err(error) = batch.write() else { return };
+    batch.failed.extend(touched.into_iter().map(|id| (id, error.clone())));
     for (_, result) in results.iter_mut().skip(batch_begins) {
         if result.is_ok() {
             *result = Err(error.clone());
@@ -321,6 +331,7 @@ impl<'a> PutBatch<'a> {
             batch: Batch::default(),
             fresh: FxHashSet::default(),
             effects: FxHashMap::default(),
+            failed: FxHashMap::default(),
         }
     }
 
@@ -331,6 +342,9 @@ impl<'a> PutBatch<'a> {
         fresh: Option<Place>,
     ) -> Result<CommittedBlock, StoreError> {
         container.check_writable()?;
+        if let Some(error) = self.failed.get(&container.id()) {
+            return Err(error.clone());
+        }
         let PutBlock { mut data, eof, index } = put;
         let local_id = data.block_id.local_id;
         check_block(container, &data)?;

@@ -53,3 +53,24 @@ impl From<DbError> for StoreError {
         Self::new(code, error.to_string())
     }
 }
+
+/// Results that come out the same on every replica, or that the next append repairs
+/// (`ContainerStateMachine`: they are answers, not failures).
+pub fn is_shared(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Success
+            | Code::ContainerNotOpen
+            | Code::ClosedContainerIo
+            | Code::ChunkFileInconsistency
+            | Code::ContainerNotFound
+            | Code::ContainerExists
+            | Code::MalformedRequest
+            | Code::UnsupportedRequest
+            | Code::BlockAlreadyFinalized
+            | Code::DeleteOnOpenContainer
+            | Code::DeleteOnNonEmptyContainer
+            | Code::NoSuchBlock
+            | Code::InvalidContainerState
+    )
+}

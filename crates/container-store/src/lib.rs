@@ -58,7 +58,7 @@ pub use container::Container;
 pub use create::NewContainer;
 pub use delete::{DeleteOutcome, DeletionRound};
 pub use disk::DiskThreads;
-pub use error::{Code, StoreError};
+pub use error::{Code, StoreError, is_shared};
 pub use pack::PACKED_BYTES_MAX;
 pub use schema::Schema;
 pub use settings::{OpenDatabase, StoreSettings, VolumeSettings};

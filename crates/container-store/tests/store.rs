@@ -241,16 +241,16 @@ fn puts_that_do_not_add_up_are_refused_one_by_one() {
     let no_file = block(2, vec![write.info.clone()]);
     let longer = block(1, vec![write.info.clone(), chunk(1, 5, b"never written").info]);
     let good = block(1, vec![write.info]);
-    let puts = [wrong_size, twice, elsewhere, no_file, longer, good];
-    let puts = puts.into_iter().zip(1..).map(|(b, at)| (container.clone(), put(b, at))).collect();
-    let codes: Vec<_> =
-        store.put_blocks(puts).into_iter().map(|result| result.map_err(|e| e.code)).collect();
-    assert_eq!(codes[0], Err(Code::MalformedRequest));
-    assert_eq!(codes[1], Err(Code::IoException));
-    assert_eq!(codes[2], Err(Code::MalformedRequest));
-    assert_eq!(codes[3], Err(Code::UnableToFindChunk));
-    assert_eq!(codes[4], Err(Code::UnableToFindChunk));
-    assert!(codes[5].is_ok());
+    let outcomes = |blocks: Vec<_>| -> Vec<_> {
+        let puts = blocks.into_iter().zip(1..).map(|(b, at)| (container.clone(), put(b, at)));
+        let results = store.put_blocks(puts.collect()).into_iter();
+        results.map(|result| result.map(drop).map_err(|error| error.code)).collect()
+    };
+    assert_eq!(outcomes(vec![twice]), [Err(Code::IoException)]);
+    assert_eq!(outcomes(vec![no_file]), [Err(Code::UnableToFindChunk)]);
+    assert_eq!(outcomes(vec![longer]), [Err(Code::UnableToFindChunk)]);
+    let malformed = Err(Code::MalformedRequest);
+    assert_eq!(outcomes(vec![wrong_size, elsewhere, good]), [malformed, malformed, Ok(())]);
 }
 
 #[test]

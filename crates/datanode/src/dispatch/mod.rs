@@ -13,6 +13,7 @@ mod examine;
 pub mod read;
 pub mod reply;
 pub mod stream;
+mod tombstones;
 pub mod write;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use crate::heartbeat::Outbox;
 use crate::metrics::{self, CommandMetrics};
 use crate::security::Security;
 use reply::Handled;
+use tombstones::Tombstones;
 use write::{Origin, leaves_container_sound};
 
 /// Longest sleep of an echo.
@@ -44,6 +46,8 @@ pub struct Dispatcher {
     pub store: Arc<ContainerStore>,
     /// Commands by type.
     pub metrics: CommandMetrics,
+    /// Replicas that their pipelines must not make again.
+    pub(crate) tombstones: Tombstones,
     outbox: Arc<Outbox>,
     close_threshold: f64,
     /// Who did what, if wanted.
@@ -59,7 +63,8 @@ impl Dispatcher {
     pub fn new(store: Arc<ContainerStore>, outbox: Arc<Outbox>, close_threshold: f64) -> Self {
         let metrics = CommandMetrics::default();
         let (audit, security, examined) = (None, None, Mutex::default());
-        Self { store, metrics, outbox, close_threshold, audit, security, examined }
+        let tombstones = Tombstones::default();
+        Self { store, metrics, tombstones, outbox, close_threshold, audit, security, examined }
     }
 
     /// Notes commands in a log from now on.
@@ -162,6 +167,9 @@ impl Dispatcher {
             }
             return result;
         }
+        if kind == Type::DeleteContainer {
+            self.tombstones.set(container)?;
+        }
         let result = write::run(&self.store, container, kind, request, origin);
         self.metrics.done(kind, begun.elapsed(), metrics::bytes_of(request), result.is_err());
         if let Err(error) = &result {
@@ -208,6 +216,14 @@ impl Dispatcher {
         })
     }
 
+    /// As [`Self::locate`], for a chunk whose bytes were written when its entry was appended.
+    ///
+    /// # Errors
+    /// Those of [`Self::locate`]; `CONTAINER_MISSING` for one that is not here any more.
+    pub fn locate_for_written(&self, request: &Request) -> Result<Arc<Container>, StoreError> {
+        self.find_or_reserve(Type::WriteChunk, request, || Err(lost(container_id(request)?)))
+    }
+
     fn find_or_reserve(
         &self,
         kind: Type,
@@ -217,11 +233,11 @@ impl Dispatcher {
         let id = container_id(request)?;
         let is_write = !is_read(kind, request);
         let found = self.store.get(id);
-        if is_write && found.is_none() && self.store.is_missing(id) && !is_recovery(request) {
-            return Err(StoreError::new(
-                Code::ContainerMissing,
-                format!("ContainerID {id} has been lost and cannot be recreated on this DataNode"),
-            ));
+        if is_write && found.is_none() && !is_recovery(request) {
+            self.tombstones.check(request.pipeline_id(), id)?;
+            if self.store.is_missing(id) {
+                return Err(lost(id));
+            }
         }
         let container = match (found, kind) {
             (Some(container), Type::CreateContainer) if container.is_on_disk() => {
@@ -385,6 +401,13 @@ fn new_container(kind: Type, request: &Request) -> Result<Option<NewContainer>, 
         }
         _ => Ok(None),
     }
+}
+
+fn lost(id: ContainerId) -> StoreError {
+    StoreError::new(
+        Code::ContainerMissing,
+        format!("ContainerID {id} has been lost and cannot be recreated on this DataNode"),
+    )
 }
 
 fn is_recovery(request: &Request) -> bool {

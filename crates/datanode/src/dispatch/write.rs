@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use container_store::{
-    ChunkWrite, Code, CommittedBlock, Container, ContainerStore, PutBlock, StoreError,
+    ChunkWrite, Code, CommittedBlock, Container, ContainerStore, PutBlock, ReplicaState, StoreError,
 };
 use hdds_proto::datanode::{
-    CloseContainerResponseProto, ContainerCommandRequestProto as Request,
+    ChunkInfo, CloseContainerResponseProto, ContainerCommandRequestProto as Request,
     CreateContainerResponseProto, DeleteContainerResponseProto, FinalizeBlockResponseProto,
     KeyValue, PutBlockRequestProto, PutBlockResponseProto, PutSmallFileResponseProto, Type,
     UpdateContainerResponseProto, WriteChunkRequestProto, WriteChunkResponseProto,
@@ -79,6 +79,10 @@ pub fn run(
         }
         Type::CloseContainer => {
             need(&request.close_container, "CloseContainer")?;
+            if origin != Origin::Direct && container.state() == ReplicaState::QuasiClosed {
+                // It has refused the blocks that came since; SCM closes it if there were none.
+                container.check_writable()?;
+            }
             store.mark_closing(container)?;
             store.close_container(container)?;
             response.close_container = Some(Box::new(CloseContainerResponseProto::default()));
@@ -159,11 +163,13 @@ pub fn small_block(
 
 /// The chunk of a WriteChunk.
 pub fn to_chunk(write: &WriteChunkRequestProto, data: Bytes) -> Result<ChunkWrite, StoreError> {
-    let info = write
-        .chunk_data
-        .clone()
-        .ok_or_else(|| StoreError::malformed("Malformed WriteChunk request. No chunkData."))?;
-    Ok(ChunkWrite { local_id: write.block_id.local_id, info, data })
+    Ok(ChunkWrite { local_id: write.block_id.local_id, info: chunk_info(write)?.clone(), data })
+}
+
+/// What a WriteChunk says of its chunk.
+pub fn chunk_info(write: &WriteChunkRequestProto) -> Result<&ChunkInfo, StoreError> {
+    let info = write.chunk_data.as_ref();
+    info.ok_or_else(|| StoreError::malformed("Malformed WriteChunk request. No chunkData."))
 }
 
 /// A PutBlock; `eof` where the message does not say.

@@ -432,6 +432,7 @@ async fn delete_container(
         if !node.is_in_time(id, deadline) || !node.leadership.counts(term) {
             return Ok(());
         }
+        services.dispatcher.tombstones.set(container)?;
         services.store.delete_container(container, force)
     })
     .await;

@@ -8,6 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use container_store::{
     Code, CommittedBlock, Container, PACKED_BYTES_MAX, PutBlock, ReplicaState, StoreError,
+    is_shared,
 };
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use hadoop_rpc::trace;
@@ -24,6 +25,7 @@ use multiraft::{
 use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::StateMachineLogEntryProto;
+use rustc_hash::FxHashSet;
 
 use super::small::{Outline, is_small_block};
 use super::{io, message, not_open, refused, snapshot};
@@ -40,6 +42,8 @@ pub struct ContainerStateMachine {
     durable: Mutex<Option<TermIndex>>,
     applied: Mutex<Option<TermIndex>>,
     sound: AtomicBool,
+    /// Containers of which an entry could not be applied. The next start tries it again, if they have not gone past it.
+    behind: Mutex<FxHashSet<i64>>,
 }
 
 /// Replies of a batch: those that wait for the database write know where they belong.
@@ -84,6 +88,7 @@ impl ContainerStateMachine {
             durable: Mutex::new(durable),
             applied: Mutex::new(durable),
             sound: AtomicBool::new(true),
+            behind: Mutex::default(),
         }
     }
 
@@ -95,7 +100,12 @@ impl ContainerStateMachine {
         let id = dispatch::container_id(request).map_err(|error| refused(&error))?;
         let store = &self.dispatcher.store;
         let Some(container) = store.get(id) else {
-            return self.dispatcher.admit(kind, request).map(drop).map_err(|error| refused(&error));
+            return self.dispatcher.admit(kind, request).map(drop).map_err(|error| {
+                match error.code {
+                    Code::ClosedContainerIo => not_open(error.message),
+                    _ => refused(&error),
+                }
+            });
         };
         let state = container.state();
         let open = matches!(state, ReplicaState::Open | ReplicaState::Recovering);
@@ -139,7 +149,7 @@ impl ContainerStateMachine {
         bulk: Bytes,
         replies: &mut Replies,
     ) {
-        match self.step(index, &mut request, bulk) {
+        match self.check_not_behind(&request).and_then(|()| self.step(index, &mut request, bulk)) {
             Ok(Step::Put(kind, container, put)) => {
                 replies.puts.push(Waiting { at, kind, request, container, put });
             }
@@ -150,7 +160,10 @@ impl ContainerStateMachine {
             }
             Ok(Step::Alone) => {
                 self.commit(replies);
-                let response = self.dispatcher.apply(&request, index);
+                let response = match self.check_not_behind(&request) {
+                    Ok(()) => self.dispatcher.apply(&request, index),
+                    Err(error) => reply::refusal(&request, &error),
+                };
                 replies.set(at, self.judge(&request, response));
             }
             Err(error) => {
@@ -158,6 +171,15 @@ impl ContainerStateMachine {
                 replies.set(at, self.judge(&request, response));
             }
         }
+    }
+
+    fn check_not_behind(&self, request: &Request) -> Result<(), StoreError> {
+        let id = request.container_id;
+        if self.sound.load(Ordering::Acquire) || !self.behind.lock().contains(&id) {
+            return Ok(());
+        }
+        let message = format!("container {id} lacks an earlier entry of the log here");
+        Err(StoreError::new(Code::ContainerUnhealthy, message))
     }
 
     /// Takes the put out of a command; what is left of it is enough for the reply.
@@ -186,10 +208,9 @@ impl ContainerStateMachine {
                 };
             }
             Type::WriteChunk => {
-                let id = dispatch::container_id(request)?;
-                // Its bytes were written when the entry was appended: a container that is not here
-                // was removed since, and must not come back.
-                self.dispatcher.store.require(id)?.check_writable()?;
+                // One that was malformed when it was appended has made no container.
+                write::chunk_info(dispatch::need(&request.write_chunk, "WriteChunk")?)?;
+                self.dispatcher.locate_for_written(request)?.check_writable()?;
                 match request.write_chunk.as_mut().map(|chunk| chunk.block.take()) {
                     Some(None) => return Ok(Step::Written),
                     Some(put) => (put, false),
@@ -240,6 +261,7 @@ impl ContainerStateMachine {
         if is_shared(code) {
             return Ok(Bytes::from(response.encode_to_vec()));
         }
+        self.behind.lock().insert(request.container_id);
         let text = response.message.unwrap_or_default();
         self.fail(format!(
             "container {} command {}: {}: {text}",
@@ -483,26 +505,4 @@ fn committed(kind: Type, request: &Request, block: CommittedBlock) -> Response {
         _ => response.put_block = Some(Box::new(write::put_block(block))),
     }
     response
-}
-
-/// Results that come out the same on every replica, or that the next append repairs
-/// (`ContainerStateMachine`: they are answers, not failures).
-pub(super) fn is_shared(code: Code) -> bool {
-    matches!(
-        code,
-        Code::Success
-            | Code::ContainerNotOpen
-            | Code::ClosedContainerIo
-            | Code::ChunkFileInconsistency
-            | Code::ContainerNotFound
-            | Code::ContainerExists
-            | Code::ContainerAlreadyExists
-            | Code::MalformedRequest
-            | Code::UnsupportedRequest
-            | Code::BlockAlreadyFinalized
-            | Code::DeleteOnOpenContainer
-            | Code::DeleteOnNonEmptyContainer
-            | Code::NoSuchBlock
-            | Code::InvalidContainerState
-    )
 }

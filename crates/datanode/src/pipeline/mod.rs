@@ -8,8 +8,8 @@
 //! ```
 //! Applying again after a restart changes nothing: the block table knows the newest index of every
 //! container. An entry that cannot be applied leaves this replica in doubt: the container is marked
-//! unhealthy, no further snapshot is taken and SCM is asked to close the pipeline
-//! (`ContainerStateMachine`).
+//! unhealthy and takes no later entry, no further snapshot is taken and SCM is asked to close the pipeline
+//! (`ContainerStateMachine`). So a replica has every block up to its BCSID, which is all that SCM compares.
 
 mod machine;
 pub mod message;
@@ -93,6 +93,7 @@ impl StateMachines for Pipelines {
         group: GroupId,
         directory: &Path,
     ) -> Result<Arc<dyn StateMachine>, StateMachineError> {
+        self.dispatcher.tombstones.add_pipeline(group.to_string(), directory);
         let newest = snapshot::newest(directory);
         if let Some((_, map)) = &newest {
             self.validate(&map.container2_bcsid);
@@ -115,6 +116,7 @@ impl StateMachines for Pipelines {
     fn removed(&self, group: GroupId) {
         tracing::info!(pipeline = %group, "pipeline gone");
         self.outbox.report_pipelines_now();
+        self.dispatcher.tombstones.remove_pipeline(&group.to_string());
         let store = self.dispatcher.store.clone();
         for container in store.open_containers_of(&group.to_string()) {
             let store = store.clone();

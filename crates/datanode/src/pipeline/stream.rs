@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use async_trait::async_trait;
 use bytes::{Buf, Bytes};
-use container_store::{Container, ContainerStore, StoreError};
+use container_store::{Container, ContainerStore, StoreError, is_shared};
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_types::DatanodeId;
 use multiraft::GroupId;
@@ -94,7 +94,7 @@ impl BlockStream {
             let done = step(&dispatcher.store, &container);
             dispatcher.metrics.done(kind, begun.elapsed(), bytes, done.is_err());
             done.inspect_err(|error| {
-                if !super::machine::is_shared(error.code) {
+                if !is_shared(error.code) {
                     dispatcher.doubt(&container, error);
                 }
             })

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod commands;
+mod gaps;
 mod pipeline;
 mod streams;
 mod support;

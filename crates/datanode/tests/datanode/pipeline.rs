@@ -20,19 +20,21 @@ use crate::support::*;
 
 const GROUP: Uuid = Uuid::from_u128(0x1234);
 
-fn open(disks: &Disks, dn: &Arc<Dispatcher>) -> Arc<dyn StateMachine> {
+pub fn open(disks: &Disks, dn: &Arc<Dispatcher>) -> Arc<dyn StateMachine> {
     let pipelines = Pipelines::new(DatanodeId::random(), dn.clone(), disks.outbox.clone());
-    pipelines.open(GROUP, &disks.path().join("sm")).unwrap()
+    let directory = disks.path().join("sm");
+    std::fs::create_dir_all(&directory).unwrap();
+    pipelines.open(GROUP, &directory).unwrap()
 }
 
-fn close() -> Request {
+pub fn close() -> Request {
     let mut request = request(Type::CloseContainer);
     request.close_container = Some(Box::new(CloseContainerRequestProto {}));
     request
 }
 
 /// As a client sends it: bulk apart.
-fn to_message(mut request: Request) -> Bytes {
+pub fn to_message(mut request: Request) -> Bytes {
     let mut bulk = Bytes::new();
     if let Some(write) = &mut request.write_chunk {
         bulk = write.data.take().unwrap_or_default();
@@ -43,16 +45,20 @@ fn to_message(mut request: Request) -> Bytes {
     message::encode(&request, &bulk)
 }
 
-fn at(index: u64) -> TermIndex {
+pub fn at(index: u64) -> TermIndex {
     TermIndex { term: 1, index }
 }
 
-fn entry(log: &Bytes) -> StateMachineLogEntryProto {
+pub fn entry(log: &Bytes) -> StateMachineLogEntryProto {
     StateMachineLogEntryProto { log_data: log.clone(), ..Default::default() }
 }
 
 /// Proposes, appends and applies; keeps the log.
-async fn run(machine: &Arc<dyn StateMachine>, log: &mut Vec<Bytes>, request: Request) -> Response {
+pub async fn run(
+    machine: &Arc<dyn StateMachine>,
+    log: &mut Vec<Bytes>,
+    request: Request,
+) -> Response {
     let Transaction { log: data, bulk, context } =
         machine.prepare(to_message(request), None).unwrap();
     let index = log.len() as u64;
@@ -66,7 +72,7 @@ async fn run(machine: &Arc<dyn StateMachine>, log: &mut Vec<Bytes>, request: Req
     Response::decode(reply).unwrap()
 }
 
-fn replay(machine: &Arc<dyn StateMachine>, log: &[Bytes]) -> Vec<Code> {
+pub fn replay(machine: &Arc<dyn StateMachine>, log: &[Bytes]) -> Vec<Code> {
     let first = machine.durable().map_or(0, |at| at.index + 1);
     let entries = log.iter().zip(0..).skip(first as usize);
     let entries = entries

@@ -1,0 +1,140 @@
+//! A replica that says it is as far as an entry of its pipeline's log has every block up to there.
+
+use container_store::{Code, ReplicaState};
+use datanode::dispatch::Dispatcher;
+use hdds_proto::datanode::{
+    ContainerCommandRequestProto as Request, DeleteContainerRequestProto, Type,
+};
+use hdds_types::ContainerId;
+use multiraft::Committed;
+
+use crate::pipeline::{at, close, entry, open, replay, run, to_message};
+use crate::support::*;
+
+const ID: ContainerId = ContainerId(CONTAINER.unsigned_abs());
+
+/// Data, which are not in the log, and their commit.
+fn large_block(local_id: i64) -> Request {
+    let mut write = write_chunk(local_id, 0, b"large");
+    let commit = put(local_id, vec![chunk(local_id, 0, b"large")]);
+    write.write_chunk.as_mut().unwrap().block = Some(commit);
+    write
+}
+
+/// What a sound member has in its log after these requests.
+async fn log_of(requests: impl IntoIterator<Item = Request>) -> Vec<Committed> {
+    let disks = Disks::new();
+    let (machine, mut log) = (open(&disks, &disks.start()), Vec::new());
+    for request in requests {
+        run(&machine, &mut log, request).await;
+    }
+    let committed = |(data, index)| Committed { at: at(index), entry: entry(data), context: None };
+    log.iter().zip(1..).map(committed).collect()
+}
+
+async fn delete(dn: &std::sync::Arc<Dispatcher>) {
+    let mut delete = request(Type::DeleteContainer);
+    let forced = DeleteContainerRequestProto { force_delete: Some(true) };
+    delete.delete_container = Some(Box::new(forced));
+    assert_eq!(dn.serve(delete).await.result(), Code::Success);
+}
+
+fn reach(dn: &Dispatcher) -> Option<(ReplicaState, u64)> {
+    dn.store.get(ID).map(|container| (container.state(), container.bcsid()))
+}
+
+#[tokio::test]
+async fn a_deleted_replica_does_not_come_back_from_the_log() {
+    for takes_snapshot in [false, true] {
+        let (disks, mut log) = (Disks::new(), Vec::new());
+        {
+            let dn = disks.start();
+            let machine = open(&disks, &dn);
+            run(&machine, &mut log, large_block(1)).await;
+            if takes_snapshot {
+                machine.take_snapshot().unwrap();
+            }
+            run(&machine, &mut log, put_small_file(2, b"small")).await;
+            run(&machine, &mut log, close()).await;
+            delete(&dn).await;
+        }
+        let dn = disks.start();
+        replay(&open(&disks, &dn), &log);
+        assert_eq!(reach(&dn), None);
+        assert_eq!(disks.mail().pipeline_actions, [], "the pipeline goes on");
+    }
+}
+
+#[tokio::test]
+async fn a_late_writer_does_not_make_a_deleted_replica_anew_on_the_leader() {
+    let (disks, mut log) = (Disks::new(), Vec::new());
+    let dn = disks.start();
+    let machine = open(&disks, &dn);
+    run(&machine, &mut log, large_block(1)).await;
+    run(&machine, &mut log, close()).await;
+    delete(&dn).await;
+    let refused = machine.prepare(to_message(large_block(2)), None).err().expect("a refusal");
+    assert!(refused.class.ends_with("ContainerNotOpenException"), "{}", refused.class);
+    assert_eq!(reach(&dn), None);
+}
+
+#[tokio::test]
+async fn a_replica_that_vanished_with_its_data_is_not_made_of_the_later_blocks() {
+    let log = log_of([large_block(1), put_small_file(2, b"small"), close()]).await;
+    let disks = Disks::new();
+    let dn = disks.start();
+    open(&disks, &dn).apply(log);
+    assert_eq!(reach(&dn), None);
+    assert_eq!(disks.mail().pipeline_actions.len(), 1);
+}
+
+#[tokio::test]
+async fn a_replica_that_could_not_take_a_block_takes_no_later_one_until_the_log_is_applied_again() {
+    let requests = || [put_small_file(1, b"first"), put_small_file(2, b"second"), close()];
+    let disks = Disks::new();
+    {
+        let dn = disks.start();
+        let machine = open(&disks, &dn);
+        let mut log = log_of(requests()).await;
+        let later = log.split_off(1);
+        let dir = dn.store.volumes()[0].container_dir(ID);
+        std::fs::create_dir_all(dir.parent().unwrap()).unwrap();
+        std::fs::write(&dir, "in the way").unwrap();
+        machine.apply(log);
+        std::fs::remove_file(dir).unwrap();
+        machine.apply(later);
+        assert_eq!(reach(&dn), None);
+    }
+    let dn = disks.start();
+    open(&disks, &dn).apply(log_of(requests()).await);
+    assert_eq!(reach(&dn), Some((ReplicaState::Closed, 2)));
+    assert_eq!(dn.serve(get_block(1, 1)).await.result(), Code::Success);
+}
+
+#[tokio::test]
+async fn no_block_is_committed_behind_one_that_failed_in_the_same_batch() {
+    let (disks, mut written) = (Disks::new(), Vec::new());
+    let dn = disks.start();
+    let machine = open(&disks, &dn);
+    let commit = |local_id| put_block(local_id, vec![chunk(local_id, 0, b"data")]);
+    run(&machine, &mut written, write_chunk(2, 0, b"data")).await;
+    let log =
+        log_of([write_chunk(1, 0, b"data"), write_chunk(2, 0, b"data"), commit(1), commit(2)]);
+    // The data of the first block are not here.
+    machine.apply(log.await.split_off(2));
+    assert_eq!(reach(&dn), Some((ReplicaState::Unhealthy, 0)));
+}
+
+#[tokio::test]
+async fn a_replica_that_closed_by_itself_is_not_closed_for_good_by_the_log_that_it_missed() {
+    let mut log =
+        log_of([put_small_file(1, b"first"), put_small_file(2, b"second"), close()]).await;
+    let disks = Disks::new();
+    let dn = disks.start();
+    let machine = open(&disks, &dn);
+    let later = log.split_off(1);
+    machine.apply(log);
+    dn.store.quasi_close(&dn.store.get(ID).unwrap()).unwrap();
+    machine.apply(later);
+    assert_eq!(reach(&dn), Some((ReplicaState::QuasiClosed, 1)));
+}
