@@ -186,7 +186,7 @@ impl Run {
     }
 
     /// Reads every key from each of its datanodes alone. A replica that is not there is counted; one with wrong bytes is a
-    /// violation.
+    /// violation, and so is one that lacks the block although its BCSID says otherwise.
     pub async fn verify_replicas(&self) -> Value {
         let (mut good, mut failed) = (0_u64, BTreeMap::<String, (u64, String)>::new());
         for space in &self.spaces {
@@ -207,9 +207,12 @@ impl Run {
                                 self.violation(space, &name, "wrong replica", detail, &pieces);
                             }
                         },
+                        Err(error) if error.contains("NO_SUCH_BLOCK") => {
+                            self.violation(space, &name, "replica with a gap", error, &[]);
+                        }
                         Err(error) => {
                             let kind: String =
-                                error.chars().filter(|c| !c.is_ascii_digit()).take(90).collect();
+                                error.chars().filter(|c| !c.is_ascii_digit()).take(120).collect();
                             failed.entry(kind).or_insert((0, format!("{name}: {error}"))).0 += 1;
                         }
                     }
