@@ -1,4 +1,4 @@
-//! A leader that cannot do its work, although its log is sound, hands the group to a member that may.
+//! A leader hands the group to another member: when an operator asks, or when it cannot do its work although its log is sound.
 
 use std::time::Duration;
 
@@ -10,10 +10,27 @@ use crate::{GroupId, MultiRaft, PeerId, Role};
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long another member may take to take over.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same when an operator waits for it.
+const ASKED_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two attempts, at first and at most: where no member is better off, leadership comes to rest.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 impl MultiRaft {
+    /// Lets the voter of this name lead; any other if it is empty.
+    ///
+    /// # Errors
+    /// Why not, for an operator.
+    pub async fn hand_over(&self, id: GroupId, to: &str) -> Result<(), String> {
+        let chosen = if to.is_empty() {
+            self.successor(id, 0).ok_or("Cannot find a new leader to transfer leadership.")?
+        } else {
+            let named = self.voters(id).into_iter().find(|voter| *voter == PeerId::from(to));
+            named.ok_or_else(|| format!("{to} is no voting member of the ring"))?
+        };
+        let done = self.transfer_leadership(id, Some(chosen), ASKED_TIMEOUT).await;
+        done.map_err(|error| error.to_string())
+    }
+
     /// Hands leadership on whenever this member has it while `is_unfit` holds. Never ends.
     pub async fn give_way_while(&self, id: GroupId, is_unfit: impl Fn() -> bool) {
         let (mut attempts, mut pause) = (0, PAUSE.0);
@@ -38,11 +55,15 @@ impl MultiRaft {
         let info = self.info(id)?;
         let leads = matches!(info.leadership.role, Role::Leader { .. });
         let own = info.leadership.leader.filter(|_| leads)?;
-        let voters = info.peers.iter().filter(|peer| peer.startup_role() != RaftPeerRole::Listener);
-        let mut others: Vec<_> =
-            voters.map(|peer| PeerId::from(&*String::from_utf8_lossy(&peer.id))).collect();
+        let mut others = self.voters(id);
         others.retain(|other| *other != own);
         others.sort_by_key(|other| (other.0 < own.0, other.0.clone()));
         others.get(attempts.checked_rem(others.len())?).cloned()
+    }
+
+    fn voters(&self, id: GroupId) -> Vec<PeerId> {
+        let peers = self.info(id).into_iter().flat_map(|info| info.peers);
+        let voters = peers.filter(|peer| peer.startup_role() != RaftPeerRole::Listener);
+        voters.map(|peer| PeerId::from(&*String::from_utf8_lossy(&peer.id))).collect()
     }
 }

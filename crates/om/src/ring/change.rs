@@ -9,7 +9,6 @@ use bytes::Bytes;
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hadoop_rpc::server::RpcError;
 use hdds_client::addresses::HostPort;
-use multiraft::{PeerId, RaftError};
 use om_core::OmError;
 use om_proto::{
     BootstrapOmRequest, BootstrapOmResponse, DecommissionOmRequest, DecommissionOmResponse,
@@ -24,8 +23,6 @@ use super::{Member, members};
 use crate::admin::{ADMIN, INTER_SERVICE};
 use crate::server::Service;
 
-/// How long leadership may take to change hands.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a new member looks for the leader.
 const JOIN_TRIES: u32 = 30;
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
@@ -116,24 +113,8 @@ impl Service {
     /// # Errors
     /// There is no such member, or it did not take over.
     pub(crate) async fn hand_over(&self, to: &str) -> Result<(), OmError> {
-        let refused = |message: String| OmError::new(Status::InternalError, message);
-        let (voters, _) = self.ring();
-        let mut others = voters.iter().filter(|peer| peer.id != self.settings.node.as_bytes());
-        let chosen = if to.is_empty() {
-            others.next()
-        } else {
-            voters.iter().find(|peer| peer.id == to.as_bytes())
-        };
-        let Some(chosen) = chosen else {
-            return Err(refused(if to.is_empty() {
-                "Cannot find a new leader to transfer leadership.".to_owned()
-            } else {
-                format!("{to} is no voting member of the ring")
-            }));
-        };
-        let to = PeerId::from(&*String::from_utf8_lossy(&chosen.id));
-        let done = self.raft.transfer_leadership(self.group, Some(to), TRANSFER_TIMEOUT).await;
-        done.map_err(|error: RaftError| refused(error.to_string()))
+        let done = self.raft.hand_over(self.group, to).await;
+        done.map_err(|message| OmError::new(Status::InternalError, message))
     }
 
     /// Lets another member lead as long as om.db takes no rows: this one would refuse every write.

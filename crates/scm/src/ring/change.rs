@@ -5,15 +5,12 @@ use std::time::Duration;
 
 use hdds_client::scm::ScmBlockClient;
 use hdds_proto::hdds::AddScmRequestProto;
-use multiraft::PeerId;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 use tokio_util::sync::CancellationToken;
 
 use super::{Member, Ring};
 use crate::machine::Machine;
 
-/// How long leadership may take to change hands.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two attempts to be taken in.
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
@@ -60,25 +57,7 @@ impl Ring {
     /// # Errors
     /// There is no such member, or it did not take over.
     pub async fn hand_over(&self, to: &str) -> Result<(), String> {
-        let mut voters = self.peers();
-        voters.retain(|peer| peer.startup_role() != RaftPeerRole::Listener);
-        let chosen = voters.iter().find(|peer| {
-            if to.is_empty() {
-                peer.id != self.own_id().as_bytes()
-            } else {
-                peer.id == to.as_bytes()
-            }
-        });
-        let Some(chosen) = chosen else {
-            return Err(if to.is_empty() {
-                "Cannot find a new leader to transfer leadership.".to_owned()
-            } else {
-                format!("{to} is no voting member of the ring")
-            });
-        };
-        let to = PeerId::from(&*String::from_utf8_lossy(&chosen.id));
-        let done = self.raft().transfer_leadership(self.group(), Some(to), TRANSFER_TIMEOUT).await;
-        done.map_err(|error| error.to_string())
+        self.raft().hand_over(self.group(), to).await
     }
 
     /// Lets another member lead as long as scm.db takes no rows: this one would refuse every change.
