@@ -8,7 +8,7 @@ use hdds_proto::hdds::*;
 use hdds_types::{ContainerId, DatanodeId};
 use ozone_db::{Batch, MemoryStore};
 use scm_core::balancer::Balancing;
-use scm_core::container::named_containers;
+use scm_core::container::{REPLICAS_PER_STEP, named_containers};
 use scm_core::{Call, Core, Identity, Ledger, Millis, Rules, convert};
 use uuid::Uuid;
 
@@ -20,8 +20,6 @@ const BEAT: Millis = 30 * SECOND;
 const CONTAINER_BYTES: u64 = 4_000_000_000;
 const BYTES_PER_MS: u64 = 100_000;
 const DISK_BYTES: u64 = 100_000_000_000_000;
-/// As the server does it.
-const REPLICAS_PER_STEP: usize = 64;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
@@ -251,8 +249,11 @@ impl Cluster {
         if second.is_multiple_of(3) {
             while self.with("check", Core::check_nodes) {}
         }
+        if second.is_multiple_of(60) {
+            self.with("delete", Core::delete_blocks);
+        }
         if second.is_multiple_of(120) {
-            self.with("pipelines", Core::create_pipelines);
+            self.with("tend", Core::tend_pipelines);
         }
         if second.is_multiple_of(300) {
             self.with("scrub", Core::scrub_pipelines);

@@ -300,7 +300,13 @@ impl Core {
                 if *offers == 0 {
                     return None;
                 }
-                let Some(id) = self.offer(run, source.node) else { break };
+                if !run.offers.contains_key(&source.node) {
+                    // That is enough for one lock.
+                    run.offers.insert(source.node, self.offers_of(source.node));
+                    *offers = 0;
+                    return None;
+                }
+                let Some(id) = run.offers.get_mut(&source.node).and_then(Vec::pop) else { break };
                 *offers -= 1;
                 let Some(bytes) = self.may_move(run, id, source) else { continue };
                 let change = count(bytes);
@@ -322,18 +328,15 @@ impl Core {
         None
     }
 
-    /// The next container that a datanode could give; each is offered once in an iteration.
-    fn offer(&self, run: &mut Run, node: NodeIndex) -> Option<ContainerId> {
-        let offers = run.offers.entry(node).or_insert_with(|| {
-            let containers = self.nodes.at(node).into_iter().flat_map(|node| &node.containers);
-            let mut offers: Vec<(u64, ContainerId)> = containers
-                .take(COMPARED_MAX)
-                .filter_map(|id| Some((self.ledger.container(*id)?.used_bytes, *id)))
-                .collect();
-            offers.sort_unstable();
-            offers.into_iter().map(|(_, id)| id).collect()
-        });
-        offers.pop()
+    /// Containers that a datanode could give, the largest last; each is offered once in an iteration.
+    fn offers_of(&self, node: NodeIndex) -> Vec<ContainerId> {
+        let containers = self.nodes.at(node).into_iter().flat_map(|node| &node.containers);
+        let mut offers: Vec<(u64, ContainerId)> = containers
+            .take(COMPARED_MAX)
+            .filter_map(|id| Some((self.ledger.container(*id)?.used_bytes, *id)))
+            .collect();
+        offers.sort_unstable();
+        offers.into_iter().map(|(_, id)| id).collect()
     }
 
     /// The bytes of a container that may move; `None` if it may not.

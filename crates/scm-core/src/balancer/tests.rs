@@ -114,7 +114,7 @@ fn limits_hold_and_what_is_excluded_stays() {
         ..rules()
     };
     world.core.start_balancer(rules, world.now).unwrap();
-    world.core.balance(world.now);
+    while world.core.balance(world.now) {}
     let iteration = &world.core.balancer().unwrap().iterations[0];
     assert!(iteration.scheduled > 0);
     assert!(iteration.leaving.values().all(|bytes| *bytes <= limit), "{iteration:?}");

@@ -9,4 +9,4 @@ mod tests;
 
 pub use allocate::Choice;
 pub use reconcile::NotComparable;
-pub use report::named_containers;
+pub use report::{REPLICAS_PER_STEP, named_containers};

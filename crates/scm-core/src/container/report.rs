@@ -9,6 +9,8 @@ use crate::node::{Command, NodeIndex};
 use crate::rules::UnknownContainer;
 use crate::{Call, Core, Millis};
 
+/// Replicas of a full report taken in under one lock, so that allocations get their turn in between.
+pub const REPLICAS_PER_STEP: usize = 64;
 /// Containers that are not in the tables and were spoken of in the log.
 const STRANGERS_MAX: usize = 10_000;
 

@@ -68,7 +68,9 @@ impl Core {
         self.close_lost_pipelines(id, &request.pipeline_reports, now);
         self.announce_pending_pipelines(id);
         self.evaluate_safe_mode(now);
-        self.want_pipelines();
+        if self.safe_mode.is_active() || self.lacks_pipelines(id) {
+            self.want_pipelines();
+        }
         Some(Registration { response, refused: None })
     }
 

@@ -73,6 +73,13 @@ impl Core {
         self.pipelines_wanted = true;
     }
 
+    /// Whether a datanode carries fewer than it may. One that restarts mostly has all, and is no reason for a census.
+    pub(crate) fn lacks_pipelines(&self, id: DatanodeId) -> bool {
+        let carried = self.ledger.carried_by(id);
+        let limit = self.nodes.get(id).map_or(0, |node| self.limits().of(node));
+        carried.threes < limit || self.rules.auto_factor_one && carried.ones == 0
+    }
+
     /// Makes as many pipelines as limits allow (`BackgroundPipelineCreator`). Only the leader does, and
     /// in safe mode only once enough datanodes registered.
     pub fn create_pipelines(&mut self, now: Millis) {

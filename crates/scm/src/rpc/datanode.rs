@@ -13,7 +13,7 @@ use hdds_proto::hdds::{
 use hdds_types::node::PACKS_SMALL_BLOCKS;
 use hdds_types::{ContainerId, DatanodeId};
 use prost::Message;
-use scm_core::container::named_containers;
+use scm_core::container::{REPLICAS_PER_STEP, named_containers};
 use scm_core::{Core, convert};
 
 use super::{Service, decode, need, refused};
@@ -26,8 +26,6 @@ const FIRST_PIPELINE_WAIT: Duration = Duration::from_secs(1);
 
 /// Reports beyond this size are worked off in a task of their own.
 const LONG_REPORT_BYTES: usize = 64 << 10;
-/// Replicas of a full report taken in under one lock, so that allocations get their turn in between.
-const REPLICAS_PER_STEP: usize = 64;
 
 /// Serves datanodes.
 pub struct DatanodeProtocol(pub Service);
