@@ -300,13 +300,13 @@ impl Core {
                 if *offers == 0 {
                     return None;
                 }
-                if !run.offers.contains_key(&source.node) {
+                let Some(offered) = run.offers.get_mut(&source.node) else {
                     // That is enough for one lock.
                     run.offers.insert(source.node, self.offers_of(source.node));
                     *offers = 0;
                     return None;
-                }
-                let Some(id) = run.offers.get_mut(&source.node).and_then(Vec::pop) else { break };
+                };
+                let Some(id) = offered.pop() else { break };
                 *offers -= 1;
                 let Some(bytes) = self.may_move(run, id, source) else { continue };
                 let change = count(bytes);
