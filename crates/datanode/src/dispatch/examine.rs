@@ -1,6 +1,7 @@
 //! A read that failed makes the datanode look for itself (`OnDemandContainerScanner`): the client may have asked for what
 //! never was, or the block file may be damaged.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use container_store::chunk::ChunkWrite;
@@ -14,8 +15,14 @@ const GAP_MIN: Duration = Duration::from_secs(1);
 
 impl Dispatcher {
     /// Reads the block that a failed read was about, on the thread of the caller. What does not fit its checksums marks the
-    /// container unhealthy. Only containers that take no more writes: in others a block may be ahead of its file.
-    pub(super) fn examine(&self, container: &Container, request: &Request, error: &StoreError) {
+    /// container unhealthy, on its write lane: that waits for a disk that refuses, and the reader has other replicas.
+    /// Only containers that take no more writes: in others a block may be ahead of its file.
+    pub(super) fn examine(
+        self: &Arc<Self>,
+        container: &Arc<Container>,
+        request: &Request,
+        error: &StoreError,
+    ) {
         let suspicious = matches!(error.code, Code::UnableToFindChunk | Code::IoException);
         let settled = matches!(container.state(), ReplicaState::Closed | ReplicaState::QuasiClosed);
         if !suspicious || !settled || !self.may_examine() {
@@ -30,7 +37,11 @@ impl Dispatcher {
             let chunk = ChunkWrite { local_id: id.local_id, info, data: bytes::Bytes::new() };
             if let Err(error) = self.store.read_chunk_verified(container, &chunk) {
                 tracing::error!(container = %container.id(), block = id.local_id, %error, "damaged block found");
-                return self.doubt(container, &error);
+                let (this, damaged) = (self.clone(), container.clone());
+                return drop(container.volume().threads.write(container.id().0, move || {
+                    this.doubt(&damaged, &error);
+                    Ok(())
+                }));
             }
         }
     }

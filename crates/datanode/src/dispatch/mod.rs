@@ -138,7 +138,7 @@ impl Dispatcher {
 
     /// Applies a command of a Raft log on the thread of the caller. Room was asked for when the entry
     /// was proposed; what is committed is carried out as long as the disk takes it.
-    pub fn apply(&self, request: &Request, index: u64) -> Response {
+    pub fn apply(self: &Arc<Self>, request: &Request, index: u64) -> Response {
         let handled = kind(request).and_then(|kind| {
             let container = self.locate(kind, request)?;
             self.run(kind, &container, request, Origin::Applied(index))
@@ -150,7 +150,7 @@ impl Dispatcher {
 
     /// Runs an admitted command on the thread of the caller.
     fn run(
-        &self,
+        self: &Arc<Self>,
         kind: Type,
         container: &Arc<Container>,
         request: &Request,

@@ -120,9 +120,25 @@ async fn a_failed_read_makes_the_datanode_look_and_only_damage_makes_a_container
         let asked = if damage { chunk(1, 0, b"hello") } else { chunk(1, 5, b"more") };
         let response = dn.serve(read_chunk(1, asked, None)).await;
         assert_eq!(response.result(), Code::UnableToFindChunk);
+        // Behind whatever the container has in its lane.
+        container.volume().threads.write(container.id().0, || Ok(())).wait().await.unwrap();
         let after = if damage { ReplicaState::Unhealthy } else { ReplicaState::Closed };
         assert_eq!(container.state(), after);
     }
+}
+
+#[tokio::test]
+async fn a_reader_is_sent_on_before_the_patience_with_a_lost_disk_ends() {
+    let disks = Disks::new();
+    let dn = disks.start();
+    ok(&dn.serve(put_small_file(1, b"hello")).await);
+    ok(&dn.serve(close()).await);
+    let container = dn.store.get(ContainerId(CONTAINER.cast_unsigned())).unwrap();
+    std::fs::rename(disks.path().join("disk"), disks.path().join("away")).unwrap();
+    let response = dn.serve(read_chunk(1, chunk(1, 0, b"hello"), None)).await;
+    assert_eq!(response.result(), Code::UnableToFindChunk);
+    assert!(!container.volume().is_failed());
+    dn.store.hurry();
 }
 
 #[tokio::test]
