@@ -313,9 +313,9 @@ fn commit(
     results: &mut [(usize, Result<CommittedBlock, StoreError>)],
     batch_begins: usize,
 ) {
-    let touched: Vec<ContainerId> = batch.effects.keys().copied().collect();
-    let Err(error) = batch.write() else { return };
-    batch.failed.extend(touched.into_iter().map(|id| (id, error.clone())));
+    let effects = std::mem::take(&mut batch.effects);
+    let Err(error) = batch.write(&effects) else { return };
+    batch.failed.extend(effects.into_keys().map(|id| (id, error.clone())));
     for (_, result) in results.iter_mut().skip(batch_begins) {
         if result.is_ok() {
             *result = Err(error.clone());
@@ -463,8 +463,7 @@ impl<'a> PutBatch<'a> {
     }
 
     /// Adds the counters of every touched container and writes all of it.
-    fn write(&mut self) -> Result<(), StoreError> {
-        let effects = std::mem::take(&mut self.effects);
+    fn write(&mut self, effects: &FxHashMap<ContainerId, Effect>) -> Result<(), StoreError> {
         self.fresh.clear();
         let mut batch = std::mem::take(&mut self.batch);
         if batch.is_empty() {
@@ -487,10 +486,10 @@ impl<'a> PutBatch<'a> {
             }
         }
         self.database.write(batch, Durability::Logged)?;
-        for Effect { container, bcsid, new_blocks, packed } in effects.into_values() {
-            container.counters.packed_bytes.fetch_add(packed, Ordering::AcqRel);
-            container.counters.bcsid.fetch_max(bcsid, Ordering::AcqRel);
-            container.counters.blocks.fetch_add(new_blocks, Ordering::AcqRel);
+        for Effect { container, bcsid, new_blocks, packed } in effects.values() {
+            container.counters.packed_bytes.fetch_add(*packed, Ordering::AcqRel);
+            container.counters.bcsid.fetch_max(*bcsid, Ordering::AcqRel);
+            container.counters.blocks.fetch_add(*new_blocks, Ordering::AcqRel);
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use container_store::{Code, Container, StoreError};
 use hdds_types::ContainerId;
+use ozone_daemon::exchange::sync_directory;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
@@ -38,7 +39,7 @@ impl Tombstones {
             return Ok(());
         };
         let directory = path.parent().unwrap_or(&path);
-        match File::create(&path).and_then(|_| File::open(directory)?.sync_all()) {
+        match File::create(&path).and_then(|_| sync_directory(directory)) {
             // The pipeline has just been removed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.map_err(|error| {
