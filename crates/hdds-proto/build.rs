@@ -33,6 +33,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "IntraDatanodeProtocolService",
             "InterSCMProtocolService",
         ],
+        daemon_fields: &[
+            ("ContainerInfoProto", "reported"),
+            ("ContainerReplicaProto", "lastLogTerm"),
+            ("ContainerReplicaProto", "tailSequenceId"),
+            ("DeleteContainerCommandProto", "keptSequenceId"),
+            ("SCMCloseContainerRequestProto", "originsLost"),
+        ],
         ..Default::default()
     }
     .generate()

@@ -2,7 +2,8 @@
 
 /// One mistake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Bug {
+#[non_exhaustive]
+pub enum Bug {
     /// Copies on dead datanodes count.
     DeadCopiesCount,
     /// Copies whose deletion is ordered count, and each time another one is chosen to go.
@@ -23,9 +24,23 @@ pub(crate) enum Bug {
     ComingCopiesDoNotCount,
     /// A datanode counts as gone while containers still need its copies.
     GoesWithItsCopies,
+    /// A container without known replicas is closed as empty, a CLOSED replica counts whatever its sequence id, and deletions are
+    /// not checked.
+    StaleReplicasCount,
+    /// A quasi-closed container waits for all its origins, and wants replicas of each even if no datanode can take them.
+    WaitsForEveryOrigin,
 }
 
+impl crate::Core {
+    /// Plants a bug, or none. A new `Core` has none.
+    pub fn plant(&mut self, bug: Option<Bug>) {
+        self.planted = bug;
+    }
+}
+
+#[cfg(test)]
 impl Bug {
+    /// Those that the simulation of this crate finds; the others need datanodes with blocks.
     pub(crate) const ALL: [Self; 10] = [
         Self::DeadCopiesCount,
         Self::DoomedCopiesCount,

@@ -77,7 +77,7 @@ pub struct Core {
     /// Datanodes that reported containers which the log had not brought yet.
     pub(crate) early: FxHashSet<DatanodeId>,
     notes: Vec<String>,
-    #[cfg(test)]
+    #[cfg(any(test, feature = "planted-bugs"))]
     pub(crate) planted: Option<crate::bugs::Bug>,
     outbox: Vec<Call>,
     under_way: FxHashSet<CallKey>,
@@ -143,7 +143,7 @@ impl Core {
             removing: FxHashMap::default(),
             pipelines_wanted: false,
             census_after: 0,
-            #[cfg(test)]
+            #[cfg(any(test, feature = "planted-bugs"))]
             planted: None,
             balancer: Balancer::default(),
             tuning: Tuning::default(),

@@ -17,14 +17,14 @@
 //! [`rng::Rng`], no thread, no I/O. A heartbeat costs as much as it reports, never a scan of all
 //! containers. Start reading at [`Core`], then `node/`, `pipeline/`, `container/`, `block/`.
 
-#[cfg(test)]
-mod bugs;
+#[cfg(any(test, feature = "planted-bugs"))]
+pub mod bugs;
 /// A mistake planted on purpose, to see whether the simulation finds it; `false` outside of tests.
 macro_rules! planted {
     ($core:expr, $bug:ident) => {{
-        #[cfg(test)]
+        #[cfg(any(test, feature = "planted-bugs"))]
         let planted = $core.planted == Some(crate::bugs::Bug::$bug);
-        #[cfg(not(test))]
+        #[cfg(not(any(test, feature = "planted-bugs")))]
         let planted = false;
         planted
     }};

@@ -320,7 +320,8 @@ impl ScmClient {
     ) -> Result<scm_close_container_response_proto::Status, ScmError> {
         use scm_close_container_response_proto::Status;
         let mut message = envelope(Type::CloseContainer);
-        let request = ScmCloseContainerRequestProto { container_id: signed(id), trace_id: None };
+        let request =
+            ScmCloseContainerRequestProto { container_id: signed(id), ..Default::default() };
         message.scm_close_container_request = Some(Box::new(request));
         let answer = self.send(&message).await?.scm_close_container_response;
         let status = answer.ok_or_else(|| missing("scmCloseContainerResponse"))?.status;

@@ -187,6 +187,7 @@ impl Core {
             replication_type: kind.into(),
             ec_replication_config: ec,
             suppressed: None,
+            reported: None,
         })))
     }
 

@@ -179,6 +179,7 @@ impl Container {
             replication_type: kind.into(),
             ec_replication_config: ec,
             suppressed: self.suppressed.then_some(true),
+            reported: None,
         }
     }
 

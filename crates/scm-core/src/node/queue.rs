@@ -112,6 +112,7 @@ impl Command {
                         cmd_id: id,
                         force,
                         replica_index: Some(index.into()),
+                        kept_sequence_id: None,
                     }));
                 Type::DeleteContainerCommand
             }

@@ -450,7 +450,7 @@ impl Cluster {
 
 fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     let mut cluster = Cluster::new(seed);
-    cluster.world.core.planted = bug;
+    cluster.world.core.plant(bug);
     for _ in 0..STEPS {
         if cluster.rng.below(12) == 0 {
             cluster.disturb();
