@@ -14,7 +14,7 @@ use torture::{Options, Run};
 
 /// Writes and reads keys, and judges what it sees by what was acknowledged.
 ///
-/// Prints a JSON line twice a second, and one per violation. Reads commands on stdin: `probe N` waits until
+/// Prints a JSON line twice a second, and one per error and per violation. Reads commands on stdin: `probe N` waits until
 /// the cluster works and says how long that took; `quiesce` (or the end of stdin) stops the load, verifies every key,
 /// prints the report and ends.
 #[derive(Parser, Debug)]

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::content::{Content, Difference};
 use crate::oracle::{Mark, State};
 use crate::run::{Run, Space, VOLUME};
-use crate::stats::{self, Op};
+use crate::stats::{Op, TIMED_OUT};
 
 /// How a read ended.
 #[derive(Debug)]
@@ -101,17 +101,14 @@ impl Run {
     ) -> Option<State> {
         let began = Instant::now();
         let mark = space.oracle.now(name);
-        match read(client, space, name, self.options.operation_limit).await {
-            Ok(seen) => self.judged(space, name, mark, &seen, began),
-            Err(ReadFailure::Client(error)) => {
-                self.stats.failed(Op::Read, &stats::kind(&error), format!("{name}: {error}"));
-                None
-            }
-            Err(ReadFailure::TooLong) => {
-                self.stats.failed(Op::Read, "took too long", name.to_owned());
-                None
-            }
-        }
+        let message = match read(client, space, name, self.options.operation_limit).await {
+            Ok(seen) => return self.judged(space, name, mark, &seen, began),
+            Err(ReadFailure::Client(error)) => error.to_string(),
+            Err(ReadFailure::TooLong) => TIMED_OUT.to_owned(),
+        };
+        let is_racing = space.oracle.allowed(name, mark).len() > 1;
+        self.stats.failed(if is_racing { Op::RacingRead } else { Op::Read }, began, name, &message);
+        None
     }
 
     fn judged(

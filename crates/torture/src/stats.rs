@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ozone_client::ClientError;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -20,6 +19,8 @@ pub enum Op {
     Rename,
     /// A read, with its bytes judged.
     Read,
+    /// A read of a name that was changed meanwhile: its blocks may be deleted under the reader.
+    RacingRead,
     /// A listing, judged too.
     List,
 }
@@ -27,7 +28,7 @@ pub enum Op {
 impl Op {
     /// Changes the namespace.
     pub fn is_write(self) -> bool {
-        !matches!(self, Self::Read | Self::List)
+        !matches!(self, Self::Read | Self::RacingRead | Self::List)
     }
 
     /// Name in reports.
@@ -38,6 +39,7 @@ impl Op {
             Self::Delete => "delete",
             Self::Rename => "rename",
             Self::Read => "read",
+            Self::RacingRead => "racing read",
             Self::List => "list",
         }
     }
@@ -113,9 +115,14 @@ impl Stats {
         }
     }
 
-    /// An operation failed.
-    pub fn failed(&self, op: Op, kind: &str, example: String) {
-        let at = self.seconds();
+    /// An operation on `name` failed. Prints a line, so that the caller can attribute the error to a fault.
+    pub fn failed(&self, op: Op, began: Instant, name: &str, message: &str) {
+        let (at, kind) = (self.seconds(), kind(message));
+        let example = format!("{name}: {message}");
+        let took = round(began.elapsed().as_secs_f64());
+        let line =
+            json!({"op": op.name(), "kind": kind, "key": name, "message": message, "took": took});
+        println!("{}", json!({"error": line}));
         let mut inner = self.inner.lock();
         inner.ops.entry(op).or_default().failed += 1;
         let key = format!("{}: {kind}", op.name());
@@ -178,11 +185,7 @@ pub fn round(seconds: f64) -> f64 {
 }
 
 /// What errors of one cause have in common: the text without the names and numbers in it.
-pub fn kind(error: &ClientError) -> String {
-    if let Some(status) = error.status() {
-        return status.as_str_name().to_owned();
-    }
-    let text = error.to_string();
+fn kind(text: &str) -> String {
     let words = text
         .split_whitespace()
         .map(|word| if word.chars().any(|c| c.is_ascii_digit()) { "#" } else { word });
@@ -193,4 +196,23 @@ pub fn kind(error: &ClientError) -> String {
 }
 
 /// Length of an error's kind in reports.
-const KIND_CHARS_MAX: usize = 110;
+const KIND_CHARS_MAX: usize = 160;
+
+/// The message of an operation that exceeded the run's limit.
+pub const TIMED_OUT: &str = "operation timed out";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_counted_by_message_without_their_numbers() {
+        let (stats, began) = (Stats::default(), Instant::now());
+        stats.failed(Op::Put, began, "k1", "INTERNAL_ERROR Required 3. Found 2");
+        stats.failed(Op::Put, began, "k2", "INTERNAL_ERROR Required 3. Found 1");
+        stats.failed(Op::Put, began, "k3", "INTERNAL_ERROR the disk is full");
+        let errors = &stats.report()["errors"];
+        assert_eq!(errors[0]["kind"], "put: INTERNAL_ERROR Required # Found #");
+        assert_eq!((&errors[0]["count"], &errors[1]["count"]), (&json!(2), &json!(1)));
+    }
+}

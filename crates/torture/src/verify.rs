@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::oracle::State;
 use crate::read::{Seen, judge, read};
 use crate::run::{Run, Space, VOLUME};
-use crate::stats::round;
+use crate::stats::{Op, round};
 
 /// Tasks that verify.
 const VERIFIERS: usize = 4;
@@ -94,7 +94,9 @@ impl Run {
             }
             key.close().await
         };
-        written.await.map_err(|error: ozone_client::ClientError| error.to_string())?;
+        let began = Instant::now();
+        let written = written.await.map_err(|error: ozone_client::ClientError| error.to_string());
+        written.inspect_err(|message| self.stats.failed(Op::Put, began, name, message))?;
         space.oracle.settle(name, mark);
         self.read_and_judge(client, space, name)
             .await

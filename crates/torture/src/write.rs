@@ -14,7 +14,7 @@ use crate::content::Content;
 use crate::oracle::State;
 use crate::read::pause;
 use crate::run::{DIRECTORIES, Run, Space, VOLUME, directory_of, prefix_of};
-use crate::stats::{self, Op};
+use crate::stats::{Op, TIMED_OUT};
 
 /// Keys of a listing's page.
 const LIST_PAGE: u32 = 1000;
@@ -137,13 +137,13 @@ impl Writer {
                 return true;
             }
             Ok(Err(error)) => {
-                self.failed(op, name, &error);
+                self.failed(op, began, name, &error);
                 // Data that could not be written is not committed.
                 if matches!(error, ClientError::Block(_)) {
                     stage = Stage::Writing;
                 }
             }
-            Err(_) => self.run.stats.failed(op, "took too long", name.to_owned()),
+            Err(_) => self.run.stats.failed(op, began, name, TIMED_OUT),
         }
         match stage {
             Stage::Writing => space.oracle.refuse(name, mark),
@@ -163,8 +163,8 @@ impl Writer {
                 self.run.stats.done(Op::Delete, began, 0);
                 return;
             }
-            Ok(Err(error)) => self.failed(Op::Delete, name, &error),
-            Err(_) => self.run.stats.failed(Op::Delete, "took too long", name.to_owned()),
+            Ok(Err(error)) => self.failed(Op::Delete, began, name, &error),
+            Err(_) => self.run.stats.failed(Op::Delete, began, name, TIMED_OUT),
         }
         space.oracle.leave_open(name, None);
     }
@@ -183,21 +183,21 @@ impl Writer {
                 self.run.stats.done(Op::Rename, began, 0);
                 return true;
             }
-            Ok(Err(error)) => self.failed(Op::Rename, from, &error),
-            Err(_) => self.run.stats.failed(Op::Rename, "took too long", from.to_owned()),
+            Ok(Err(error)) => self.failed(Op::Rename, began, from, &error),
+            Err(_) => self.run.stats.failed(Op::Rename, began, from, TIMED_OUT),
         }
         space.oracle.leave_open(from, Some(to));
         space.oracle.leave_open(to, None);
         false
     }
 
-    fn failed(&self, op: Op, name: &str, error: &ClientError) {
-        self.run.stats.failed(op, &stats::kind(error), format!("{name}: {error}"));
+    fn failed(&self, op: Op, began: Instant, name: &str, error: &ClientError) {
+        self.run.stats.failed(op, began, name, &error.to_string());
     }
 
     /// Lists the writer's names in a bucket while none of them changes.
     async fn list(&self, space: &Space) {
-        let prefix = prefix_of(self.number);
+        let (prefix, began) = (prefix_of(self.number), Instant::now());
         match timeout(
             self.run.options.operation_limit,
             self.run.list_and_judge(&self.client, space, &prefix),
@@ -205,8 +205,8 @@ impl Writer {
         .await
         {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => self.failed(Op::List, &prefix, &error),
-            Err(_) => self.run.stats.failed(Op::List, "took too long", prefix),
+            Ok(Err(error)) => self.failed(Op::List, began, &prefix, &error),
+            Err(_) => self.run.stats.failed(Op::List, began, &prefix, TIMED_OUT),
         }
     }
 }
