@@ -4,12 +4,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use om_core::{TableCache, tables};
+use ozone_daemon::archive::Copy;
+use ozone_daemon::exchange;
 use ozone_db::DbError;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 
 /// Where it is in the directory of an Ozone Manager.
 pub(crate) fn path(directory: &Path) -> PathBuf {
     directory.join("om.db")
+}
+
+/// Opens the database at `path` read-only.
+pub(crate) fn look(path: &Path) -> Result<RocksStore, DbError> {
+    RocksStore::open_read_only(path, &tables::ALL, &RocksSettings::default())
+}
+
+/// Completes a snapshot installation that a crash interrupted, and removes leftover checkpoints.
+pub(crate) fn recover(directory: &Path) -> anyhow::Result<()> {
+    let own = path(directory);
+    exchange::recover(&own, || Ok(look(&own)?))?;
+    Copy::clean(&own);
+    Ok(())
 }
 
 /// Opens it to read and write.

@@ -249,8 +249,9 @@ impl Shared {
         self.replies.put(&mut flush.batch, flush.applied.index);
         let (begun, rows) = (Instant::now(), flush.batch.edits.len());
         let transactions = flush.applied.index.saturating_sub(before);
-        // Not synced: what the machine loses with its power, the Raft log replays.
-        let written = tables.store().write(flush.batch, Durability::Logged);
+        // Synced, though the Raft log replays a lost tail: after a power cut RocksDB does not notice that the end of one
+        // WAL file is missing if the next one has batches, and Recon must not see sequence numbers that are used again.
+        let written = tables.store().write(flush.batch, Durability::Synced);
         self.note(&written);
         written?;
         tables.finish_flush();
@@ -331,6 +332,7 @@ mod tests {
         }
 
         fn write(&self, batch: Batch, durability: Durability) -> Result<(), DbError> {
+            assert_eq!(durability, Durability::Synced, "a power cut could leave a gap");
             self.writes.pass();
             if self.is_broken.load(Ordering::Acquire) {
                 let message = "IO error: Input/output error".to_owned();

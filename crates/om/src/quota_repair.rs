@@ -9,11 +9,13 @@ use chrono::Utc;
 use om_core::command::server::quota_repair;
 use om_core::{Agreed, Namespace, OmError, TableCache, tables};
 use om_proto::{OmRequest, QuotaRepairRequest, Status, Type};
+use ozone_daemon::discard::{Reason, discard};
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use crate::database;
 use crate::server::Service;
 
 /// The copy that is counted, beside the database.
@@ -112,11 +114,11 @@ impl Service {
     async fn repair_quota(&self, buckets: Vec<String>) -> anyhow::Result<QuotaRepairRequest> {
         let (buffer, tables) = (self.buffer.clone(), self.tables.get());
         let agreed = self.settings.rules.agreed;
-        let copy = self.settings.directory.join(COPY);
+        let directory = self.settings.directory.clone();
         let counted = tokio::task::spawn_blocking(move || {
             // What was answered before the call is counted, also if it has not reached the database.
             buffer.flush_all()?;
-            count(tables.store(), &agreed, &copy, &buckets)
+            count(tables.store(), &agreed, &directory, &buckets)
         });
         let plan = counted.await??;
         self.must_write(OmRequest {
@@ -133,13 +135,11 @@ impl Service {
 fn count(
     store: &Arc<dyn Store>,
     agreed: &Agreed,
-    copy: &Path,
+    directory: &Path,
     buckets: &[String],
 ) -> anyhow::Result<QuotaRepairRequest> {
-    let remove = || match std::fs::remove_dir_all(copy) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    };
+    let copy = &directory.join(COPY);
+    let remove = || discard(copy, Reason::Checkpoint, &database::path(directory));
     remove()?;
     store.checkpoint(copy)?;
     let frozen = RocksStore::open(copy, &tables::ALL, &RocksSettings::default())?;

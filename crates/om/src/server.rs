@@ -19,10 +19,9 @@ use hdds_types::network::{DEFAULT_RACK, Schema};
 use multiraft::{GroupId, Leadership, MultiRaft, PeerId, RaftSettings, Role, TermIndex};
 use om_core::{TableCache, command, tables};
 use ozone_config::Configuration;
-use ozone_daemon::archive::Copy;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::{ClientRacks, Racks};
-use ozone_daemon::{exchange, outvoted};
+use ozone_daemon::{durable, outvoted};
 use ozone_http::{HttpServer, PageClient, Ports, digests};
 use ozone_transport::{Credentials, Peers};
 use parking_lot::Mutex;
@@ -201,10 +200,9 @@ impl Om {
         };
         let group = Uuid::from_bytes(name_uuid_from_bytes(settings.service.as_bytes()));
         outvoted::check(&settings.directory, "om")?;
-        exchange::recover(&database::path(&settings.directory))?;
+        database::recover(&settings.directory)?;
         keep_log(&settings, group)?;
         takeover::check(&settings, group)?;
-        Copy::clean(&settings.directory);
         let address = settings.rpc.resolve().await.context("ozone.om.address")?;
         let http_ports = Ports::open(&settings.http_server).await?;
         let http_port =
@@ -400,7 +398,7 @@ fn keep_log(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
             service = settings.service,
             "the log of this Ozone Manager goes on in its service"
         );
-        std::fs::rename(&old, &new).with_context(|| format!("renaming {}", old.display()))?;
+        durable::rename(&old, &new).with_context(|| format!("renaming {}", old.display()))?;
     }
     Ok(())
 }
@@ -476,6 +474,8 @@ async fn start_raft(
     group: GroupId,
     start: Start,
 ) -> anyhow::Result<MultiRaft> {
+    let log = &settings.ratis_directory;
+    durable::create_directory(log).with_context(|| format!("creating {}", log.display()))?;
     let id = PeerId::from(settings.node.as_str());
     let raft_settings = RaftSettings {
         server_address: SocketAddr::new(rpc.ip(), settings.ratis_port),

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use tar::{Builder, Entry, EntryType, Header};
 use tokio::sync::mpsc;
 
-use crate::exchange::remove_directory;
+use crate::discard::{Reason, discard};
 
 /// The last entry of an archive that is whole (`OZONE_RATIS_SNAPSHOT_COMPLETE_FLAG_NAME`).
 pub const COMPLETE: &str = "OZONE_RATIS_SNAPSHOT_COMPLETE";
@@ -23,37 +23,41 @@ const PREFIX: &str = "served-";
 
 /// A copy of a database, removed when dropped.
 #[derive(Debug)]
-pub struct Copy(PathBuf);
+pub struct Copy {
+    path: PathBuf,
+    database: PathBuf,
+}
 
 impl Copy {
-    /// Has `make` write it to a new path below `directory`.
+    /// Has `make` write it to a new path beside `database`.
     ///
     /// # Errors
     /// It cannot be written.
     pub fn make(
-        directory: &Path,
+        database: &Path,
         make: impl FnOnce(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<Self> {
-        let folder = directory.join(FOLDER);
+        let folder = database.with_file_name(FOLDER);
         fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
         let number = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let number = number.map_or(0, |time| time.as_nanos());
-        let copy = Self(folder.join(format!("{PREFIX}{number}")));
+        let path = folder.join(format!("{PREFIX}{number}"));
+        let copy = Self { path, database: database.to_owned() };
         make(copy.path())?;
         Ok(copy)
     }
 
     /// Where it is.
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     /// Removes what a process left that ended while it sent.
-    pub fn clean(directory: &Path) {
-        let Ok(found) = fs::read_dir(directory.join(FOLDER)) else { return };
+    pub fn clean(database: &Path) {
+        let Ok(found) = fs::read_dir(database.with_file_name(FOLDER)) else { return };
         for entry in found.flatten() {
             if entry.file_name().to_string_lossy().starts_with(PREFIX) {
-                let _ = fs::remove_dir_all(entry.path());
+                drop(Self { path: entry.path(), database: database.to_owned() });
             }
         }
     }
@@ -61,8 +65,8 @@ impl Copy {
 
 impl Drop for Copy {
     fn drop(&mut self) {
-        if let Err(error) = remove_directory(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a copy of the database was not removed");
+        if let Err(error) = discard(&self.path, Reason::Checkpoint, &self.database) {
+            tracing::warn!(path = %self.path.display(), %error, "failed to remove a checkpoint");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use anyhow::{Context, bail};
 use ozone_config::Configuration;
 
-use crate::location;
+use crate::{durable, location};
 
 /// The metadata directory of every daemon.
 const METADATA_DIRS: &str = "ozone.metadata.dirs";
@@ -23,7 +23,7 @@ pub fn metadata_directory(conf: &Configuration, key: &str) -> anyhow::Result<Pat
             0 => {}
             1 => {
                 let path = location::directory(&listed.remove(0));
-                std::fs::create_dir_all(&path)
+                durable::create_directory(&path)
                     .with_context(|| format!("{key}: cannot create {}", path.display()))?;
                 return Ok(path);
             }

@@ -1,4 +1,4 @@
-//! Small files that a crash must not tear.
+//! Small files and new directories that survive a power cut.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,13 +11,50 @@ use std::path::Path;
 /// The directory cannot be made or written.
 pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     let parent = parent(path);
-    fs::create_dir_all(parent)?;
+    create_directory(parent)?;
     let temporary = path.with_extension("tmp");
     let mut file = File::create(&temporary)?;
     file.write_all(contents)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
     File::open(parent)?.sync_all()
+}
+
+/// Writes a new file that only its owner may read: after a power cut it is complete or absent.
+///
+/// # Errors
+/// The file exists, or its directory cannot be written.
+pub fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let parent = parent(path);
+    // For the operating system's own error: `tempfile` adds the name of its draft.
+    let directory = File::open(parent)?;
+    let mut draft = tempfile::NamedTempFile::new_in(parent)?;
+    draft.write_all(contents)?;
+    draft.as_file().sync_all()?;
+    draft.persist_noclobber(path).map_err(|failed| failed.error)?;
+    directory.sync_all()
+}
+
+/// Creates a directory and its missing ancestors, and syncs the parent of each: syncing a file does not make the
+/// directories above it durable.
+///
+/// # Errors
+/// A directory cannot be created or synced.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    let missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let created: Vec<&Path> = path.ancestors().take_while(missing).collect();
+    fs::create_dir_all(path)?;
+    created.into_iter().try_for_each(|path| File::open(parent(path))?.sync_all())
+}
+
+/// Renames a file or directory, and syncs the directories of both names.
+///
+/// # Errors
+/// The rename failed; or a sync failed, and a power cut may undo the rename.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    File::open(parent(to))?.sync_all()?;
+    if parent(from) == parent(to) { Ok(()) } else { File::open(parent(from))?.sync_all() }
 }
 
 /// Removes a file, so that no crash of the machine brings it back. It need not be there.
@@ -51,5 +88,18 @@ mod tests {
         remove(&path).unwrap();
         remove(&path).unwrap();
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_private_file_is_closed_to_others_and_never_replaces_another() {
+        use std::os::unix::fs::PermissionsExt;
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
+        create_private(&path, b"first").unwrap();
+        let error = create_private(&path, b"second").unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read(&path).unwrap(), b"first");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "no draft is left");
     }
 }

@@ -1,15 +1,22 @@
 //! Puts a directory in the place of another, such that a crash in the middle leaves one of them whole.
 //!
 //! ```text
-//!  own ─► own.replaced,   new ─► own,   opened: own.replaced is deleted
-//!                                       else: own.replaced ─► own
+//!  own ─► own.replaced,   new ─► own,   opened: own.replaced ─► own.obsolete
+//!                                       else:   own ─► own.obsolete,   own.replaced ─► own
 //! ```
+//! Every rename is durable before the next. Only `own.obsolete` is ever removed, so neither of the other two names
+//! holds a partly removed directory after a power cut.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use anyhow::Context;
+
+use crate::discard::{Reason, discard};
+use crate::durable::rename;
 
 /// How long whoever reads a database may hold up its exchange.
 const READERS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,21 +39,26 @@ pub fn exchange<T>(
     new: &Path,
     open: impl Fn() -> anyhow::Result<T>,
 ) -> anyhow::Result<Exchanged<T>> {
-    let replaced = replaced(own);
-    fs::rename(own, &replaced)?;
-    let opened = fs::rename(new, own)
-        .and_then(|()| sync_parent(own))
-        .map_err(anyhow::Error::from)
-        .and_then(|()| open());
-    match opened {
+    // An earlier exchange may have failed to remove what it replaced.
+    recover(own, &open)?;
+    rename(own, &replaced(own))?;
+    match rename(new, own).map_err(anyhow::Error::from).and_then(|()| open()) {
         Ok(opened) => {
-            remove_directory(&replaced)?;
+            if let Err(error) = discard_replaced(own) {
+                tracing::warn!(path = %own.display(), %error, "failed to remove the replaced directory; the next start retries");
+            }
             Ok(Exchanged::New(opened))
         }
         Err(error) => {
-            remove_directory(own)?;
-            fs::rename(&replaced, own)?;
-            Ok(Exchanged::Old(open()?, error))
+            if own.try_exists()? {
+                rename(own, &obsolete(own))?;
+            }
+            rename(&replaced(own), own)?;
+            let opened = open()?;
+            if let Err(error) = discard(&obsolete(own), Reason::Draft, own) {
+                tracing::warn!(path = %own.display(), %error, "failed to remove the rejected directory; the next start retries");
+            }
+            Ok(Exchanged::Old(opened, error))
         }
     }
 }
@@ -67,32 +79,33 @@ pub fn await_readers<T: ?Sized>(held: &Arc<T>, name: &str) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Ends what a crash left in the middle of an exchange. To be called before `own` is opened.
+/// Completes an exchange that a crash interrupted. To be called before `own` is opened. `check` opens `own` without
+/// changing it; it is called only if the replaced directory is still there.
 ///
 /// # Errors
-/// The disk refuses.
-pub fn recover(own: &Path) -> io::Result<()> {
+/// The disk fails. Or the new directory fails the check: both are kept.
+pub fn recover<T>(own: &Path, check: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<()> {
     let replaced = replaced(own);
-    if !replaced.exists() {
-        return Ok(());
+    if replaced.try_exists()? && !own.try_exists()? {
+        tracing::warn!(path = %own.display(), "a replacement was interrupted; continuing with the previous state");
+        rename(&replaced, own)?;
     }
-    if own.exists() {
-        return remove_directory(&replaced);
+    discard(&obsolete(own), Reason::Superseded, own)?;
+    if replaced.try_exists()? {
+        check().with_context(|| {
+            let (own, replaced) = (own.display(), replaced.display());
+            format!("failed to open {own} after an interrupted replacement; move it away to continue with {replaced}")
+        })?;
+        // The process may have ended before it synced the rename.
+        own.parent().map_or(Ok(()), sync_directory)?;
+        discard_replaced(own)?;
     }
-    tracing::warn!(path = %own.display(), "the state of the leader was not in place yet: going on with the own one");
-    fs::rename(&replaced, own)?;
-    sync_parent(own)
+    Ok(())
 }
 
-/// Removes a directory with all that is in it, if it is there.
-///
-/// # Errors
-/// The disk refuses.
-pub fn remove_directory(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+fn discard_replaced(own: &Path) -> io::Result<()> {
+    rename(&replaced(own), &obsolete(own))?;
+    discard(&obsolete(own), Reason::Superseded, own)
 }
 
 /// Makes new names in a directory survive a power cut.
@@ -103,18 +116,18 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), sync_directory)
+fn replaced(own: &Path) -> PathBuf {
+    own.with_added_extension("replaced")
 }
 
-fn replaced(own: &Path) -> PathBuf {
-    let mut name = own.as_os_str().to_owned();
-    name.push(".replaced");
-    PathBuf::from(name)
+fn obsolete(own: &Path) -> PathBuf {
+    own.with_added_extension("obsolete")
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn made(home: &Path, name: &str) -> PathBuf {
@@ -147,12 +160,34 @@ mod tests {
     fn a_crash_in_the_middle_leaves_one_that_is_whole() {
         let home = tempfile::tempdir().unwrap();
         let own = made(home.path(), "own");
-        recover(&own).unwrap();
+        recover(&own, || read(&own)).unwrap();
         fs::rename(&own, replaced(&own)).unwrap();
-        recover(&own).unwrap();
+        recover(&own, || read(&own)).unwrap();
         assert_eq!(read(&own).unwrap(), "own");
         made(home.path(), "own.replaced");
-        recover(&own).unwrap();
+        recover(&own, || read(&own)).unwrap();
         assert!(!replaced(&own).exists());
+    }
+
+    #[test]
+    fn the_old_directory_is_kept_when_a_crash_left_a_new_one_that_cannot_be_opened() {
+        let home = tempfile::tempdir().unwrap();
+        let own = made(home.path(), "own");
+        fs::rename(&own, replaced(&own)).unwrap();
+        fs::rename(made(home.path(), "broken"), &own).unwrap();
+        let error = recover(&own, || read(&own)).unwrap_err().to_string();
+        assert!(error.contains("own.replaced"), "{error}");
+        assert_eq!(read(&replaced(&own)).unwrap(), "own");
+    }
+
+    #[test]
+    fn a_crash_during_a_rollback_leaves_the_old_directory() {
+        let home = tempfile::tempdir().unwrap();
+        let own = made(home.path(), "own");
+        fs::rename(&own, replaced(&own)).unwrap();
+        made(home.path(), "own.obsolete");
+        recover(&own, || read(&own)).unwrap();
+        assert_eq!(read(&own).unwrap(), "own");
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
     }
 }

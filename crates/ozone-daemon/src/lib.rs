@@ -6,7 +6,8 @@
 //! - [`directories`]: where a daemon keeps its metadata (`ozone.metadata.dirs` and its kin).
 //! - [`limits`]: open files; what only this process lacks.
 //! - [`location`]: entries of lists of disks: paths, URIs, the kind of disk.
-//! - [`durable`]: small files that a crash must not tear.
+//! - [`durable`]: small files and new directories that survive a power cut.
+//! - [`discard`]: the one checked way to remove a database or a checkpoint.
 //! - [`archive`], [`exchange`]: a database handed from one member of a ring to another, and put in the place of its own.
 //! - [`outvoted`]: keeps a member whose rows differ from those of the others from starting.
 //! - [`properties`]: Java properties text, the form of `VERSION` and `raft-meta` files.
@@ -14,6 +15,7 @@
 pub mod archive;
 pub mod audit;
 pub mod directories;
+pub mod discard;
 pub mod durable;
 pub mod exchange;
 pub mod limits;

@@ -110,9 +110,7 @@ impl RocksStore {
         tables: &[&'static str],
         settings: &RocksSettings,
     ) -> Result<Self, DbError> {
-        if let Some(parent) = path.parent() {
-            std::fs::create_dir_all(parent).map_err(|e| error(path, e.to_string()))?;
-        }
+        create_directory(path).map_err(|e| error(path, e.to_string()))?;
         let db = open(path, tables, settings)?;
         Ok(Self::new(Opened::new(db), path, tables, settings))
     }
@@ -261,7 +259,9 @@ impl Store for RocksStore {
                 Durability::Logged => {}
                 Durability::Memory => options.disable_wal(true),
             }
-            db.write_opt(&writes, &options).map_err(|e| self.error(&e))
+            db.write_opt(&writes, &options).map_err(|e| self.error(&e))?;
+            self.opened.note_sequence(db.latest_sequence_number());
+            Ok(())
         })?;
         self.note_written();
         Ok(())
@@ -421,6 +421,15 @@ pub fn write_rows(
             std::fs::File::create(file).map(drop).map_err(|e| error(file, e.to_string()))
         }
     }
+}
+
+/// RocksDB syncs the directory of a database, but none above it: a power cut could take a new one away.
+fn create_directory(path: &Path) -> std::io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let created = path.ancestors().take_while(|path| !path.exists()).count();
+    std::fs::create_dir_all(&path)?;
+    let mut parents = path.ancestors().skip(1).take(created);
+    parents.try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
 }
 
 /// Opens a database for reading and writing, with `tables` and all others that it has.

@@ -8,7 +8,7 @@
 //! What was written is in the log of the database, which is read back. Rows that were written without a log
 //! would be gone; with such rows the database stays as it is, and who can replay them must start anew. So
 //! must he where the disk gave up a part of that log, which it may do after it has taken it: the row of
-//! [`crate::RocksSettings::progress`] is then an older one.
+//! [`crate::RocksSettings::progress`] is then an older one, or the database's sequence number is.
 
 use std::fs::File;
 use std::io::Write;
@@ -41,6 +41,8 @@ pub(crate) struct Opened {
     unlogged: AtomicU64,
     unlogged_flushed: AtomicU64,
     progress: Mutex<Progress>,
+    /// RocksDB's sequence number after the last write that succeeded.
+    sequence: AtomicU64,
 }
 
 /// The row of [`crate::RocksSettings::progress`].
@@ -78,6 +80,7 @@ impl Opened {
             unlogged: AtomicU64::new(0),
             unlogged_flushed: AtomicU64::new(0),
             progress: Mutex::default(),
+            sequence: AtomicU64::new(0),
         }
     }
 
@@ -99,6 +102,11 @@ impl Opened {
     /// How many of them there were so far, for [`Self::note_flushed`].
     pub fn unlogged(&self) -> u64 {
         self.unlogged.load(Ordering::Acquire)
+    }
+
+    /// A write succeeded.
+    pub fn note_sequence(&self, sequence: u64) {
+        self.sequence.fetch_max(sequence, Ordering::AcqRel);
     }
 
     /// Files have the first `count` of them.
@@ -183,7 +191,7 @@ impl RocksStore {
             return Err(reason.clone());
         };
         if state.times > times && state.db.is_some() {
-            return Ok(());
+            return if state.has_gap { Err(self.gap()) } else { Ok(()) };
         }
         self.opened.trouble.lock().tried = Some(Instant::now());
         let flushed = self.opened.unlogged_flushed.load(Ordering::Acquire);
@@ -228,6 +236,9 @@ impl RocksStore {
 
     /// Whether a database that was opened anew has what was written last.
     fn has_progress(&self, db: &DB) -> Result<bool, DbError> {
+        if db.latest_sequence_number() < self.opened.sequence.load(Ordering::Acquire) {
+            return Ok(false);
+        }
         let Some((table, key)) = self.settings.progress else { return Ok(true) };
         let Progress { tried, written } = self.opened.progress.lock().clone();
         if written.is_none() {
@@ -301,6 +312,14 @@ mod tests {
             assert!(Instant::now() < deadline, "still refused: {error}");
             std::thread::yield_now();
         }
+    }
+
+    /// The disk accepted the last bytes of the WAL and does not have them.
+    fn lose_last_write(database: &Path) {
+        let names = std::fs::read_dir(database).unwrap().map(|entry| entry.unwrap().path());
+        let logs = names.filter(|path| path.extension().is_some_and(|end| end == "log"));
+        let file = File::options().write(true).open(logs.max().unwrap()).unwrap();
+        file.set_len(file.metadata().unwrap().len() - 1).unwrap();
     }
 
     fn limit_files(files: u64) {
@@ -421,12 +440,7 @@ mod tests {
         store.reopen(0, &reason).unwrap();
         write("2").unwrap();
         write("3").unwrap();
-        // The disk took the last bytes, and does not have them.
-        let names = std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path());
-        let logs = names.filter(|path| path.extension().is_some_and(|end| end == "log"));
-        let log = logs.max().unwrap();
-        let file = File::options().write(true).open(&log).unwrap();
-        file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+        lose_last_write(&path);
         std::thread::sleep(RETRY_INTERVAL);
         assert!(store.reopen(1, &reason).unwrap_err().is_lasting());
         assert!(write("4").unwrap_err().is_lasting());
@@ -435,6 +449,22 @@ mod tests {
         let store = RocksStore::open(&path, &["a"], &settings).unwrap();
         assert_eq!(store.get("a", b"at").unwrap().as_deref(), Some(&b"2"[..]));
         put(&store, "again").unwrap();
+    }
+
+    #[test]
+    fn a_lost_write_fails_every_later_flush_also_without_a_progress_row() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.db");
+        let store = RocksStore::open(&path, &["a"], &RocksSettings::default()).unwrap();
+        put(&store, "kept").unwrap();
+        put(&store, "lost").unwrap();
+        lose_last_write(&path);
+        let reason = error(&path, "IO error: a test".to_owned());
+        assert!(store.reopen(0, &reason).unwrap_err().is_lasting());
+        // A second thread met the same error, and finds the database reopened.
+        *store.opened.trouble.lock() = Trouble::default();
+        assert!(store.reopen(0, &reason).unwrap_err().is_lasting());
+        assert!(store.flush().unwrap_err().is_lasting());
     }
 
     #[test]

@@ -1,8 +1,5 @@
 //! `ozone keys`: what names prove themselves with in a secure cluster without Kerberos.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -81,7 +78,6 @@ pub fn run(global: &GlobalArgs, command: &KeysCommand) -> Result<(), Failure> {
 /// # Errors
 /// It exists, or cannot be written.
 pub fn save(path: &Path, text: &str) -> Result<(), Failure> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
+    let written = ozone_daemon::durable::create_private(path, text.as_bytes());
     written.map_err(|error| Failure::new(format!("{}: {error}", path.display())))
 }

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ozone_daemon::archive::Copy;
+use ozone_daemon::exchange;
 use ozone_db::{DbError, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use scm_core::tables;
@@ -14,6 +16,13 @@ pub fn open(path: &Path) -> Result<Arc<dyn Store>, DbError> {
         ..RocksSettings::default()
     };
     Ok(Arc::new(RocksStore::open(path, &tables::ALL, &settings)?))
+}
+
+/// Completes a snapshot installation that a crash interrupted, and removes leftover checkpoints.
+pub fn recover(path: &Path) -> anyhow::Result<()> {
+    exchange::recover(path, || Ok(look(path)?))?;
+    Copy::clean(path);
+    Ok(())
 }
 
 /// To read; nothing there changes.

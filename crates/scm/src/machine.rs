@@ -136,6 +136,11 @@ impl Machine {
         self.version_file.ancestors().nth(3).unwrap_or(Path::new("."))
     }
 
+    /// The path of `scm.db`.
+    pub fn database(&self) -> PathBuf {
+        ScmSettings::database(self.directory())
+    }
+
     /// Puts the tables in `new` in the place of the own ones, unless these are newer; says where it stands.
     ///
     /// # Errors
@@ -147,7 +152,12 @@ impl Machine {
         if let Some(own) = self.pending.lock().applied.filter(|own| *own >= at) {
             return Ok(own);
         }
-        let own = ScmSettings::database(self.directory());
+        // First: after a power cut, no log entry would raise the layout for tables that are installed already.
+        let layout =
+            tables::META.get(&database::look(new)?, &tables::LAYOUT_VERSION_KEY.to_owned())?;
+        let layout = layout.and_then(|text| text.parse().ok()).unwrap_or(0);
+        storage::raise_layout(&self.version_file, layout)?;
+        let own = self.database();
         let old = std::mem::replace(&mut *self.store.write(), Arc::new(MemoryStore::default()));
         if let Err(error) = await_readers(&old, "scm.db") {
             *self.store.write() = old;
@@ -166,9 +176,6 @@ impl Machine {
                 return Err(error.context("the tables of the leader cannot be opened"));
             }
         }
-        let layout = tables::META.get(&*self.store(), &tables::LAYOUT_VERSION_KEY.to_owned())?;
-        let layout = layout.and_then(|text| text.parse().ok()).unwrap_or(0);
-        storage::raise_layout(&self.version_file, layout)?;
         self.shared.with(|core, now| {
             ledger.set_layout_version(layout.max(core.ledger.layout_version()));
             core.take_over(ledger, rand::random(), now);

@@ -86,7 +86,7 @@ impl Secrets {
 
     fn write(&self, keys: Vec<SecretKey>) -> std::io::Result<()> {
         if let Some(folder) = self.path.parent() {
-            std::fs::create_dir_all(folder)?;
+            ozone_daemon::durable::create_directory(folder)?;
         }
         write_secret_keys(&self.path, &keys)?;
         self.keys.replace(keys);

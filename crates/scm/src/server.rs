@@ -14,10 +14,9 @@ use hdds_client::security::{SecuritySettings, Service as Daemon};
 use hdds_types::network::DEFAULT_RACK;
 use multiraft::{GroupId, Leadership, MultiRaft, Role};
 use ozone_config::Configuration;
-use ozone_daemon::archive::Copy;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
-use ozone_daemon::{exchange, outvoted};
+use ozone_daemon::{durable, outvoted};
 use ozone_db::Store;
 use ozone_http::{HttpServer, PageClient, digests};
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -95,8 +94,7 @@ impl Scm {
             clock,
         };
         outvoted::check(&base, "scm")?;
-        exchange::recover(&opening.database)?;
-        Copy::clean(&base);
+        database::recover(&opening.database)?;
         let opened = tokio::task::spawn_blocking(move || opening.open()).await?;
         let (store, ledger) = opened.context("cannot go on with what is on the disk")?;
         let seed = rand::random();
@@ -396,6 +394,8 @@ async fn join_ring(
     machine: &Arc<Machine>,
     is_first: bool,
 ) -> anyhow::Result<MultiRaft> {
+    let log = &settings.ratis_directory;
+    durable::create_directory(log).with_context(|| format!("creating {}", log.display()))?;
     let machines = Arc::new(Machines(Arc::clone(machine)));
     let raft = MultiRaft::start(settings.raft(&identity.scm_id, tls), machines).await?;
     if !raft.groups().contains(&group) {

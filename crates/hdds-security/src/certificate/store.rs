@@ -93,8 +93,13 @@ impl Store {
 
     fn make(&self, name: &str) -> Result<PathBuf, CertificateError> {
         let folder = self.folder.join(name);
+        let created = folder.ancestors().take_while(|path| !path.exists()).count();
+        // The new directories must survive a power cut, too.
+        let parents = folder.ancestors().skip(1).take(created);
+        let mut parents = parents.map(|parent| Path::new(".").join(parent));
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
         made.and_then(|()| fs::set_permissions(&folder, fs::Permissions::from_mode(0o700)))
+            .and_then(|()| parents.try_for_each(|parent| fs::File::open(parent)?.sync_all()))
             .map_err(|error| at(&folder, &error))?;
         Ok(folder)
     }

@@ -127,7 +127,8 @@ impl Service {
     fn copy(&self) -> anyhow::Result<Copy> {
         self.buffer.flush_all()?;
         let tables = self.tables.get();
-        Copy::make(&self.settings.directory, |path| Ok(tables.store().checkpoint(path)?))
+        let own = database::path(&self.settings.directory);
+        Copy::make(&own, |path| Ok(tables.store().checkpoint(path)?))
     }
 }
 

@@ -15,13 +15,14 @@ use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use ozone_daemon::archive::{COMPLETE, PIECES_MAX, Pieces, file_name, is_file_name, save};
-use ozone_daemon::exchange::remove_directory;
+use ozone_daemon::discard::{Reason, discard};
 use ozone_http::PageClient;
 use tar::Archive;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::checkpoint::PLACES;
+use crate::database;
 
 /// Where an Ozone Manager hands out its state.
 const PAGE: &str = "/v2/dbCheckpoint?includeSnapshotData=true&flushBeforeCheckpoint=true";
@@ -79,11 +80,16 @@ pub(super) async fn fetch(
 pub(super) fn prepare(source: &str, folder: &Path) -> anyhow::Result<()> {
     let mark = folder.join(SOURCE);
     if fs::read_to_string(&mark).ok().as_deref() != Some(source) {
-        remove_directory(folder)?;
+        discard_download(folder)?;
         fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
         fs::write(&mark, source)?;
     }
     Ok(())
+}
+
+/// Removes the folder, which is beside `om.db`.
+pub(super) fn discard_download(folder: &Path) -> io::Result<()> {
+    discard(folder, Reason::Download, &folder.with_file_name(database::path(Path::new(""))))
 }
 
 /// The files that arrived.

@@ -15,15 +15,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use multiraft::TermIndex;
-use om_core::{Applied, tables};
-use ozone_daemon::exchange::{
-    Exchanged, await_readers, exchange, remove_directory, sync_directory,
-};
-use ozone_db_rocks::{RocksSettings, RocksStore};
+use om_core::Applied;
+use ozone_daemon::discard::{Reason, discard};
+use ozone_daemon::durable;
+use ozone_daemon::exchange::{Exchanged, await_readers, exchange, sync_directory};
 use ozone_http::PageClient;
 use parking_lot::Mutex;
 
-use super::fetch::{self, Fetched, Places};
+use super::fetch::{self, Fetched, Places, discard_download};
 use super::member::Member;
 use crate::current::CurrentTables;
 use crate::database;
@@ -83,24 +82,29 @@ impl Installer {
     fn exchange(&self, places: &Places, source: &str) -> anyhow::Result<TermIndex> {
         let folder = self.directory.join(FOLDER);
         let new = database::path(&folder);
+        let own = database::path(&self.directory);
+        discard(&new, Reason::Download, &own)?;
         assemble(places, &folder, &new)?;
-        let at = inspect(&new).context("the state of the leader cannot be used here")?;
+        let at = inspect_or_discard(&self.directory)?;
         let mut place = self.place.lock();
         if let Some(own) = *place
             && own >= at
         {
             tracing::info!(%own, leader = %at, "the state of the leader is not newer");
-            remove_directory(&folder)?;
+            discard_download(&folder)?;
             return Ok(own);
         }
+        // From here on the files of `om.db` may be other ones with the same names.
+        durable::remove(&self.directory.join(ORIGIN))?;
+        self.upgrade.before_install(&database::look(&new)?)?;
         let old = self.tables.close();
         if let Err(error) = await_readers(&old, "om.db") {
             self.tables.put(old);
             return Err(error);
         }
         drop(old);
-        let own = database::path(&self.directory);
-        match exchange(&own, &new, || Ok(database::open(&self.directory)?))? {
+        let exchanged = exchange(&own, &new, || Ok(database::open(&self.directory)?));
+        match exchanged.unwrap_or_else(|error| stop(&error)) {
             Exchanged::New(tables) => self.tables.put(Arc::new(tables)),
             Exchanged::Old(tables, error) => {
                 self.tables.put(Arc::new(tables));
@@ -111,14 +115,33 @@ impl Installer {
         self.upgrade.follow(&**self.tables.get().store())?;
         drop(place);
         note_origin(&self.directory, places, source)?;
-        remove_directory(&folder)?;
+        discard_download(&folder)?;
         Ok(at)
     }
 }
 
+/// Neither database is open, so nothing can be applied. The next start recovers one of them.
+fn stop(error: &anyhow::Error) -> ! {
+    tracing::error!(
+        error = format!("{error:#}"),
+        "failed to replace om.db; this Ozone Manager stops"
+    );
+    std::process::abort();
+}
+
+/// Checks the assembled database. If it is corrupt, its files are dropped: otherwise every retry would reuse them.
+fn inspect_or_discard(directory: &Path) -> anyhow::Result<TermIndex> {
+    let folder = directory.join(FOLDER);
+    let inspected = inspect(&database::path(&folder));
+    if inspected.is_err() {
+        durable::remove(&directory.join(ORIGIN))?;
+        discard_download(&folder)?;
+    }
+    inspected.context("the state of the leader cannot be used here")
+}
+
 /// Makes the database of the files that arrived, by hard links.
 fn assemble(places: &Places, folder: &Path, new: &Path) -> anyhow::Result<()> {
-    remove_directory(new)?;
     fs::create_dir_all(new)?;
     for (place, file) in places {
         match place.strip_prefix("om.db/") {
@@ -139,7 +162,7 @@ fn assemble(places: &Places, folder: &Path, new: &Path) -> anyhow::Result<()> {
 
 /// Looks at every checksum; says where the state stands.
 fn inspect(path: &Path) -> anyhow::Result<TermIndex> {
-    let store = RocksStore::open_read_only(path, &tables::ALL, &RocksSettings::default())?;
+    let store = database::look(path)?;
     store.verify()?;
     let at = Applied::in_store(&store)?.context("it does not say how far it has come")?;
     tracing::debug!(?at, "the state of the leader is whole");
@@ -155,7 +178,7 @@ fn note_origin(directory: &Path, places: &Places, source: &str) -> io::Result<()
             text.push_str(&format!("{own}\t{name}\n"));
         }
     }
-    ozone_daemon::durable::replace(&directory.join(ORIGIN), text.as_bytes())
+    durable::replace(&directory.join(ORIGIN), text.as_bytes())
 }
 
 /// Puts the files of `om.db` that came from `source` before beside those that arrive. Their numbers are never
@@ -182,4 +205,27 @@ fn recall(directory: &Path, folder: &Path, source: &str) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_a_corrupt_download_are_not_reused() {
+        let home = tempfile::tempdir().unwrap();
+        let (directory, folder) = (home.path(), home.path().join(FOLDER));
+        drop(database::open(directory).unwrap());
+        fs::write(database::path(directory).join("000099.sst"), "of another leader").unwrap();
+        fs::write(directory.join(ORIGIN), "om1\n000099.sst\tinode-7\n").unwrap();
+        recall(directory, &folder, "om1").unwrap();
+        let places = Places::from([("om.db/CURRENT".to_owned(), folder.join("inode-7"))]);
+        assemble(&places, &folder, &database::path(&folder)).unwrap();
+
+        inspect_or_discard(directory).unwrap_err();
+
+        recall(directory, &folder, "om1").unwrap();
+        assert!(!folder.join("inode-7").exists());
+        database::open(directory).unwrap();
+    }
 }

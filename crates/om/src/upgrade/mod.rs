@@ -44,18 +44,27 @@ impl Upgrade {
         })
     }
 
-    /// Takes over what the database of another Ozone Manager says, which was put in the place of the own one.
+    /// Records what `store`, the leader's database, has left behind, before it is installed: a power cut right after
+    /// the installation must not leave a prepare marker or a layout version that contradicts it.
     ///
     /// # Errors
     /// It cannot be read, or a file not be written.
-    pub fn follow(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
-        self.prepared.follow(store)?;
+    pub fn before_install(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
+        self.prepared.cancel_unless_prepared(store)?;
         if init::layout_of(store)? == Some(LAYOUT_VERSION)
             && self.finalization.old_layout().is_some()
         {
             self.finalization.carry_out("")?;
         }
         Ok(())
+    }
+
+    /// Takes over what the database of another Ozone Manager says, which was put in the place of the own one.
+    ///
+    /// # Errors
+    /// It cannot be read, or a file not be written.
+    pub fn follow(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
+        self.prepared.follow(store)
     }
 
     /// Refuses what an older version could not read, until the upgrade is finalized.

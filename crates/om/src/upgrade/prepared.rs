@@ -112,9 +112,19 @@ impl Prepared {
     /// It cannot be read, or the marker not be written.
     pub fn follow(&self, store: &dyn Store) -> anyhow::Result<()> {
         match place(store, tables::PREPARED_KEY)? {
-            Some(at) => self.finish(at.index)?,
-            None if *self.state.read() != State::Open => self.cancel()?,
-            None => {}
+            Some(at) => Ok(self.finish(at.index)?),
+            None => self.cancel_unless_prepared(store),
+        }
+    }
+
+    /// Cancels if another, newer `om.db` is not prepared.
+    ///
+    /// # Errors
+    /// It cannot be read, or the marker not be removed.
+    pub fn cancel_unless_prepared(&self, store: &dyn Store) -> anyhow::Result<()> {
+        let is_open = *self.state.read() == State::Open;
+        if !is_open && place(store, tables::PREPARED_KEY)?.is_none() {
+            self.cancel()?;
         }
         Ok(())
     }
@@ -312,5 +322,17 @@ mod tests {
         let directory = with_marker("7");
         let fresh = Prepared::restore(directory.path(), &database(None, None)).unwrap();
         fresh.check(Type::CreateVolume).unwrap();
+    }
+
+    #[test]
+    fn a_crash_before_or_after_a_snapshot_installation_leaves_a_marker_that_fits() {
+        for crashed_with in [database(Some(9), Some(7)), database(Some(20), None)] {
+            let directory = with_marker("7");
+            let prepared =
+                Prepared::restore(directory.path(), &database(Some(9), Some(7))).unwrap();
+            prepared.cancel_unless_prepared(&database(Some(20), None)).unwrap();
+            let restarted = Prepared::restore(directory.path(), &crashed_with).unwrap();
+            restarted.check(Type::CreateVolume).unwrap();
+        }
     }
 }

@@ -55,6 +55,9 @@ impl LocalCluster {
         site::save(&plan, &sites.client)?;
         let s3 = Gateway::start(&sites.gateway).await.context("starting the S3 gateway")?;
         let scms = start_scms(sites.scms, plan.scms.before.into()).await?;
+        let members =
+            usize::from(if plan.oms.before == 0 { plan.oms.now } else { plan.oms.before });
+        plan.record_oms(members)?;
         for conf in &sites.oms {
             om::init(conf).await.context("initializing the Ozone Manager")?;
         }
@@ -70,11 +73,13 @@ impl LocalCluster {
         for (n, conf) in sites.oms.into_iter().enumerate() {
             let name = format!("om{}", n + 1);
             // Those that ran before take in who comes new.
-            let before = usize::from(plan.oms.before);
-            let is_new = n + 1 > before && before > 0;
+            let is_new = n + 1 > members;
             let start = if is_new { Start::Newcomer { force: true } } else { Start::Member };
             let om = Om::start_as(&conf, start).await;
             let om = om.with_context(|| format!("starting the Ozone Manager {name}"))?;
+            if is_new {
+                plan.record_oms(n + 1)?;
+            }
             let addresses = (om.rpc_address(), om.http_address());
             oms.push(Member { name, conf, addresses, running: Mutex::new(Some(om)) });
         }

@@ -59,7 +59,7 @@ impl Directory {
         let made =
             path.ancestors().take_while(|folder| !folder.exists() && folder.file_name().is_some());
         let made = made.map(Path::to_owned).collect();
-        fs::create_dir_all(&path).with_context(unusable)?;
+        ozone_daemon::durable::create_directory(&path).with_context(unusable)?;
         let path = path.canonicalize().with_context(unusable)?;
         let lock = lock(&path, unusable)?;
         if args.format == Format::Always {

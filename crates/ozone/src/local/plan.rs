@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use ozone_daemon::properties;
@@ -19,23 +19,50 @@ const PORTS: std::ops::Range<u16> = 20_000..32_000;
 #[derive(Clone, Copy)]
 pub struct Count {
     pub now: u16,
-    /// When the cluster ran last; none of a new one.
+    /// Those that start as members; the others join them. None in a new cluster.
     pub before: u16,
 }
 
+/// In the folder of the first Ozone Manager: how many are in the Raft group. After an interrupted start, the number of
+/// folders may be another.
+const OM_MEMBERS: &str = "om/members";
+
 impl Count {
-    fn new(directory: &Path, kind: &str, what: &str, asked: Option<u16>) -> anyhow::Result<Self> {
-        let found = (1..).take_while(|n| directory.join(folder(kind, *n)).exists()).count();
-        let before = u16::try_from(found).unwrap_or(u16::MAX);
-        let now = asked.unwrap_or(before.max(1));
-        if now < before {
+    /// `members`: how many have joined, where that is known better than by their folders.
+    fn new(
+        directory: &Path,
+        (kind, what): (&str, &str),
+        asked: Option<u16>,
+        members: Option<u16>,
+    ) -> anyhow::Result<Self> {
+        let folders = count(|n| directory.join(folder(kind, n)));
+        let before = members.unwrap_or(folders);
+        let known = before.max(folders);
+        let now = asked.unwrap_or(known.max(1));
+        if now < known {
             bail!(
-                "this cluster has {before} {what}, and {now} may be no majority of them: leave out --{kind}, or begin \
+                "this cluster has {known} {what}, and {now} may be no majority of them: leave out --{kind}, or begin \
                  anew with --format always"
             );
         }
         Ok(Self { now, before })
     }
+
+    fn of_scms(directory: &Path, asked: Option<u16>) -> anyhow::Result<Self> {
+        let initialized = count(|n| directory.join(folder("scm", n)).join("scm/current/VERSION"));
+        Self::new(directory, ("scm", "SCMs"), asked, Some(initialized))
+    }
+
+    fn of_oms(directory: &Path, asked: Option<u16>) -> anyhow::Result<Self> {
+        let recorded = properties::read(&directory.join(OM_MEMBERS))?;
+        let members = recorded.and_then(|pairs| pairs.get("count")?.parse().ok());
+        Self::new(directory, ("om", "Ozone Managers"), asked, members)
+    }
+}
+
+/// How many of the paths for 1, 2, … exist in a row.
+fn count(path: impl Fn(usize) -> PathBuf) -> u16 {
+    u16::try_from((1..).take_while(|n| path(*n).exists()).count()).unwrap_or(u16::MAX)
 }
 
 /// Where everything is.
@@ -66,8 +93,8 @@ impl Plan {
     pub fn new(args: &RunArgs, directory: Directory) -> anyhow::Result<Self> {
         let host = host(&args.host)?;
         let kept = properties::read(&directory.ports_file())?.unwrap_or_default();
-        let scms = Count::new(directory.path(), "scm", "SCMs", args.scm)?;
-        let oms = Count::new(directory.path(), "om", "Ozone Managers", args.om)?;
+        let scms = Count::of_scms(directory.path(), args.scm)?;
+        let oms = Count::of_oms(directory.path(), args.om)?;
         let ports = kept.into_iter().filter_map(|(name, port)| Some((name, port.parse().ok()?)));
         let asked = [
             ("scm.client", (args.scm_port, "--scm-port")),
@@ -168,6 +195,16 @@ impl Plan {
         self.directory.path().join(name).display().to_string()
     }
 
+    /// Records that the first `members` Ozone Managers are in the Raft group, or begin it together.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn record_oms(&self, members: usize) -> anyhow::Result<()> {
+        let path = self.directory.path().join(OM_MEMBERS);
+        let pairs = BTreeMap::from([("count".to_owned(), members.to_string())]);
+        properties::write(&path, &pairs).with_context(|| cannot_write(&path))
+    }
+
     /// Keeps the ports for the next start.
     ///
     /// # Errors
@@ -258,5 +295,17 @@ mod tests {
         assert_eq!(plan(&home, &["--host", "localhost"]).unwrap().host, Ipv4Addr::LOCALHOST);
         let refusal = plan(&home, &["--host", "::1"]).err().unwrap().to_string();
         assert!(refusal.contains("has no IPv4 address"), "{refusal}");
+    }
+
+    #[test]
+    fn a_member_whose_first_start_was_interrupted_still_has_to_join() {
+        let home = tempfile::tempdir().unwrap();
+        plan(&home, &[]).unwrap().record_oms(1).unwrap();
+        for folder in ["scm/scm/current", "scm2", "om2", "om3"] {
+            std::fs::create_dir_all(home.path().join(folder)).unwrap();
+        }
+        std::fs::write(home.path().join("scm/scm/current/VERSION"), "").unwrap();
+        let Plan { scms, oms, .. } = plan(&home, &[]).unwrap();
+        assert_eq!([(scms.before, scms.now), (oms.before, oms.now)], [(1, 2), (1, 3)]);
     }
 }

@@ -32,7 +32,7 @@ pub fn prepare(directory: &Directory, is_asked: bool) -> anyhow::Result<Option<S
         let line = Keys::read(&cluster)?.give(&user);
         let line = line.with_context(|| format!("{user:?} is no name that can have a key"))?;
         if let Some(folder) = own.parent() {
-            std::fs::create_dir_all(folder)?;
+            ozone_daemon::durable::create_directory(folder)?;
         }
         save(&own, &line).map_err(|error| anyhow::anyhow!("{error}"))?;
     }

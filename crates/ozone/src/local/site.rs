@@ -182,12 +182,8 @@ fn common(plan: &mut Plan) -> anyhow::Result<Pairs> {
 
 /// Puts the file in place whole: a client that comes during a restart must not read half of it.
 fn write_site(plan: &Plan, name: &str, pairs: &Pairs) -> anyhow::Result<()> {
-    let directory = plan.directory().path().join("conf");
-    let path = directory.join(name);
-    let draft = directory.join(format!(".{name}.new"));
-    std::fs::create_dir_all(&directory)
-        .and_then(|()| std::fs::write(&draft, site_xml(pairs)))
-        .and_then(|()| std::fs::rename(&draft, &path))
+    let path = plan.directory().path().join("conf").join(name);
+    ozone_daemon::durable::replace(&path, site_xml(pairs).as_bytes())
         .with_context(|| cannot_write(&path))
 }
 

@@ -45,7 +45,7 @@ impl InterScmProtocolService for Checkpoints {
         let machine = self.machine.clone();
         let copied = tokio::task::spawn_blocking(move || {
             machine.flush()?;
-            Copy::make(machine.directory(), |path| Ok(machine.store().checkpoint(path)?))
+            Copy::make(&machine.database(), |path| Ok(machine.store().checkpoint(path)?))
         });
         let copy = copied.await.map_err(anyhow::Error::from).flatten();
         let copy =

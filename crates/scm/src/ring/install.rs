@@ -14,7 +14,8 @@ use hdds_proto::scm_log::CopyDbCheckpointRequestProto;
 use hdds_proto::scm_log::inter_scm_protocol_service_client::InterScmProtocolServiceClient;
 use multiraft::{PeerId, TermIndex};
 use ozone_daemon::archive::{COMPLETE, PIECES_MAX, Pieces, file_name, save};
-use ozone_daemon::exchange::{remove_directory, sync_directory};
+use ozone_daemon::discard::{Reason, discard};
+use ozone_daemon::exchange::sync_directory;
 use ozone_transport::Dialer;
 use scm_core::{Ledger, Millis, tables};
 use tar::Archive;
@@ -57,10 +58,11 @@ async fn try_install(machine: Arc<Machine>, ring: Ring, leader: &str) -> anyhow:
     let source = source(&ring, leader).await?;
     let begun = Instant::now();
     let folder = machine.directory().join(FOLDER);
+    discard(&folder, Reason::Download, &machine.database())?;
     fetch(&source, &folder, &machine.dialer()).await?;
     let at = tokio::task::spawn_blocking(move || {
         let at = machine.exchange(&folder)?;
-        remove_directory(&folder)?;
+        discard(&folder, Reason::Download, &machine.database())?;
         anyhow::Ok(at)
     });
     let at = at.await??;
@@ -91,7 +93,6 @@ async fn source(ring: &Ring, leader: &str) -> anyhow::Result<HostPort> {
 }
 
 async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Result<()> {
-    remove_directory(folder)?;
     std::fs::create_dir_all(folder)?;
     let broken = || format!("fetching the tables of the SCM at {source}");
     let endpoint = Endpoint::from_shared(format!("http://{source}"))?;

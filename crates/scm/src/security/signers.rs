@@ -16,7 +16,8 @@ use hdds_security::certificate::{
     Authority, Files, KeyPair, Role, Store, Subject, about, first_end, own_names, request,
 };
 use ozone_config::Configuration;
-use ozone_daemon::exchange::{Exchanged, exchange, recover, remove_directory, sync_directory};
+use ozone_daemon::discard::{Reason, discard};
+use ozone_daemon::exchange::{Exchanged, exchange, recover, sync_directory};
 use ozone_daemon::properties;
 use ozone_transport::Credentials;
 use ozone_transport::rustls::pki_types::CertificateDer;
@@ -79,7 +80,7 @@ pub struct Signers {
 impl Signers {
     /// Gets keys and certificates if there are none yet: from the root, which a new cluster gets first.
     pub(super) async fn open(own: Own, is_first: bool) -> anyhow::Result<Self> {
-        recover(&own.folder.join(IN_USE))?;
+        recover(&own.folder.join(IN_USE), || own.store(IN_USE).key()?.context("it has no key"))?;
         let root = if is_first { Some(own.first_root()?) } else { None };
         let authority = own.sub(root.as_ref()).await?;
         let root =
@@ -126,7 +127,8 @@ impl Signers {
 
     /// A new key beside the one in use. Computes.
     pub(super) fn next_key(&self) -> anyhow::Result<KeyPair> {
-        remove_directory(&self.own.folder.join(NEXT))?;
+        let folder = &self.own.folder;
+        discard(&folder.join(NEXT), Reason::Draft, &folder.join(IN_USE))?;
         Ok(self.own.store(NEXT).key_or_new(self.own.settings.key_bits)?)
     }
 
@@ -232,9 +234,12 @@ impl Own {
 
     fn first_root(&self) -> anyhow::Result<Authority> {
         let store = self.store("ca");
+        // The key of `sub-ca` is made after the root is complete, and before the root signs anything.
+        let is_unused = self.store(IN_USE).key()?.is_none();
         match (store.key()?, store.chain(CERTIFICATE)?) {
             (Some(key), Some(chain)) => Ok(self.authority(key, chain)),
-            (None, None) => {
+            // A key alone is what a power cut during the first start leaves.
+            (key, None) if key.is_none() || is_unused => {
                 let root = self.root(store.key_or_new(self.settings.key_bits)?, ROOT_SERIAL)?;
                 store.write(CERTIFICATE, root.chain())?;
                 tracing::info!("this cluster has a root certificate now");
