@@ -122,7 +122,7 @@ class Cluster:
         self.processes[name] = Process([*self.launcher(name), str(self.program(name)), *words], log)
         return self.processes[name]
 
-    def wait_for(self, what, holds, *processes):
+    def wait_for(self, what, holds, *processes, interval=0.05):
         end = time.monotonic() + START_SECONDS_MAX
         while not holds():
             for process in processes:
@@ -131,7 +131,7 @@ class Cluster:
                     raise RuntimeError(f"{' '.join(process.command)} ended with {process.child.returncode}:\n{tail}")
             if time.monotonic() > end:
                 raise RuntimeError(f"{what}: not within {START_SECONDS_MAX} s, see the logs in {self.root}")
-            time.sleep(0.05)
+            time.sleep(interval)
 
     def stop(self):
         for process in reversed(list(self.processes.values())):
@@ -296,6 +296,11 @@ class Separate(Cluster):
 
     def config(self, name):
         return ["--config", str(self.root / "conf" / name)]
+
+    def configure(self, name: str, settings: dict[str, object]) -> None:
+        """Changes settings of one daemon, from its next start on."""
+        conf = self.root / "conf" / name
+        write_site(conf, read_site(conf) | settings)
 
     def format(self, name, kind):
         if not (self.root / "data" / name).exists():

@@ -11,7 +11,7 @@ REGION = "us-east-1"
 SECONDS_MAX = 30
 
 
-def request(address, method, path, access_key, secret, body=b"", trusted=None):
+def request(address, method, path, access_key, secret, body=b"", trusted=None, seconds=SECONDS_MAX):
     """Status and body of the answer. `trusted`: the certificate of a server that speaks HTTPS."""
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     digest = hashlib.sha256(body).hexdigest()
@@ -27,10 +27,10 @@ def request(address, method, path, access_key, secret, body=b"", trusted=None):
     for part in (*scope.split("/"), text):
         key = hmac.digest(key, part.encode(), "sha256")
     headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={access_key}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
-    connection = http.client.HTTPConnection(address, timeout=SECONDS_MAX)
+    connection = http.client.HTTPConnection(address, timeout=seconds)
     if trusted:
         context = ssl.create_default_context(cafile=str(trusted))
-        connection = http.client.HTTPSConnection(address, timeout=SECONDS_MAX, context=context)
+        connection = http.client.HTTPSConnection(address, timeout=seconds, context=context)
     connection.request(method, path, body, headers)
     answer = connection.getresponse()
     return answer.status, answer.read()

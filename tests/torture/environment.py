@@ -3,9 +3,11 @@
 Each is made and tried out before the daemons start; where the machine does not permit it, it is left out, and the report says why.
 """
 
+import fcntl
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -18,6 +20,9 @@ UNMOUNT_SECONDS_MAX = 30
 TRY_SECONDS_MAX = 60
 # What `Network.try_out` sends through each connection.
 GREETING = "hello"
+# The ioctl that stops an ext4 file system, and its flag to write neither data nor journal first (`fs/ext4/ext4.h`).
+EXT4_IOC_SHUTDOWN = 0x8004587D
+EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 
 
 def run(*command, check=True):
@@ -30,8 +35,17 @@ def run(*command, check=True):
     return done
 
 
+def sync(path: pathlib.Path) -> None:
+    """Makes what a test did to a file or directory survive a later power cut."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
 class Disks:
-    """A file system in a file for each daemon, so that it can be full, read-only or broken alone."""
+    """A file system in a file for each daemon, so that it can be full, read-only, broken or without power alone."""
 
     def __init__(self, root, names, size_bytes):
         # Sparse: an image takes the space that is used.
@@ -55,6 +69,7 @@ class Disks:
         self.empty(name)
         self.abort(name)
         self.repair(name)
+        self.cut_power([name], [])
         (self.points[name] / "probe").touch()
         (self.points[name] / "probe").unlink()
 
@@ -81,6 +96,28 @@ class Disks:
 
     def empty(self, name):
         self.ballast[name].unlink(missing_ok=True)
+        sync(self.points[name])
+
+    def cut_power(self, names: list[str], processes: list[subprocess.Popen]) -> None:
+        """The processes end, and the file systems lose what was not synced. They are mounted again when this returns."""
+        # Stopped first, so that no daemon sees its disk fail and reacts.
+        for process in processes:
+            process.send_signal(signal.SIGSTOP)
+        try:
+            for name in names:
+                descriptor = os.open(self.points[name], os.O_RDONLY)
+                try:
+                    fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH.to_bytes(4, sys.byteorder))
+                finally:
+                    os.close(descriptor)
+        finally:
+            for process in processes:
+                process.kill()
+        for process in processes:
+            process.wait()
+        for name in names:
+            self.unmount(name)
+            self.mount(name)
 
     def abort(self, name):
         """The file system turns read-only under the daemon, as after an error of the disk."""

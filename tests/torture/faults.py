@@ -1,15 +1,24 @@
 """The faults. Each is begun, lasts a while, and is ended; after that the cluster has to work without a hand.
 
-A fault hits at most one datanode for longer than a moment: three replicas promise no more. `all` kills everything at once, which
-loses what was acknowledged but not durable.
+A fault damages at most one datanode: three replicas promise no more. Power cuts and outages hit any number, since what was acknowledged
+has to be durable.
 """
 
+import os
 import re
 import shutil
 import signal
+import time
+
+import attribution
+import cluster
+import environment
 
 DATANODES = "datanodes"
 EVERY = "every"
+PACKED = "ozonide.datanode.small.blocks.packed"
+# How long SCM may take to remove a pipeline whose datanodes are away.
+REMOVAL_SECONDS_MAX = 180
 
 
 class Fault:
@@ -21,6 +30,8 @@ class Fault:
     targets = EVERY
     hold = (1, 12)
     supervised = False
+    # Which errors it may cause.
+    effect = attribution.UNAVAILABLE
     # Takes replicas away: comes only when every container has all of them.
     takes_replicas = False
 
@@ -29,9 +40,9 @@ class Fault:
         self.target = target
         self.random = random
         self.note = ""
+        self.hits = self.choose_hits()
 
-    @property
-    def hits(self):
+    def choose_hits(self) -> list[str]:
         """The daemons that it hits."""
         return {"all": self.place.names, "datanodes": self.place.datanodes}.get(self.target, [self.target])
 
@@ -98,6 +109,105 @@ class KillTwice(Fault):
         self.place.start_daemon(self.target)
 
 
+class PowerCut(Fault):
+    name = "power cut"
+    needs = "disks"
+
+    def begin(self) -> None:
+        self.place.cut_power(self.hits)
+
+    def end(self) -> None:
+        names = list(self.hits)
+        self.random.shuffle(names)
+        for name in names:
+            self.place.start_daemon(name)
+
+
+class PowerCutTwice(PowerCut):
+    """After `kill -9` a daemon finds in the page cache what it never synced, and must not take that for durable."""
+
+    name = "power cut while starting"
+    hold = (1, 4)
+
+    def begin(self) -> None:
+        self.place.kill(self.target)
+        for _ in range(2):
+            self.place.start_daemon(self.target)
+            self.place.pause(self.random.uniform(0.02, 2))
+            self.place.cut_power(self.hits)
+
+
+class PowerCutAll(PowerCut):
+    name = "power cut of all"
+    targets = ("all",)
+    hold = (0, 3)
+
+
+class PowerCutSeveral(PowerCut):
+    name = "power cut of several"
+    targets = ("several",)
+    hold = (0, 8)
+
+    def choose_hits(self) -> list[str]:
+        names = sorted(self.random.sample(self.place.names, self.random.randrange(2, len(self.place.names))))
+        self.note = " ".join(names)
+        return names
+
+
+class PipelineAway(Fault):
+    """All datanodes of a pipeline stay away until SCM has removed it, and return together or one after the other."""
+
+    name = "pipeline away"
+    targets = ("pipeline",)
+    hold = (0, 5)
+
+    def choose_hits(self) -> list[str]:
+        pipelines = sorted(self.place.admin.pipelines("OPEN").values()) or [self.place.datanodes[:3]]
+        return pipelines[int(self.random.random() * len(pipelines))]
+
+    def take_away(self) -> None:
+        for name in self.hits:
+            self.place.kill(name)
+
+    def begin(self) -> None:
+        self.take_away()
+        began = time.monotonic()
+        while self.hits in self.place.admin.pipelines().values():
+            if time.monotonic() - began > REMOVAL_SECONDS_MAX:
+                raise RuntimeError(f"SCM did not remove the pipeline of {self.hits} within {REMOVAL_SECONDS_MAX} s")
+            self.place.pause(1)
+        self.note = f"{' '.join(self.hits)}, removed after {time.monotonic() - began:.0f} s"
+
+    def end(self) -> None:
+        gap = self.random.choice((0, 6))
+        self.note += ", back in turn" if gap else ", back together"
+        for turn, name in enumerate(self.random.sample(self.hits, len(self.hits))):
+            self.place.pause(gap if turn else 0)
+            self.place.start_daemon(name)
+
+
+class PipelineWithoutPower(PipelineAway):
+    name = "pipeline without power"
+    needs = "disks"
+
+    def take_away(self) -> None:
+        self.place.cut_power(self.hits)
+
+
+class ChangedPacking(Restart):
+    """For good, so that datanodes differ from each other and from what they stored before."""
+
+    name = "packing changed at a restart"
+    targets = DATANODES
+    hold = (0, 3)
+
+    def end(self) -> None:
+        was_packing = cluster.read_site(self.place.root / "conf" / self.target).get(PACKED, "true") == "true"
+        self.place.configure(self.target, {PACKED: "false" if was_packing else "true"})
+        self.note = "off" if was_packing else "on"
+        super().end()
+
+
 class Hang(Fault):
     name = "SIGSTOP"
     hold = (1, 20)
@@ -129,6 +239,7 @@ class HangDatanodes(Fault):
 
 class FullDisk(Fault):
     name = "full disk"
+    effect = attribution.DISK
     needs = "disks"
     hold = (3, 15)
     supervised = True
@@ -144,6 +255,7 @@ class FullDisk(Fault):
 
 class ReadOnly(Fault):
     name = "read-only file system"
+    effect = attribution.DISK
     needs = "disks"
     hold = (3, 12)
     supervised = True
@@ -161,6 +273,7 @@ class PassingErrors(Fault):
     """A database, or all that the daemon has, fails for a while; nobody starts the daemon again but itself."""
 
     name = "passing I/O errors"
+    effect = attribution.DISK
     needs = "errors"
     hold = (0.2, 12)
     supervised = True
@@ -230,6 +343,7 @@ class Slow(Fault):
 
 class ClockJump(Fault):
     name = "clock jump"
+    effect = attribution.CLOCK
     needs = "clock"
     hold = (3, 15)
 
@@ -253,6 +367,7 @@ class FlipBlock(Fault):
         damaged = self.place.damaged
         files = [file for file in self.place.files(self.target, "*.block") if file.parent.parent.name not in damaged]
         self.stopped = self.random.random() < 0.3
+        self.effect = attribution.UNAVAILABLE if self.stopped else attribution.CORRUPTION
         if self.stopped:
             self.place.kill(self.target)
         self.note = "no file"
@@ -339,6 +454,8 @@ def xor(file, offset, bit):
         old = data.read(1)[0]
         data.seek(offset)
         data.write(bytes([old ^ (1 << bit)]))
+        data.flush()
+        os.fsync(data.fileno())
 
 
 def flip(file, random):
@@ -368,6 +485,7 @@ class LostDisk(Fault):
     """While the datanode runs; a new disk comes with its next start."""
 
     name = "disk lost for good"
+    effect = attribution.DISK
     needs = "spares"
     targets = DATANODES
     hold = (5, 30)
@@ -377,6 +495,7 @@ class LostDisk(Fault):
         disk = self.random.choice(self.place.disks_of(self.target))
         self.note = disk.name
         shutil.rmtree(disk, ignore_errors=True)
+        environment.sync(disk.parent)
 
     def end(self):
         self.place.kill(self.target)
@@ -388,6 +507,13 @@ ALL = (
     Restart,
     KillAll,
     KillTwice,
+    PowerCut,
+    PowerCutTwice,
+    PowerCutSeveral,
+    PowerCutAll,
+    PipelineAway,
+    PipelineWithoutPower,
+    ChangedPacking,
     Hang,
     HangDatanodes,
     FullDisk,

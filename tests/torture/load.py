@@ -25,6 +25,7 @@ class Load:
     def __init__(self, binary, conf, seed, options, root):
         self.log = root / "load.log"
         self.violations = []
+        self.errors = []
         self.status = {}
         # Longest time without an acknowledged write since somebody set it to 0, in seconds.
         self.stall = 0
@@ -59,6 +60,8 @@ class Load:
             if "violation" in message:
                 print(f"VIOLATION {message}", flush=True)
                 self.violations.append(message)
+            elif "error" in message:
+                self.errors.append(message["error"] | {"at": time.monotonic()})
             elif "status" in message:
                 self.status = message["status"]
                 self.stall = max(self.stall, self.status["stall"])

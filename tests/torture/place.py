@@ -1,18 +1,14 @@
 """The cluster under torture: separate processes, each in surroundings of its own."""
 
 import fnmatch
-import json
 import os
 import pathlib
 import shutil
-import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
-
-import cluster  # noqa: E402
-import environment  # noqa: E402
+import cluster
+import environment
+from admin import Admin
 
 # Small, so that blocks, containers and log segments are begun and ended often.
 SETTINGS = {
@@ -42,6 +38,16 @@ SETTINGS = {
     "hdds.node.report.interval": "5s",
     "hdds.container.report.interval": "30s",
     "hdds.heartbeat.initial-interval": "1s",
+    # SCM removes a pipeline whose datanodes are away for half a minute; most other faults are shorter.
+    "ozone.scm.stale.node.interval": "20s",
+    "ozone.scm.dead.node.interval": "40s",
+    "ozone.scm.heartbeat.thread.interval": "1s",
+    "ozone.scm.pipeline.destroy.timeout": "3s",
+    "ozone.scm.close.container.wait.duration": "3s",
+    "hdds.scm.replication.thread.interval": "3s",
+    "hdds.scm.replication.event.timeout": "60s",
+    "hdds.scm.replication.event.timeout.datanode.offset": "10s",
+    "ozone.directory.deleting.service.interval": "2s",
 }
 
 
@@ -49,22 +55,14 @@ SETTINGS = {
 SPARES = {
     "ozone.scm.stale.node.interval": "10s",
     "ozone.scm.dead.node.interval": "20s",
-    "ozone.scm.heartbeat.thread.interval": "1s",
     "hdds.scm.replication.thread.interval": "10s",
     # Nothing is copied for so long after another SCM leads; five minutes are the default.
     "hdds.scm.wait.time.after.safemode.exit": "20s",
     "ozone.scm.close.container.wait.duration": "10s",
-    "hdds.scm.replication.event.timeout": "60s",
-    "hdds.scm.replication.event.timeout.datanode.offset": "10s",
     "hdds.container.scrub.data.scan.interval": "20s",
     "hdds.container.scrub.volume.bytes.per.second": "200MB",
     "hdds.datanode.periodic.disk.check.interval.minutes": "1",
 }
-# How long the replication manager may take until every container is whole, in seconds.
-WHOLE_SECONDS_MAX = 400
-# Containers in these states of health need nothing, or nothing that copies could give: of a stuck one, the copies of all datanodes
-# that wrote to it and are left have copies themselves.
-FINE = ("HEALTHY", "EMPTY", "OPEN_UNHEALTHY", "OPEN_WITHOUT_PIPELINE", "QUASI_CLOSED_STUCK")
 
 
 class Place(cluster.Separate):
@@ -73,7 +71,8 @@ class Place(cluster.Separate):
     def __init__(self, binary, root, wanted, settings, disk_bytes, oms=1, scms=1, datanodes=cluster.DATANODES):
         root.mkdir(parents=True, exist_ok=True)
         self.names = [*(f"scm{i}" for i in range(1, scms + 1)), *(f"om{i}" for i in range(1, oms + 1)), *(f"dn{i}" for i in range(1, datanodes + 1))]
-        self.missing = []
+        self.missing = {}
+        self.admin = Admin(self)
         self.spares = datanodes > cluster.DATANODES
         # Containers of which one replica is damaged.
         self.damaged = set()
@@ -86,8 +85,7 @@ class Place(cluster.Separate):
             super().__init__(binary, root, SETTINGS | (SPARES if self.spares else {}) | settings, oms, scms, datanodes)
             if self.spares:
                 for name in self.datanodes:
-                    conf = root / "conf" / name
-                    cluster.write_site(conf, cluster.read_site(conf) | {"hdds.datanode.dir": ",".join(map(str, self.disks_of(name)))})
+                    self.configure(name, {"hdds.datanode.dir": ",".join(map(str, self.disks_of(name)))})
         except BaseException:
             self.close_surroundings()
             raise
@@ -102,7 +100,7 @@ class Place(cluster.Separate):
             part.try_out()
         except (RuntimeError, OSError, ValueError) as problem:
             part.close()
-            self.missing.append(f"{kind} ({problem})")
+            self.missing[kind] = str(problem)
             return None
         except BaseException:
             part.close()
@@ -148,35 +146,16 @@ class Place(cluster.Separate):
         """Nothing is left of what a daemon had."""
         for path in (self.root / "data" / name).iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
-
-    def lacking(self):
-        """What containers lack, as SCM counts it, when it has last looked at all; None if it cannot say."""
-        command = [self.binary, "--config", str(self.conf), "admin", "container", "report", "--json"]
-        told = subprocess.run(command, capture_output=True, text=True)
-        if told.returncode or "{" not in told.stdout:
-            return None
-        told = json.loads(told.stdout)
-        health = {key: count for key, count in told["stats"].items() if count and key.isupper() and key not in FINE}
-        states = ("OPEN", "CLOSING", "QUASI_CLOSED", "CLOSED", "DELETING", "DELETED", "RECOVERING")
-        return told["reportTimeStamp"] / 1000, {key: count for key, count in health.items() if key not in states}
-
-    def becomes_whole(self, pause):
-        """Waits until every container has all its replicas, each read since now. False if that takes too long."""
-        since, end = time.time() + 30, time.monotonic() + WHOLE_SECONDS_MAX
-        while time.monotonic() < end:
-            found = self.lacking()
-            if found and found[0] > since and not found[1]:
-                # What was damaged has been replaced.
-                self.damaged.clear()
-                return None
-            pause(1)
-        return f"containers are not whole after {WHOLE_SECONDS_MAX} s: {found}"
+        environment.sync(self.root / "data" / name)
 
     def pause(self, seconds):
         time.sleep(seconds)
 
     def kill(self, name):
         self.processes[name].kill()
+
+    def cut_power(self, names: list[str]) -> None:
+        self.disks.cut_power(names, [self.processes[name].child for name in names])
 
     def terminate(self, name):
         self.processes[name].stop()

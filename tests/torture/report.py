@@ -27,20 +27,30 @@ def fault_rows(faults):
         ]
 
 
+def show_left_out(missing: dict[str, str], faults: list[str]) -> None:
+    needed = {"disks": "loop mounts of ext4", "network": "network namespaces", "clock": "a preloaded clock", "errors": "preloaded I/O errors"}
+    for kind, why in missing.items():
+        print(f"LEFT OUT: this machine does not permit {needed[kind]}: {why}")
+    if faults:
+        print(f"LEFT OUT, and so NOT TESTED: {', '.join(faults)}", flush=True)
+
+
+def unexplained(row: dict) -> str:
+    faults = ", ".join(row["faults"]) or "none"
+    return f"no fault explains {row['count']} × {row['op']} failing, first at {row['first_at']} s: {row['example']} (faults then: {faults})"
+
+
 def show(whole):
     print(
         f"\nseed {whole['seed']}, {len(whole['faults'])} faults, daemons that ended themselves on a broken disk and were "
         f"started again: {whole['restarts']}"
     )
-    if whole["missing"]:
-        print(f"LEFT OUT, not permitted on this machine: {', '.join(whole['missing'])}")
+    show_left_out(whole["missing"], whole["left_out"])
     print("\n" + table(fault_rows(whole["faults"]), ["fault", "times", "of", "works after (median s)", "(longest s)", "no write for (longest s)"]))
     load = whole["load"] or {}
     if "load" in load:
         rows = [[op, row["acknowledged"], row["failed"], row["p50_ms"], row["p99_ms"], row["max_ms"]] for op, row in load["load"]["ops"].items()]
         print("\n" + table(rows, ["operation", "acknowledged", "failed", "p50 ms", "p99 ms", "longest ms"]))
-        rows = [[error["count"], error["kind"], error["first_at"]] for error in load["load"]["errors"]]
-        print("\n" + (table(rows, ["errors", "kind", "first at s"]) if rows else "no errors reached the clients"))
         print(
             f"\nlongest time without an acknowledged write: {load['load']['longest_stall']} s "
             f"(at {load['load']['longest_stall_at']} s); written {load['load']['written_bytes'] >> 20} MiB, "
@@ -56,6 +66,13 @@ def show(whole):
                 f"replicas read one by one: {load['replicas']['replicas_verified']} right, "
                 + (", ".join(f"{row['count']} × {row['kind']}" for row in load["replicas"]["replicas_failed"]) or "0 failed")
             )
+    rows = [[row["count"], row["op"], row["cause"] or "UNEXPLAINED", row["first_at"], row["kind"]] for row in whole["errors"]]
+    print("\n" + (table(rows, ["errors", "operation", "cause", "first at (s)", "message"]) if rows else "no errors reached the clients"))
+    if freed := whole["freed"]:
+        print(
+            f"\n{freed['seconds']} s after the deletion of everything the datanodes hold {freed['after_bytes']} bytes of blocks "
+            f"({freed['before_bytes'] >> 20} MiB before it; {freed['written_bytes'] >> 20} MiB written)"
+        )
     for problem in whole["problems"]:
         print(f"\nPROBLEM: {problem}")
     for violation in whole["violations"]:

@@ -1,0 +1,176 @@
+"""A cluster for the scenarios of `power-cut`: each daemon is a machine with a disk of its own, and SCM's timeouts are seconds."""
+
+import contextlib
+import dataclasses
+import pathlib
+import time
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+import cluster
+import environment
+from admin import Admin
+
+DISK_BYTES = 16 << 30
+BUCKET = "/vol1/bucket1"
+SETTINGS = {
+    "hdds.heartbeat.initial-interval": "1s",
+    "ozone.scm.heartbeat.thread.interval": "1s",
+    "ozone.scm.stale.node.interval": "6s",
+    "ozone.scm.dead.node.interval": "12s",
+    "ozone.scm.pipeline.destroy.timeout": "3s",
+    "ozone.scm.pipeline.scrub.interval": "2s",
+    "ozone.scm.pipeline.creation.interval": "2s",
+    "ozone.scm.pipeline.allocated.timeout": "20s",
+    "ozone.scm.close.container.wait.duration": "2s",
+    "hdds.scm.replication.thread.interval": "2s",
+    "hdds.datanode.volume.min.free.space": "256MB",
+}
+
+T = TypeVar("T")
+
+
+class Failed(Exception):
+    """The cluster did not do what the scenario requires."""
+
+
+class Unavailable(Exception):
+    """This machine lacks something that the scenario needs."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Options:
+    binary: pathlib.Path
+    root: pathlib.Path
+    ha: bool
+    java: bool
+    bytes_max: int
+    patience: int
+    seed: int
+    settings: dict[str, str]
+
+
+# Returns what it saw, in a line.
+Scenario = Callable[[Options], str]
+
+
+@contextlib.contextmanager
+def mounted(root: pathlib.Path, names: list[str]) -> Iterator[environment.Disks]:
+    disks = environment.Disks(root, names, DISK_BYTES)
+    try:
+        try:
+            disks.create()
+            disks.cut_power(names[:1], [])
+        except (RuntimeError, OSError) as problem:
+            raise Unavailable(f"loop mounts of ext4 are not available: {problem}") from None
+        yield disks
+    finally:
+        disks.close()
+
+
+class Machines(cluster.Separate):
+    def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
+        members = 3 if options.ha else 1
+        super().__init__(options.binary, options.root, SETTINGS | settings | options.settings, members, members, datanodes)
+        self.options = options
+        self.admin = Admin(self)
+        self.managers = [*self.scms, *self.oms]
+        self.disks: environment.Disks | None = None
+        self.errors: environment.Errors | None = None
+        cluster.write_site(self.conf, cluster.read_site(self.conf) | {"fs.defaultFS": f"ofs://{self.om}/"})
+
+    def launcher(self, name: str) -> list[str]:
+        return self.errors.launcher(name) if self.errors and name in self.errors.files else []
+
+    def begin(self, datanodes: int = 3) -> None:
+        """Starts a new cluster with the first `datanodes`, and creates the bucket."""
+        for name in self.managers:
+            self.format_now(name, name.rstrip("123"))
+            self.start_daemon(name)
+            if name in self.scms:
+                self.wait_for(name, lambda name=name: cluster.listens(self.scm_address(name)), self.processes[name])
+        self.up(*self.datanodes[:datanodes])
+        self.until("a pipeline opens", lambda: self.admin.pipelines("OPEN"))
+        self.until("SCM leaves safe mode", self.is_out_of_safe_mode)
+        self.admin.run("sh", "volume", "create", BUCKET.rsplit("/", 1)[0])
+        self.admin.run("sh", "bucket", "create", BUCKET)
+
+    def is_out_of_safe_mode(self) -> bool:
+        return "out of safe mode" in self.admin.run("admin", "safemode", "status")
+
+    def up(self, *names: str) -> None:
+        for name in names:
+            self.start_daemon(name)
+
+    def down(self, *names: str) -> None:
+        for name in names:
+            self.processes.pop(name).stop()
+
+    def cut_power(self, *names: str) -> None:
+        """Those without a disk are just killed."""
+        processes = [self.processes.pop(name).child for name in names]
+        self.disks.cut_power([name for name in names if name in self.disks.images], processes)
+
+    def check_alive(self) -> None:
+        for name, process in self.processes.items():
+            if not process.alive():
+                raise Failed(f"{name} ended with {process.child.returncode}:\n{process.log.read_text(errors='replace')[-1500:]}")
+
+    def until(self, what: str, look: Callable[[], T], describe: Callable[[], object] = str) -> T:
+        """Waits until `look` returns something true. A command that fails meanwhile is retried."""
+        end, last = time.monotonic() + self.options.patience, ""
+        while True:
+            self.check_alive()
+            try:
+                if found := look():
+                    return found
+            except RuntimeError as error:
+                last = str(error)
+            if time.monotonic() > end:
+                raise Failed(f"timed out waiting until {what}: {describe() or last}")
+            time.sleep(0.5)
+
+    def await_removal(self, pipelines: dict[str, list[str]]) -> None:
+        self.until("SCM removes the pipelines", lambda: not pipelines.keys() & self.admin.pipelines().keys(), self.admin.pipelines)
+
+    def await_registration(self, *names: str) -> None:
+        def are_healthy() -> bool:
+            known = self.admin.datanodes()
+            return all(name in known and known[name]["healthState"] == "HEALTHY" for name in names)
+
+        self.until(f"{' '.join(names)} register", are_healthy)
+
+    def await_replication_passes(self, count: int) -> None:
+        """The replication manager has looked at every container so many times."""
+        for _ in range(count):
+            since = time.time()
+            self.until("the replication manager runs", lambda since=since: self.admin.report()[0] > since)
+
+    def close_containers(self) -> None:
+        """Waits until every container and every replica is CLOSED."""
+
+        def are_closed() -> bool:
+            self.admin.close_containers()
+            states = self.admin.containers()
+            replicas = [replica for id in states for replica in self.admin.replicas(id).values()]
+            return set(states.values()) <= {"CLOSED", "DELETING"} and all(replica["state"] == "CLOSED" for replica in replicas)
+
+        self.until("all containers are closed", are_closed, self.replica_states)
+
+    def replica_states(self) -> dict[str, dict[str, str]]:
+        return {
+            f"#{id} {state}": {name: f"{row['state']} at {row['sequenceId']}" for name, row in self.admin.replicas(id).items()}
+            for id, state in self.admin.containers().items()
+        }
+
+
+@contextlib.contextmanager
+def machines(options: Options, settings: dict[str, object] | None = None, datanodes: int = 3, on_images: bool = True) -> Iterator[Machines]:
+    """A cluster that is configured and not started. A scenario that cuts no power needs no images."""
+    made = Machines(options, datanodes, settings or {})
+    with mounted(options.root, made.managers + made.datanodes) if on_images else contextlib.nullcontext() as made.disks:
+        try:
+            yield made
+            made.check_alive()
+        finally:
+            made.kill()

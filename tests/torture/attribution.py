@@ -1,0 +1,89 @@
+"""Which faults may cause which client errors. An error that no fault of its moment explains fails the run."""
+
+import dataclasses
+import math
+import re
+from typing import Any
+
+# The probe after a fault uses one pipeline and one client; the others may take this much longer to notice, in seconds.
+GRACE_SECONDS = 10
+# No fault excuses these.
+NEVER = re.compile(r"INTERNAL_ERROR|METADATA_ERROR|_NOT_FOUND .*(Volume|Bucket)|answer (lacks|cannot be read)")
+
+# What a fault does to the daemons that it hits (`Fault.effect`).
+UNAVAILABLE = "unavailable"
+DISK = "disk"
+CORRUPTION = "corruption"
+CLOCK = "clock"
+
+WRITES = ("put", "overwrite")
+READS = ("read", "racing read")
+
+
+@dataclasses.dataclass(frozen=True)
+class Rule:
+    """Errors that match `message` may come from a fault with one of `effects` on one of the `daemons`."""
+
+    message: str
+    daemons: tuple[str, ...]
+    effects: tuple[str, ...]
+    operations: tuple[str, ...] | None = None
+
+
+RULES = (
+    # Safe mode, or no pipeline: with three datanodes, one that is away or without a disk leaves none.
+    Rule(r"^SCM_IN_SAFE_MODE", ("dn", "scm"), (UNAVAILABLE, DISK)),
+    # The client used up its retries on pipelines that failed.
+    Rule(r"^pipeline \S+: |takes no more data|^datanode \S+: ", ("dn",), (UNAVAILABLE, DISK), WRITES),
+    Rule(r"no replica of block .* could be read", ("dn",), (UNAVAILABLE, DISK), READS),
+    # A new leader of the SCMs knows no replicas until the datanodes report.
+    Rule(r"^block .*: .*(no datanode|no replica)", ("dn", "scm"), (UNAVAILABLE, DISK), READS),
+    Rule(r"operation timed out", ("dn", "scm", "om"), (UNAVAILABLE, DISK)),
+)
+# The blocks of a key may be deleted while it is read, without any fault.
+DELETED_UNDER_READER = re.compile(r"NO_SUCH_BLOCK|CONTAINER_NOT_FOUND|UNABLE_TO_FIND_CHUNK")
+
+
+@dataclasses.dataclass
+class Window:
+    """A fault, from its beginning until the cluster worked again; times of `time.monotonic`."""
+
+    fault: str
+    effect: str
+    daemons: list[str]
+    began: float
+    ended: float = math.inf
+
+    def overlaps(self, error: dict[str, Any]) -> bool:
+        return self.began <= error["at"] and error["at"] - error["took"] <= self.ended + GRACE_SECONDS
+
+    def fits(self, rule: Rule) -> bool:
+        return self.effect in rule.effects and any(name.startswith(rule.daemons) for name in self.daemons)
+
+
+def cause(error: dict[str, Any], windows: list[Window]) -> str | None:
+    """The fault that explains an error of the load, if there is one."""
+    if NEVER.search(error["message"]):
+        return None
+    if error["op"] == "racing read" and DELETED_UNDER_READER.search(error["message"]):
+        return "key deleted during the read"
+    rules = [rule for rule in RULES if re.search(rule.message, error["message"]) and error["op"] in (rule.operations or [error["op"]])]
+    return next((window.fault for window in reversed(windows) if window.overlaps(error) and any(map(window.fits, rules))), None)
+
+
+def tally(errors: list[dict[str, Any]], windows: list[Window], start: float) -> list[dict[str, Any]]:
+    """A row for each operation, message and cause, with the first error as its example."""
+    rows: dict[tuple[str, str, str | None], dict[str, Any]] = {}
+    for error in errors:
+        found = cause(error, windows)
+        first = {
+            "op": error["op"],
+            "kind": error["kind"],
+            "cause": found,
+            "count": 0,
+            "first_at": round(error["at"] - start, 1),
+            "example": f"{error['key']}: {error['message']}",
+            "faults": [f"{window.fault} ({' '.join(window.daemons)})" for window in windows if window.overlaps(error)],
+        }
+        rows.setdefault((error["op"], error["kind"], found), first)["count"] += 1
+    return list(rows.values())

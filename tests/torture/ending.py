@@ -1,0 +1,115 @@
+"""What has to hold after the faults: every container is whole, and deleting everything frees the datanodes' disks."""
+
+import json
+import time
+from collections.abc import Callable
+from typing import Any
+
+from admin import LIFECYCLE_STATES
+from place import Place
+
+# How long the replication manager may take until every container is whole, and the deletion until the space is free.
+WHOLE_SECONDS_MAX = 400
+RECLAIM_SECONDS_MAX = 400
+# A replica may be on its way to another datanode.
+FSCK_SECONDS_MAX = 60
+# Of the bytes written, so much may remain on all datanodes together.
+LEFT_SHARE_MAX = 0.01
+# What a container may be when it has all its replicas, and when it is whole: closed, healthy and not stuck.
+REPLICATED = (*LIFECYCLE_STATES, "HEALTHY", "EMPTY", "OPEN_UNHEALTHY", "OPEN_WITHOUT_PIPELINE", "QUASI_CLOSED_STUCK")
+WHOLE = ("OPEN", "CLOSED", "DELETING", "DELETED", "HEALTHY", "EMPTY")
+# Keys that a failed write left open expire at once.
+EXPIRY = {
+    "ozone.om.open.key.expire.threshold": "1s",
+    "ozone.om.open.key.cleanup.service.interval": "1s",
+    "ozone.block.deleting.service.interval": "1s",
+}
+
+Pause = Callable[[float], None]
+
+
+def until_none(problem: Callable[[], str | None], seconds: float, pause: Pause) -> str | None:
+    """Waits until there is no problem; else returns the last one."""
+    end = time.monotonic() + seconds
+    while True:
+        try:
+            found = problem()
+        except RuntimeError as error:
+            found = str(error)
+        if found is None or time.monotonic() > end:
+            return found and f"after {seconds} s: {found}"
+        pause(1)
+
+
+def containers_become(place: Place, accepted: tuple[str, ...], pause: Pause) -> str | None:
+    """Waits for a new report of the replication manager in which every container is in an accepted state."""
+    # With spare datanodes, the scanner first has to find what is corrupt.
+    since = time.time() + (30 if place.spares else 0)
+
+    def problem() -> str | None:
+        at, counts = place.admin.report()
+        others = {state: count for state, count in counts.items() if state not in accepted}
+        return f"containers are not whole: {others}" if others else None if at > since else "the replication manager does not run"
+
+    return until_none(problem, WHOLE_SECONDS_MAX, pause)
+
+
+def all_close_whole(place: Place, pause: Pause) -> str | None:
+    """A replica that lags or is unhealthy shows when its container closes."""
+
+    def unclosed() -> str | None:
+        place.admin.close_containers()
+        left = {id: state for id, state in place.admin.containers().items() if state not in ("CLOSED", "DELETING")}
+        return f"containers do not close: {left}" if left else None
+
+    return until_none(unclosed, WHOLE_SECONDS_MAX, pause) or containers_become(place, WHOLE, pause)
+
+
+def held_bytes(place: Place) -> int:
+    """The space of block files and packs on all datanodes; not that of Raft logs and databases, which settings bound."""
+    total = 0
+    for name in place.datanodes:
+        for file in place.files(name, "*"):
+            try:
+                total += file.stat().st_blocks * 512 if file.parent.name == "chunks" else 0
+            except FileNotFoundError:
+                continue
+    return total
+
+
+def fsck(place: Place, unreferenced: bool) -> str | None:
+    """What `ozone admin fsck` finds: keys with missing or under-replicated blocks, and if asked, unreferenced blocks."""
+    done = place.admin.attempt("admin", "fsck", "--json")
+    if not done.stdout:
+        return f"fsck failed: {done.stderr.strip()[-500:]}"
+    (place.root / "fsck.json").write_text(done.stdout)
+    found = json.loads(done.stdout)
+    is_clean = found["status"] == "HEALTHY" and found["summary"]["unreferencedChecked"]
+    if is_clean or not unreferenced and found["complete"] and not found["keys"]:
+        return None
+    return f"fsck reports {found['status']} (see fsck.json): {found['summary']} {found['problems']}"
+
+
+def all_keys_replicated(place: Place, pause: Pause) -> str | None:
+    return until_none(lambda: fsck(place, unreferenced=False), FSCK_SECONDS_MAX, pause)
+
+
+def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[dict[str, Any], str | None]:
+    """Deletes the volume, and waits until the space is free and `fsck` finds nothing. Returns the figures, and the problem."""
+    began, before = time.monotonic(), held_bytes(place)
+    for name in place.oms:
+        place.terminate(name)
+        place.configure(name, EXPIRY)
+        place.start_daemon(name)
+    place.admin.run("sh", "volume", "delete", "-r", "-y", "/torture")
+
+    def left() -> str | None:
+        place.admin.close_containers()
+        held = held_bytes(place)
+        return (
+            f"the datanodes hold {held} bytes of {written_bytes} written" if held > written_bytes * LEFT_SHARE_MAX else fsck(place, unreferenced=True)
+        )
+
+    problem = until_none(left, RECLAIM_SECONDS_MAX, pause)
+    figures = {"written_bytes": written_bytes, "before_bytes": before, "after_bytes": held_bytes(place), "seconds": round(time.monotonic() - began)}
+    return figures, problem and f"everything is deleted, and {problem}"
