@@ -59,7 +59,7 @@ impl ChunkLayout {
 
 impl Container {
     /// The file of a chunk in a container that has one for each.
-    fn chunk_path(&self, name: &str) -> Result<PathBuf, StoreError> {
+    pub(crate) fn chunk_path(&self, name: &str) -> Result<PathBuf, StoreError> {
         if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {
             return Err(StoreError::malformed(format!("{name:?} is no name of a chunk")));
         }

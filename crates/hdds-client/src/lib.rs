@@ -16,6 +16,7 @@ pub mod block;
 mod datanode;
 pub mod disk_balancer;
 mod error;
+pub mod inventory;
 pub mod ring;
 pub mod scm;
 pub mod security;

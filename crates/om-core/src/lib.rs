@@ -25,6 +25,7 @@ pub mod limits;
 pub mod names;
 pub mod namespace;
 pub mod quota;
+pub mod references;
 pub mod replication;
 pub mod rights;
 pub mod rules;

@@ -98,6 +98,8 @@ pub const TRANSACTION_INFO_KEY: &[u8] = b"#TRANSACTIONINFO";
 pub const PREPARED_KEY: &[u8] = b"#PREPAREDINFO";
 /// `/<volume>/<bucket>/<key>/<upload id>`: uploads under way, of all layouts.
 pub static MULTIPART_INFO: Table<MultipartKeyInfo> = Table::new(11);
+/// `<upload id>/<part number>`: parts of uploads, in a schema that Java Ozone 2.2.0 does not write yet.
+pub static MULTIPART_PARTS: Table<om_proto::MultipartPartInfo> = Table::new(12);
 /// `/<volume>/<bucket>/<prefix>/`: ACLs of prefixes (`PersistedPrefixInfo`, which has the same fields).
 pub static PREFIX: Table<PrefixInfo> = Table::new(13);
 /// `<access id>`.

@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use hadoop_rpc::server::{CallContext, Protocol, RpcError};
+use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hdds_proto::hdds::{
     GetReconfigureStatusResponseProto, GetServerNameResponseProto,
     ListReconfigurePropertiesResponseProto, StartReconfigureResponseProto,
 };
-use om_proto::{CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse};
+use om_proto::{CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse, fsck};
 use prost::Message;
 
+use crate::reference_scan::ReferenceScans;
 use crate::server::Service;
 
 /// Name of the administrators' protocol in RPC headers.
@@ -24,12 +25,16 @@ pub const INTER_SERVICE: &str = "org.apache.hadoop.ozone.om.protocol.OMInterServ
 pub const RECONFIGURE: &str = "org.apache.hadoop.hdds.protocol.ReconfigureProtocol";
 
 /// Answers [`ADMIN`].
-pub struct OmAdminProtocol(pub(crate) Arc<Service>);
+pub struct OmAdminProtocol(pub(crate) Arc<Service>, pub(crate) Arc<ReferenceScans>);
 
 #[async_trait]
 impl Protocol for OmAdminProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["getOMConfiguration", "decommission", "compactDB", "triggerSnapshotDefrag"]
+        &["getOMConfiguration", "decommission", "compactDB", "triggerSnapshotDefrag", fsck::METHOD]
+    }
+
+    fn placement(&self, method: &str, _: &Bytes) -> Placement {
+        if method == fsck::METHOD { Placement::Task } else { Placement::Connection }
     }
 
     async fn call(
@@ -49,6 +54,7 @@ impl Protocol for OmAdminProtocol {
                 }
                 encode(&self.0.let_go(parse(request)?).await?)
             }
+            fsck::METHOD => encode(&self.1.serve(&self.0, &context, parse(request)?).await?),
             "compactDB" => encode(&CompactResponse { success: false, error_msg: unsupported() }),
             _ => encode(&TriggerSnapshotDefragResponse {
                 success: false,

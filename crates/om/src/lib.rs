@@ -30,6 +30,7 @@ mod locations;
 mod metrics;
 mod outstanding;
 mod quota_repair;
+mod reference_scan;
 mod ring;
 mod rpc;
 mod security;

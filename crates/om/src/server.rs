@@ -341,7 +341,7 @@ impl Om {
 fn protocols(service: &Arc<Service>) -> Vec<(&'static str, Arc<dyn Protocol>)> {
     vec![
         (rpc::PROTOCOL, Arc::new(OzoneManagerProtocol(service.clone()))),
-        (admin::ADMIN, Arc::new(OmAdminProtocol(service.clone()))),
+        (admin::ADMIN, Arc::new(OmAdminProtocol(service.clone(), Arc::default()))),
         (admin::INTER_SERVICE, Arc::new(OmInterServiceProtocol(service.clone()))),
         (admin::RECONFIGURE, Arc::new(ReconfigureProtocol)),
     ]

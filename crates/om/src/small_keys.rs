@@ -57,6 +57,18 @@ pub(crate) struct Reserved {
 pub(crate) struct ReservedBlocks(Arc<Mutex<HashMap<i64, Reserved>>>);
 
 impl ReservedBlocks {
+    /// The blocks that clients may still commit.
+    pub(crate) fn references(&self) -> Vec<om_proto::fsck::BlockReference> {
+        let blocks = self.0.lock();
+        let ids = blocks.values().map(|block| key::block_of(&block.location));
+        ids.map(|(container, local_id)| om_proto::fsck::BlockReference {
+            container,
+            local_id,
+            ..Default::default()
+        })
+        .collect()
+    }
+
     fn add(&self, reserved: Reserved) {
         let local_id = reserved.location.block_id.container_block_id.local_id;
         self.0.lock().insert(local_id, reserved);

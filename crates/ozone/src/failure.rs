@@ -37,6 +37,8 @@ pub enum Failure {
     },
     /// All of it was said already; only the exit code is left.
     Said,
+    /// The command has printed its result, which this exit code stands for.
+    Status(u8),
     /// The reader of our output went away; nothing to say.
     BrokenPipe,
 }
@@ -83,6 +85,7 @@ impl Failure {
         match self {
             Self::BrokenPipe => ExitCode::SUCCESS,
             Self::Said => ExitCode::from(EXIT_FAILED),
+            Self::Status(code) => ExitCode::from(*code),
             Self::Usage { line, hint } => {
                 tell!("{line}");
                 if !hint.is_empty() {
@@ -122,6 +125,7 @@ impl fmt::Display for Failure {
         match self {
             Self::Usage { line, .. } | Self::Failed { line, .. } => f.write_str(line),
             Self::Said => f.write_str("failed, as said above"),
+            Self::Status(code) => write!(f, "exit code {code}"),
             Self::BrokenPipe => f.write_str("broken pipe"),
         }
     }

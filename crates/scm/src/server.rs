@@ -165,6 +165,7 @@ impl Scm {
         let (calls, pages) = (service.calls.clone(), service.pages.clone());
         let audit = AuditLog::open(conf, "scm", "SCMAudit", &settings.host)?;
         let location = audit::of_locations(LocationProtocol(service.clone()), audit.as_ref());
+        let location = Arc::new(rpc::WithPendingDeletions(location, service.clone()));
         let door = SecuritySettings::door(conf, Daemon::Scm, &settings.host, &RULES, None)?;
         let limits = ServerSettings { security: door, ..ServerSettings::read(conf)? };
         let certificates = match security {

@@ -202,6 +202,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
         ],
     ),
+    (
+        "fsck",
+        &["ozone-client", "om-proto", "hdds-client", "hdds-proto", "hdds-types", "ozone-config"],
+    ),
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     (
@@ -233,6 +237,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "ozone-http",
             "freon",
+            "fsck",
             "hadoop-auth",
             "s3-import",
             "s3-gateway",

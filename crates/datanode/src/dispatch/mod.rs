@@ -10,6 +10,7 @@
 
 mod audit;
 mod examine;
+mod inventory;
 pub mod read;
 pub mod reply;
 pub mod stream;

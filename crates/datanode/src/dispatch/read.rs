@@ -44,8 +44,14 @@ pub fn run(
                     "Count must be a positive number when listing blocks.",
                 ));
             }
-            let block_data =
-                store.list_blocks(container, list.start_local_id, list.count as usize)?;
+            let block_data = if request.read_container.is_some() {
+                let container_data = Some(describe(container));
+                response.read_container =
+                    Some(Box::new(ReadContainerResponseProto { container_data }));
+                super::inventory::page(store, container, list)?
+            } else {
+                store.list_blocks(container, list.start_local_id, list.count as usize)?
+            };
             response.list_block = Some(Box::new(ListBlockResponseProto { block_data }));
         }
         Type::GetCommittedBlockLength => {

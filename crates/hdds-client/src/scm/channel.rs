@@ -105,11 +105,20 @@ impl Channel {
     /// Sends the request to the SCM that is believed to lead, and elsewhere as errors advise. The
     /// call keeps its id over all tries.
     pub fn call(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, ScmError>> {
-        // Boxed: compiled here once, and not again in every crate that awaits it.
-        Box::pin(self.exchange(request))
+        self.call_method(self.shared.method, request)
     }
 
-    async fn exchange(&self, request: Bytes) -> Result<Bytes, ScmError> {
+    /// As [`Self::call`], for another method of the protocol.
+    pub fn call_method(
+        &self,
+        method: &'static str,
+        request: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, ScmError>> {
+        // Boxed: compiled here once, and not again in every crate that awaits it.
+        Box::pin(self.exchange(method, request))
+    }
+
+    async fn exchange(&self, method: &'static str, request: Bytes) -> Result<Bytes, ScmError> {
         let shared = &*self.shared;
         if shared.nodes.is_empty() {
             return Err(ScmError::Unavailable { tries: 0, last: "no SCM is configured".into() });
@@ -120,7 +129,7 @@ impl Channel {
         let (mut round, mut pauses) = (0, 0);
         loop {
             let at = shared.current.load(Ordering::Relaxed) % shared.nodes.len();
-            let error = match shared.try_once(at, id, request.clone()).await {
+            let error = match shared.try_once(at, method, id, request.clone()).await {
                 Ok(response) => {
                     shared.is_back(at);
                     return Ok(response);
@@ -183,6 +192,7 @@ impl Shared {
     async fn try_once(
         &self,
         at: usize,
+        method: &'static str,
         id: hadoop_rpc::client::CallId,
         request: Bytes,
     ) -> Result<Bytes, CallError> {
@@ -198,7 +208,7 @@ impl Shared {
                 });
             }
         };
-        self.rpc.call(address, self.protocol, self.method, id, request).await
+        self.rpc.call(address, self.protocol, method, id, request).await
     }
 
     /// Moves on from `at`, unless another call has done so already.

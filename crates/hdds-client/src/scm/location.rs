@@ -20,8 +20,11 @@ use crate::addresses::{self, AddressError, HostPort, ScmPort};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.hdds.scm.protocol.StorageContainerLocationProtocol";
-/// Its only method.
+/// The method of all commands.
 pub const METHOD: &str = "submitRequest";
+
+/// A method that Java Ozone lacks: see [`ScmClient::pending_deletions`].
+pub const PENDING_DELETIONS: &str = "listPendingDeletions";
 
 /// Which containers to list.
 #[derive(Clone, Debug, Default)]
@@ -511,6 +514,25 @@ impl ScmClient {
             Some(Box::new(ReplicationManagerStatusRequestProto { trace_id: None }));
         let answer = self.send(&message).await?.replication_manager_status_response;
         Ok(answer.ok_or_else(|| missing("replicationManagerStatusResponse"))?.is_running)
+    }
+
+    /// A page of the deleted block log from transaction `start` on, in order; empty after the last one.
+    ///
+    /// # Errors
+    /// See [`ScmError`]; an SCM without the method fails with `RpcNoSuchMethodException`.
+    pub async fn pending_deletions(
+        &self,
+        start: i64,
+    ) -> Result<Vec<hdds_proto::hdds::DeletedBlocksTransactionInfo>, ScmError> {
+        let request = GetFailedDeletedBlocksTxnRequestProto {
+            start_tx_id: Some(start),
+            ..Default::default()
+        };
+        let request = Bytes::from(request.encode_to_vec());
+        let answer = self.channel.call_method(PENDING_DELETIONS, request).await?;
+        let answer = GetFailedDeletedBlocksTxnResponseProto::decode(answer)
+            .map_err(|error| ScmError::Malformed(error.to_string()))?;
+        Ok(answer.deleted_blocks_transactions)
     }
 
     /// Sends a whole envelope.

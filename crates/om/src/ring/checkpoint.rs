@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use anyhow::Context;
 use http::{Method, StatusCode, header};
 use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
 use ozone_http::axum::Router;
@@ -124,9 +125,9 @@ async fn wanted(names: Names, request: Request) -> Result<Wanted, Response> {
 
 impl Service {
     /// `om.db` at one moment, with everything that was answered before.
-    fn copy(&self) -> anyhow::Result<Copy> {
+    pub(crate) fn copy(&self) -> anyhow::Result<Copy> {
         self.buffer.flush_all()?;
-        let tables = self.tables.get();
+        let tables = self.tables.open().context("the state of the leader is being installed")?;
         let own = database::path(&self.settings.directory);
         Copy::make(&own, |path| Ok(tables.store().checkpoint(path)?))
     }

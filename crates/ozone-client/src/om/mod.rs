@@ -288,6 +288,19 @@ impl OmClient {
         self.call(method, self.inner.rpc.next_call(), body).await
     }
 
+    /// Calls a method of `OMAdminProtocol` on the leader, with an encoded request.
+    ///
+    /// # Errors
+    /// [`ClientError::Rpc`] if no leader answered, or it lacks the method.
+    pub async fn call_admin(
+        &self,
+        method: &'static str,
+        body: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        self.check_name().await?;
+        self.ask_leader_as(Method::of_admins(method), body).await
+    }
+
     /// Asks one member, whoever leads.
     pub(crate) async fn ask_member(
         &self,

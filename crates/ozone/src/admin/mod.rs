@@ -5,6 +5,7 @@ pub mod container;
 pub mod datanode;
 mod disk_balancer;
 mod explain;
+mod fsck;
 pub mod group;
 mod items;
 mod leaving;
@@ -63,6 +64,8 @@ pub enum AdminCommand {
     Datanode(datanode::DatanodeAdminArgs),
     /// Groups of datanodes that take data together
     Pipeline(pipeline::PipelineArgs),
+    /// Compare the namespace with the datanodes: missing, under-replicated and unreferenced blocks
+    Fsck(fsck::FsckArgs),
     /// Which datanode stands in which rack
     #[command(name = "printTopology")]
     PrintTopology(topology::TopologyArgs),
@@ -90,6 +93,7 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Container(args) => container::run(&session, args.command),
         AdminCommand::Datanode(args) => datanode::run(&session, args.command),
         AdminCommand::Pipeline(args) => pipeline::run(&session, args.command),
+        AdminCommand::Fsck(args) => fsck::run(&session, &args),
         AdminCommand::PrintTopology(args) => topology::run(&session, &args),
         AdminCommand::Group(args) => group::run(&session, args),
         AdminCommand::User(args) => user::run(&session, args.command),

@@ -69,7 +69,7 @@ pub(super) fn client_of(
     Ok(observed(client?))
 }
 
-fn observed(client: ScmClient) -> ScmClient {
+pub(super) fn observed(client: ScmClient) -> ScmClient {
     client.observe(Arc::new(|reason| tell!("{reason}")));
     client
 }

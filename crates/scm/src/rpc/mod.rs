@@ -8,6 +8,7 @@ mod datanode;
 pub mod finalize;
 mod location;
 mod nodes;
+mod pending_deletions;
 pub mod security;
 mod view;
 
@@ -31,6 +32,7 @@ use crate::shared::Shared;
 pub use block::BlockProtocol;
 pub use datanode::DatanodeProtocol;
 pub use location::LocationProtocol;
+pub use pending_deletions::WithPendingDeletions;
 
 /// What every protocol needs.
 #[derive(Clone)]

@@ -1,0 +1,473 @@
+//! Every reference of the namespace to a block, for `ozone admin fsck`.
+//!
+//! ```text
+//!  must be readable   keys, files below a bucket's root, noncurrent versions, parts, keys of active snapshots
+//!  retained           open keys, older block lists of a key, what a deleted snapshot has
+//!  deleted            the deleted tables, and files that no bucket's root leads to
+//! ```
+//! The tables must not change during a scan: a rename could move a key behind it. A scan of a volume or less
+//! reports the readable references completely, and the others not.
+
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use om_proto::fsck::{BlockReference, Referrer, ReferrerKind, Scope};
+use om_proto::{
+    KeyInfo, KeyLocation, MultipartPartInfo, SnapshotInfo, SnapshotStatusProto, Status,
+};
+use ozone_db::DbError;
+use prost::Message;
+
+use crate::error::Failure;
+use crate::layout::Bucket;
+use crate::namespace::Namespace;
+use crate::tables::{self, Table};
+use crate::{TableCache, key, snapshots, versions};
+
+/// Subdirectories of one directory that wait in memory at most.
+const DIRECTORIES_PER_STEP_MAX: usize = 256;
+/// The directory of a bucket's snapshots.
+const SNAPSHOT_DIRECTORY: &str = ".snapshot";
+
+/// Receives what a scan finds.
+pub trait Sink {
+    /// Takes a referrer; `Break` ends the scan.
+    fn referrer(&mut self, referrer: Referrer) -> ControlFlow<()>;
+    /// A row or snapshot cannot be read; the scan goes on.
+    fn problem(&mut self, message: String);
+    /// The tables of the snapshot with this id.
+    ///
+    /// # Errors
+    /// Why they cannot be opened.
+    fn open_snapshot(&mut self, id: &str) -> Result<Arc<TableCache>, String>;
+}
+
+/// Reports the references of `scope`.
+///
+/// # Errors
+/// The scope does not exist, or the store failed.
+pub fn scan(ns: &Namespace<'_>, scope: &Scope, sink: &mut dyn Sink) -> Result<(), Failure> {
+    let mut scan = Scan { sink, matches: 0, is_stopped: false };
+    if scope.volume.is_empty() {
+        return scan.everything(ns);
+    }
+    if scope.bucket.is_empty() {
+        return scan.volume(ns, &scope.volume);
+    }
+    let bucket = ns.resolve(&scope.volume, &scope.bucket)?;
+    let (snapshot, name) = match scope.key.split_once('/').unwrap_or((&scope.key, "")) {
+        (SNAPSHOT_DIRECTORY, rest) => {
+            let (snapshot, name) = rest.split_once('/').unwrap_or((rest, ""));
+            (Some(snapshot), name)
+        }
+        _ => (None, scope.key.as_str()),
+    };
+    for is_prefix in [false, true] {
+        let names = Names { name, is_prefix: is_prefix || name.is_empty() || name.ends_with('/') };
+        if snapshot.is_none() {
+            scan.bucket(ns, &bucket, names)?;
+        }
+        scan.snapshots_of(ns, &bucket, snapshot.unwrap_or_default(), names)?;
+        if scan.matches > 0 || scope.key.is_empty() {
+            return Ok(());
+        }
+    }
+    let message = format!("No key, directory or prefix matches {}", scope.key);
+    Err(Failure::new(Status::KeyNotFound, message))
+}
+
+/// Which keys of a bucket are wanted.
+#[derive(Clone, Copy)]
+struct Names<'a> {
+    name: &'a str,
+    /// Otherwise the key or directory of this name.
+    is_prefix: bool,
+}
+
+impl Names<'_> {
+    const ALL: Names<'static> = Names { name: "", is_prefix: true };
+
+    /// Whether a name is wanted that has `rest` after [`Self::name`].
+    fn takes(self, rest: &[u8]) -> bool {
+        self.is_prefix || rest.first().is_none_or(|next| *next == b'/')
+    }
+}
+
+/// A directory whose children are yet to be scanned.
+struct Directory {
+    /// What the rows of the wanted children begin with.
+    rows: Vec<u8>,
+    /// With a slash at its end.
+    path: String,
+    /// Whether all children with these rows are wanted, or the one of that name alone.
+    is_prefix: bool,
+    /// The subdirectory to go on with; `None` at the start.
+    resume: Option<Vec<u8>>,
+}
+
+/// The directories that a walk reached: the ids of volume, bucket and directory.
+type Reached = HashSet<[u64; 3]>;
+
+struct Scan<'a> {
+    sink: &'a mut dyn Sink,
+    /// Keys, directories, uploads and snapshots that the scope has matched.
+    matches: u64,
+    is_stopped: bool,
+}
+
+impl Scan<'_> {
+    /// Whole tables, so that rows count whose bucket is gone.
+    fn everything(&mut self, ns: &Namespace<'_>) -> Result<(), Failure> {
+        self.flat_keys(ns, b"", Names::ALL, ReferrerKind::Key, &|row| lossy(row))?;
+        self.versions_and_parts(ns, b"", Names::ALL)?;
+        self.separate_parts(ns)?;
+        let mut reached = Reached::new();
+        for (volume, name) in self.buckets(ns, b"")? {
+            match ns.bucket(&volume, &name) {
+                Ok(bucket) if bucket.layout.is_tree() => {
+                    let root = format!("/{volume}/{name}/");
+                    self.tree(ns, &bucket, &root, Names::ALL, ReferrerKind::Key, &mut reached)?;
+                }
+                Ok(_) => {}
+                Err(error) => self.problem(format!("bucket /{volume}/{name}: {error}")),
+            }
+        }
+        self.deleted(ns, b"", b"", &reached)?;
+        for table in [&tables::OPEN_KEY, &tables::OPEN_FILE] {
+            self.rows(ns, table, b"", |scan, _, open| scan.unnamed(ReferrerKind::Retained, &open))?;
+        }
+        Ok(self.rows(ns, &tables::SNAPSHOT, b"", |scan, _, info| {
+            scan.snapshot(ns, &info, Names::ALL);
+        })?)
+    }
+
+    fn volume(&mut self, ns: &Namespace<'_>, volume: &str) -> Result<(), Failure> {
+        ns.volume(volume)?;
+        let mut seen = HashSet::new();
+        for (_, name) in self.buckets(ns, &tables::bucket_key(volume, ""))? {
+            let bucket = match ns.resolve(volume, &name) {
+                // A link that leads nowhere has no data.
+                Err(Failure::Refused(_)) => continue,
+                bucket => bucket?,
+            };
+            if seen.insert(bucket.flat_row("")) {
+                self.bucket(ns, &bucket, Names::ALL)?;
+                self.snapshots_of(ns, &bucket, "", Names::ALL)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn buckets(
+        &mut self,
+        ns: &Namespace<'_>,
+        prefix: &[u8],
+    ) -> Result<Vec<(String, String)>, DbError> {
+        let mut names = Vec::new();
+        self.rows(ns, &tables::BUCKET, prefix, |_, _, info| {
+            names.push((info.volume_name, info.bucket_name));
+        })?;
+        Ok(names)
+    }
+
+    fn bucket(&mut self, ns: &Namespace<'_>, bucket: &Bucket, names: Names) -> Result<(), Failure> {
+        let root = lossy(&bucket.flat_row(""));
+        self.keys(ns, bucket, &root, names, ReferrerKind::Key, &mut Reached::new())?;
+        Ok(self.versions_and_parts(
+            ns,
+            &[root.as_bytes(), names.name.as_bytes()].concat(),
+            names,
+        )?)
+    }
+
+    /// The keys of a bucket of any layout, with `root` in front of their names.
+    fn keys(
+        &mut self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        root: &str,
+        names: Names,
+        kind: ReferrerKind,
+        reached: &mut Reached,
+    ) -> Result<(), DbError> {
+        if bucket.layout.is_tree() {
+            return self.tree(ns, bucket, root, names, kind, reached);
+        }
+        let rows = bucket.flat_row("");
+        let path = |row: &[u8]| format!("{root}{}", lossy(&row[rows.len()..]));
+        self.flat_keys(ns, &[&rows, names.name.as_bytes()].concat(), names, kind, &path)
+    }
+
+    fn flat_keys(
+        &mut self,
+        ns: &Namespace<'_>,
+        prefix: &[u8],
+        names: Names,
+        kind: ReferrerKind,
+        path: &dyn Fn(&[u8]) -> String,
+    ) -> Result<(), DbError> {
+        self.rows(ns, &tables::KEY, prefix, |scan, row, key| {
+            if names.takes(&row[prefix.len()..]) {
+                scan.named(kind, path(row), String::new(), &key);
+            }
+        })
+    }
+
+    /// Depth first, with memory for a few directories of each level.
+    fn tree(
+        &mut self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        root: &str,
+        names: Names,
+        kind: ReferrerKind,
+        reached: &mut Reached,
+    ) -> Result<(), DbError> {
+        let (above, leaf) = names.name.rsplit_once('/').unwrap_or(("", names.name));
+        let (mut parent, mut path) = (bucket.id(), root.to_owned());
+        for part in above.split('/').filter(|part| !part.is_empty()) {
+            let row = [&bucket.rows_below(parent), part.as_bytes()].concat();
+            let Some(directory) = ns.directory(&row)? else { return Ok(()) };
+            (parent, path) = (directory.object_id, format!("{path}{part}/"));
+        }
+        self.matches += u64::from(leaf.is_empty());
+        let rows = [&bucket.rows_below(parent), leaf.as_bytes()].concat();
+        reached.insert([bucket.volume_id, bucket.id(), parent]);
+        let mut waiting = vec![Directory { rows, path, is_prefix: names.is_prefix, resume: None }];
+        while let Some(directory) = waiting.pop() {
+            let Directory { rows, path, is_prefix, resume } = &directory;
+            let is_wanted = |row: &[u8]| *is_prefix || row.len() == rows.len();
+            let path_of = |row: &[u8]| format!("{path}{}", lossy(leaf_of(row)));
+            if resume.is_none() {
+                self.rows(ns, &tables::FILE, rows, |scan, row, file| {
+                    if is_wanted(row) {
+                        scan.named(kind, path_of(row), String::new(), &file);
+                    }
+                })?;
+            }
+            let (mut children, mut next) = (Vec::new(), None);
+            self.rows_from(ns, &tables::DIRECTORY, rows, resume.as_deref(), |scan, row, child| {
+                if children.len() == DIRECTORIES_PER_STEP_MAX {
+                    next = Some(row.to_vec());
+                    return ControlFlow::Break(());
+                }
+                let rows = bucket.rows_below(child.object_id);
+                if is_wanted(row)
+                    && reached.insert([bucket.volume_id, bucket.id(), child.object_id])
+                {
+                    scan.matches += 1;
+                    let path = path_of(row) + "/";
+                    children.push(Directory { rows, path, is_prefix: true, resume: None });
+                }
+                ControlFlow::Continue(())
+            })?;
+            waiting.extend(next.map(|next| Directory { resume: Some(next), ..directory }));
+            waiting.extend(children.into_iter().rev());
+        }
+        Ok(())
+    }
+
+    #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
+    fn versions_and_parts(
+        &mut self,
+        ns: &Namespace<'_>,
+        prefix: &[u8],
+        names: Names,
+    ) -> Result<(), DbError> {
+        // The row of the key itself, if it is wanted: what stands before the last separator.
+        let path = |row: &[u8], separator: u8| {
+            let key = &row[..row.iter().rposition(|byte| *byte == separator).unwrap_or(row.len())];
+            key.strip_prefix(prefix).filter(|rest| names.takes(rest)).map(|_| lossy(key))
+        };
+        self.rows(ns, &tables::VERSION, prefix, |scan, row, version| {
+            if let Some(path) = path(row, 0) {
+                let id = versions::id(&version).to_owned();
+                scan.named(ReferrerKind::Version, path, id, &version);
+            }
+        })?;
+        self.rows(ns, &tables::MULTIPART_INFO, prefix, |scan, row, upload| {
+            let Some(path) = path(row, b'/') else { return };
+            scan.matches += 1;
+            for part in &upload.part_key_info_list {
+                let detail = format!("{}/{}", upload.upload_id, part.part_number);
+                scan.named(ReferrerKind::Part, path.clone(), detail, &part.part_key_info);
+            }
+        })
+    }
+
+    /// `multipartPartsTable`, which Java Ozone 2.2.0 defines and does not fill yet.
+    fn separate_parts(&mut self, ns: &Namespace<'_>) -> Result<(), DbError> {
+        self.rows(ns, &tables::MULTIPART_PARTS, b"", |scan, _, part: MultipartPartInfo| {
+            let blocks = part.key_location_list.iter().flat_map(|list| &list.key_locations);
+            scan.report(ReferrerKind::Retained, String::new(), String::new(), blocks);
+        })
+    }
+
+    /// The deleted tables, and files below deleted directories. `flat` and `tree` are what rows begin with.
+    fn deleted(
+        &mut self,
+        ns: &Namespace<'_>,
+        flat: &[u8],
+        tree: &[u8],
+        reached: &Reached,
+    ) -> Result<(), DbError> {
+        self.rows(ns, &tables::DELETED, flat, |scan, _, deleted| {
+            deleted.key_info.iter().for_each(|key| scan.unnamed(ReferrerKind::Deleted, key));
+        })?;
+        self.rows(ns, &tables::DELETED_DIRECTORY, tree, |scan, _, directory| {
+            scan.unnamed(ReferrerKind::Deleted, &directory);
+        })?;
+        ns.scan_prefix(tables::FILE.slot, tree, None, &mut |row, value| {
+            if parent_of(row).is_none_or(|parent| !reached.contains(&parent))
+                && let Some(file) = self.decode(&tables::FILE, row, value)
+            {
+                self.unnamed(ReferrerKind::Deleted, &file);
+            }
+            self.flow()
+        })
+    }
+
+    /// The snapshot of a bucket that has this name; all if it is empty.
+    fn snapshots_of(
+        &mut self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        name: &str,
+        names: Names,
+    ) -> Result<(), DbError> {
+        self.rows(ns, &tables::SNAPSHOT, &bucket.flat_row(""), |scan, _, info| {
+            if name.is_empty() || info.name() == name {
+                scan.matches += u64::from(names.name.is_empty());
+                scan.snapshot(ns, &info, names);
+            }
+        })
+    }
+
+    fn snapshot(&mut self, live: &Namespace<'_>, info: &SnapshotInfo, names: Names) {
+        let (volume, bucket) = (info.volume_name(), info.bucket_name());
+        let root = format!("/{volume}/{bucket}/{SNAPSHOT_DIRECTORY}/{}/", info.name());
+        let kind = match info.snapshot_status() {
+            SnapshotStatusProto::SnapshotActive => ReferrerKind::SnapshotKey,
+            _ => ReferrerKind::Retained,
+        };
+        let id = info.snapshot_id.map(snapshots::text).unwrap_or_default();
+        let scanned = self.sink.open_snapshot(&id).and_then(|tables| {
+            // Rows of other buckets mean nothing in a snapshot.
+            let ns = Namespace::new(&tables, live.agreed);
+            let bucket = ns.bucket(volume, bucket).map_err(|error| error.to_string())?;
+            let mut reached = Reached::new();
+            let mut scanned = self.keys(&ns, &bucket, &root, names, kind, &mut reached);
+            if scanned.is_ok() && names.name.is_empty() {
+                let tree = tables::bucket_tree(bucket.volume_id, bucket.id());
+                scanned = self.deleted(&ns, &bucket.flat_row(""), &tree, &reached);
+            }
+            scanned.map_err(|error| error.to_string())
+        });
+        if let Err(error) = scanned {
+            self.problem(format!("snapshot {root}: {error}"));
+        }
+    }
+
+    /// Readers use the last block list of a key; Java Ozone's bucket versioning keeps earlier ones.
+    fn named(&mut self, kind: ReferrerKind, path: String, detail: String, key: &KeyInfo) {
+        self.matches += 1;
+        let (last, earlier) = key.key_location_list.split_last().unzip();
+        self.report(kind, path, detail, last.into_iter().flat_map(|list| &list.key_locations));
+        let earlier = earlier.into_iter().flatten().flat_map(|list| &list.key_locations);
+        self.report(ReferrerKind::Retained, String::new(), String::new(), earlier);
+    }
+
+    fn unnamed(&mut self, kind: ReferrerKind, key: &KeyInfo) {
+        self.report(kind, String::new(), String::new(), key::blocks(key));
+    }
+
+    fn report<'k>(
+        &mut self,
+        kind: ReferrerKind,
+        path: String,
+        detail: String,
+        blocks: impl Iterator<Item = &'k KeyLocation>,
+    ) {
+        let blocks: Vec<_> = blocks.map(reference).collect();
+        if !self.is_stopped && (kind.is_readable() || !blocks.is_empty()) {
+            let referrer = Referrer { kind: kind.into(), path, detail, blocks };
+            self.is_stopped = self.sink.referrer(referrer).is_break();
+        }
+    }
+
+    fn problem(&mut self, message: String) {
+        // What cannot be read may be what was asked for.
+        self.matches += 1;
+        self.sink.problem(message);
+    }
+
+    fn flow(&self) -> ControlFlow<()> {
+        if self.is_stopped { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn decode<V: Message + Default>(
+        &mut self,
+        table: &Table<V>,
+        row: &[u8],
+        value: &[u8],
+    ) -> Option<V> {
+        let decoded = table.decode(row, Bytes::copy_from_slice(value));
+        decoded.map_err(|error| self.problem(error.to_string())).ok()
+    }
+
+    fn rows<V: Message + Default>(
+        &mut self,
+        ns: &Namespace<'_>,
+        table: &Table<V>,
+        prefix: &[u8],
+        mut visit: impl FnMut(&mut Self, &[u8], V),
+    ) -> Result<(), DbError> {
+        self.rows_from(ns, table, prefix, None, |scan, row, value| {
+            visit(scan, row, value);
+            ControlFlow::Continue(())
+        })
+    }
+
+    fn rows_from<V: Message + Default>(
+        &mut self,
+        ns: &Namespace<'_>,
+        table: &Table<V>,
+        prefix: &[u8],
+        start: Option<&[u8]>,
+        mut visit: impl FnMut(&mut Self, &[u8], V) -> ControlFlow<()>,
+    ) -> Result<(), DbError> {
+        ns.scan_prefix(table.slot, prefix, start, &mut |row, value| {
+            self.flow()?;
+            let value = self.decode(table, row, value);
+            value.map_or(ControlFlow::Continue(()), |value| visit(self, row, value))
+        })
+    }
+}
+
+/// The ids in a row of a tree, `/<volume id>/<bucket id>/<parent id>/<name>`.
+fn parent_of(row: &[u8]) -> Option<[u64; 3]> {
+    let mut parts = row.split(|byte| *byte == b'/').skip(1);
+    let mut id = || str::from_utf8(parts.next()?).ok()?.parse().ok().map(i64::cast_unsigned);
+    Some([id()?, id()?, id()?])
+}
+
+/// The name in such a row.
+fn leaf_of(row: &[u8]) -> &[u8] {
+    row.splitn(5, |byte| *byte == b'/').last().unwrap_or(row)
+}
+
+fn reference(location: &KeyLocation) -> BlockReference {
+    let (container, local_id) = key::block_of(location);
+    let length = match location.length {
+        0 => 0,
+        length => location.offset.saturating_add(length),
+    };
+    let bcsid = location.block_id.block_commit_sequence_id.unwrap_or(0);
+    BlockReference { container, local_id, length, bcsid }
+}
+
+fn lossy(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

@@ -1,0 +1,148 @@
+//! Messages with which `ozone admin fsck` reads the namespace's references to blocks. Java Ozone has none of them.
+//!
+//! They travel in the method [`METHOD`] of `OMAdminProtocol`. The first request starts a scan of one consistent view
+//! of the OM's tables; each further request fetches its next page.
+
+use prost::{Enumeration, Message};
+
+/// The method of `OMAdminProtocol`.
+pub const METHOD: &str = "scanBlockReferences";
+
+/// Starts a scan, or fetches its next page.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ScanRequest {
+    /// The scan to continue; `None` starts one.
+    #[prost(uint64, optional, tag = "1")]
+    pub scan: Option<u64>,
+    /// How many pages the client has received. A lost page ends the scan.
+    #[prost(uint64, tag = "2")]
+    pub pages: u64,
+    /// What a new scan covers.
+    #[prost(message, optional, tag = "3")]
+    pub scope: Option<Scope>,
+}
+
+/// A part of the namespace. An empty field stands for everything below the one before it.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Scope {
+    /// The volume.
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    /// The bucket, which may be a link.
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    /// A key or directory; a prefix if there is neither of this name.
+    #[prost(string, tag = "3")]
+    pub key: String,
+}
+
+/// One page of a scan; it may be empty.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ScanResponse {
+    /// How the scan goes on.
+    #[prost(enumeration = "ScanState", tag = "1")]
+    pub state: i32,
+    /// Why it failed.
+    #[prost(string, tag = "2")]
+    pub message: String,
+    /// The id of the scan.
+    #[prost(uint64, tag = "3")]
+    pub scan: u64,
+    /// Only in the first page.
+    #[prost(message, optional, tag = "4")]
+    pub service: Option<ServiceInfo>,
+    /// What refers to blocks.
+    #[prost(message, repeated, tag = "5")]
+    pub referrers: Vec<Referrer>,
+    /// Rows or snapshots that could not be read: their references are unknown.
+    #[prost(string, repeated, tag = "6")]
+    pub problems: Vec<String>,
+}
+
+/// How a scan goes on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
+pub enum ScanState {
+    /// It failed. This is also what an unknown state counts as.
+    Failed = 0,
+    /// There are further pages.
+    Running = 1,
+    /// This was the last page.
+    Finished = 2,
+    /// This OM does not have the scan, after a failover, a restart or a lost page: start a new one.
+    Expired = 3,
+    /// The scope does not exist.
+    NotFound = 4,
+}
+
+/// The OM service that is scanned.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ServiceInfo {
+    /// Its service id, which SCM records as the owner of its containers.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// The cluster that it belongs to.
+    #[prost(string, tag = "2")]
+    pub cluster_id: String,
+    /// `ozone.om.open.key.expire.threshold`, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub open_key_expiry_ms: u64,
+}
+
+/// A key, or something else that refers to blocks.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Referrer {
+    /// What it is.
+    #[prost(enumeration = "ReferrerKind", tag = "1")]
+    pub kind: i32,
+    /// `/volume/bucket/key`; empty unless [`ReferrerKind::is_readable`].
+    #[prost(string, tag = "2")]
+    pub path: String,
+    /// The id of a version; for a part, upload id and part number.
+    #[prost(string, tag = "3")]
+    pub detail: String,
+    /// Its blocks.
+    #[prost(message, repeated, tag = "4")]
+    pub blocks: Vec<BlockReference>,
+}
+
+/// Kinds of [`Referrer`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
+pub enum ReferrerKind {
+    /// Blocks that need not exist but must not be reclaimed, such as those of open keys. This is also what an unknown
+    /// kind counts as.
+    Retained = 0,
+    /// A deleted key whose blocks the OM has not handed to SCM yet.
+    Deleted = 1,
+    /// A key or file, also an hsynced one.
+    Key = 2,
+    /// A noncurrent S3 version.
+    Version = 3,
+    /// A part of an unfinished multipart upload.
+    Part = 4,
+    /// A key in a bucket snapshot.
+    SnapshotKey = 5,
+}
+
+impl ReferrerKind {
+    /// Whether the data was acknowledged and is still wanted, so that its blocks must exist.
+    pub fn is_readable(self) -> bool {
+        !matches!(self, Self::Retained | Self::Deleted)
+    }
+}
+
+/// A block, and what a reader needs of it.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct BlockReference {
+    /// Its container.
+    #[prost(int64, tag = "1")]
+    pub container: i64,
+    /// Its local id.
+    #[prost(int64, tag = "2")]
+    pub local_id: i64,
+    /// Bytes that it must have; for erasure coding, the data of the whole block group.
+    #[prost(uint64, tag = "3")]
+    pub length: u64,
+    /// The BCSID that it must have reached.
+    #[prost(uint64, tag = "4")]
+    pub bcsid: u64,
+}

@@ -1,0 +1,224 @@
+//! Serves the namespace's references to blocks to `ozone admin fsck`, from one consistent view.
+//!
+//! ```text
+//!  first request ─► reserved blocks, then a checkpoint of om.db ─► a thread scans it ─► pages ─► further requests
+//! ```
+//! The thread holds nothing of the live database. It ends, and the checkpoint is removed, when the last page is
+//! taken or the client has not asked for [`IDLE_MAX`].
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use hadoop_rpc::server::{CallContext, RpcError};
+use om_core::references::{self, Sink};
+use om_core::{Agreed, Failure, Namespace, TableCache, tables};
+use om_proto::fsck::{Referrer, ScanRequest, ScanResponse, ScanState, Scope, ServiceInfo};
+use ozone_daemon::archive::Copy;
+use ozone_db_rocks::{RocksSettings, RocksStore};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::init;
+use crate::server::Service;
+use crate::snapshots::Snapshots;
+
+/// Scans that run at once at most.
+const SCANS_MAX: usize = 8;
+/// A scan is abandoned when its client has not asked for so long.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// A request waits so long for a page, and then gets an empty one.
+const PAGE_WAIT: Duration = Duration::from_secs(2);
+/// A page ends with the referrer that reaches this size.
+const PAGE_BYTES: usize = 512 << 10;
+/// Problems that one scan reports at most.
+const PROBLEMS_MAX: usize = 100;
+/// Memory for the block cache of a checkpoint, in bytes.
+const BLOCK_CACHE_BYTES: usize = 8 << 20;
+/// Files of a checkpoint that are open at most.
+const OPEN_FILES_MAX: i32 = 128;
+
+/// The scans under way.
+pub(crate) struct ReferenceScans {
+    running: Mutex<HashMap<u64, Running>>,
+    slots: Arc<Semaphore>,
+}
+
+struct Running {
+    pages: Receiver<ScanResponse>,
+    sent: u64,
+    asked: Instant,
+}
+
+impl Default for ReferenceScans {
+    fn default() -> Self {
+        Self { running: Mutex::default(), slots: Arc::new(Semaphore::new(SCANS_MAX)) }
+    }
+}
+
+impl ReferenceScans {
+    /// Starts a scan or returns its next page.
+    pub async fn serve(
+        &self,
+        service: &Arc<Service>,
+        context: &CallContext,
+        request: ScanRequest,
+    ) -> Result<ScanResponse, RpcError> {
+        let rules = &service.settings.rules;
+        let knows_users = rules.acls_enforced || service.security.is_some();
+        if knows_users && !rules.is_admin(&service.caller(&context.user)) {
+            let message = "PERMISSION_DENIED Only Ozone admins are allowed to run fsck";
+            return Ok(ended(ScanState::Failed, message));
+        }
+        let Some(id) = request.scan else {
+            service.check_leader()?;
+            let barrier = service.raft.read_barrier(service.group).await;
+            barrier.map_err(|error| service.rpc_error(&error))?;
+            let started = self.start(service, request.scope.unwrap_or_default()).await;
+            return Ok(started.unwrap_or_else(|error| {
+                ended(ScanState::Failed, &format!("failed to start a scan: {error:#}"))
+            }));
+        };
+        let running = self.running.lock().remove(&id);
+        let Some(running) = running.filter(|running| running.sent == request.pages) else {
+            // A follower sends the client on to the leader, which may have the scan.
+            service.check_leader()?;
+            return Ok(ended(ScanState::Expired, ""));
+        };
+        Ok(self.next_page(id, running).await)
+    }
+
+    async fn start(&self, service: &Arc<Service>, scope: Scope) -> anyhow::Result<ScanResponse> {
+        self.running.lock().retain(|_, running| running.asked.elapsed() < IDLE_MAX);
+        let slot = self.slots.clone().try_acquire_owned();
+        let slot = slot.with_context(|| format!("{SCANS_MAX} scans are running; retry later"))?;
+        let starting = service.clone();
+        let (info, pages) =
+            tokio::task::spawn_blocking(move || spawn(&starting, scope, slot)).await??;
+        let id = service.ids.next();
+        self.running.lock().insert(id, Running { pages, sent: 1, asked: Instant::now() });
+        let state = ScanState::Running.into();
+        Ok(ScanResponse { state, scan: id, service: Some(info), ..ScanResponse::default() })
+    }
+
+    async fn next_page(&self, id: u64, running: Running) -> ScanResponse {
+        let pages = running.pages.clone();
+        let page = match tokio::task::spawn_blocking(move || pages.recv_timeout(PAGE_WAIT)).await {
+            Ok(Ok(page)) => page,
+            Ok(Err(RecvTimeoutError::Timeout)) => ended(ScanState::Running, ""),
+            _ => ended(ScanState::Expired, ""),
+        };
+        if page.state() == ScanState::Running {
+            let running = Running { sent: running.sent + 1, asked: Instant::now(), ..running };
+            self.running.lock().insert(id, running);
+        }
+        ScanResponse { scan: id, ..page }
+    }
+}
+
+fn ended(state: ScanState, message: &str) -> ScanResponse {
+    ScanResponse { state: state.into(), message: message.to_owned(), ..ScanResponse::default() }
+}
+
+/// Takes the view and starts the thread that scans it. Blocks on the disk.
+fn spawn(
+    service: &Service,
+    scope: Scope,
+    slot: OwnedSemaphorePermit,
+) -> anyhow::Result<(ServiceInfo, Receiver<ScanResponse>)> {
+    let settings = &service.settings;
+    let version = init::read_version(settings)?.context("the VERSION file is missing")?;
+    let info = ServiceInfo {
+        id: settings.service.clone(),
+        cluster_id: version.cluster_id,
+        open_key_expiry_ms: settings.open_key_expiry.as_millis().try_into().unwrap_or(u64::MAX),
+    };
+    // Before the checkpoint: a reserved block moves on into the tables, never back.
+    let reserved = Referrer { blocks: service.reserved.references(), ..Referrer::default() };
+    let checkpoint = service.copy()?;
+    let (sender, pages) = crossbeam_channel::bounded(1);
+    let mut pager = Pager {
+        sender,
+        page: ScanResponse::default(),
+        bytes: 0,
+        problems: 0,
+        is_abandoned: false,
+        snapshots: Snapshots::new(&settings.directory),
+    };
+    let agreed = settings.rules.agreed;
+    std::thread::Builder::new().name("om-reference-scan".to_owned()).spawn(move || {
+        let _ = pager.referrer(reserved);
+        let (state, message) = match scan(&checkpoint, &agreed, &scope, &mut pager) {
+            Ok(()) => (ScanState::Finished, String::new()),
+            Err(Failure::Store(error)) => (ScanState::Failed, error.to_string()),
+            Err(Failure::Refused(error)) => {
+                let status = error.status.as_str_name();
+                (ScanState::NotFound, format!("{status} {}", error.message.unwrap_or_default()))
+            }
+        };
+        drop((checkpoint, slot));
+        pager.page.message = message;
+        pager.send(state);
+    })?;
+    Ok((info, pages))
+}
+
+fn scan(
+    checkpoint: &Copy,
+    agreed: &Agreed,
+    scope: &Scope,
+    pager: &mut Pager,
+) -> Result<(), Failure> {
+    let settings = RocksSettings {
+        block_cache_bytes: BLOCK_CACHE_BYTES,
+        open_files_max: OPEN_FILES_MAX,
+        ..RocksSettings::default()
+    };
+    let store = RocksStore::open_read_only(checkpoint.path(), &tables::ALL, &settings)?;
+    references::scan(&Namespace::new(&TableCache::new(Arc::new(store)), agreed), scope, pager)
+}
+
+/// Gathers what a scan finds into pages.
+struct Pager {
+    sender: Sender<ScanResponse>,
+    page: ScanResponse,
+    bytes: usize,
+    problems: usize,
+    /// A page was not taken: none may follow, least of all one that says that the scan is finished.
+    is_abandoned: bool,
+    snapshots: Snapshots,
+}
+
+impl Pager {
+    fn send(&mut self, state: ScanState) {
+        let page = ScanResponse { state: state.into(), ..std::mem::take(&mut self.page) };
+        self.bytes = 0;
+        self.is_abandoned = self.is_abandoned || self.sender.send_timeout(page, IDLE_MAX).is_err();
+    }
+}
+
+impl Sink for Pager {
+    fn referrer(&mut self, referrer: Referrer) -> ControlFlow<()> {
+        self.bytes += referrer.encoded_len();
+        self.page.referrers.push(referrer);
+        if self.bytes >= PAGE_BYTES {
+            self.send(ScanState::Running);
+        }
+        if self.is_abandoned { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn problem(&mut self, message: String) {
+        self.problems += 1;
+        if self.problems <= PROBLEMS_MAX {
+            self.page.problems.push(message);
+        }
+    }
+
+    fn open_snapshot(&mut self, id: &str) -> Result<Arc<TableCache>, String> {
+        self.snapshots.get(id).map_err(|error| format!("{error:#}"))
+    }
+}

@@ -1,0 +1,80 @@
+//! A further method on port 9860, for `ozone admin fsck`: the transactions of the deleted block log.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
+use hdds_client::addresses::ScmPort;
+use hdds_client::scm::location::{METHOD, PENDING_DELETIONS};
+use hdds_proto::container::{
+    GetFailedDeletedBlocksTxnRequestProto, GetFailedDeletedBlocksTxnResponseProto, Type,
+};
+use hdds_proto::hdds::DeletedBlocksTransactionInfo;
+use prost::Message;
+use scm_core::Core;
+
+use super::{Service, decode};
+
+/// A page ends with the transaction that reaches this many blocks.
+const PAGE_BLOCKS_MAX: usize = 20_000;
+
+/// The location protocol with the method [`PENDING_DELETIONS`].
+pub struct WithPendingDeletions(pub Arc<dyn Protocol>, pub Service);
+
+#[async_trait]
+impl Protocol for WithPendingDeletions {
+    fn version(&self) -> u64 {
+        self.0.version()
+    }
+
+    fn methods(&self) -> &'static [&'static str] {
+        &[METHOD, PENDING_DELETIONS]
+    }
+
+    fn placement(&self, method: &str, request: &Bytes) -> Placement {
+        match method {
+            PENDING_DELETIONS => Placement::Task,
+            _ => self.0.placement(method, request),
+        }
+    }
+
+    async fn call(
+        &self,
+        context: CallContext,
+        method: &str,
+        request: Bytes,
+    ) -> Result<Bytes, RpcError> {
+        let Self(location, service) = self;
+        if method != PENDING_DELETIONS {
+            return location.call(context, method, request).await;
+        }
+        if let Some(security) = &service.security {
+            // For administrators, as the tokens are that fsck needs next.
+            security.check_client(Type::GetContainerToken, &context)?;
+        }
+        service.require_leader(ScmPort::Client)?;
+        let request: GetFailedDeletedBlocksTxnRequestProto = decode(request)?;
+        let after = request.start_tx_id().saturating_sub(1);
+        let deleted_blocks_transactions = service.shared.read(|core| page(core, after));
+        let response = GetFailedDeletedBlocksTxnResponseProto { deleted_blocks_transactions };
+        Ok(response.encode_to_vec().into())
+    }
+}
+
+fn page(core: &Core, after: i64) -> Vec<DeletedBlocksTransactionInfo> {
+    let (mut page, mut blocks) = (Vec::new(), 0);
+    for transaction in core.ledger.deleted.after(after) {
+        page.push(DeletedBlocksTransactionInfo {
+            tx_id: Some(transaction.tx_id),
+            container_id: Some(transaction.container_id),
+            local_id: transaction.local_id.clone(),
+            count: None,
+        });
+        blocks += transaction.local_id.len().max(1);
+        if blocks >= PAGE_BLOCKS_MAX {
+            break;
+        }
+    }
+    page
+}
