@@ -1,20 +1,18 @@
 //! One storage directory and its writer.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
+use ozone_host::Host;
 use parking_lot::Mutex;
 use ratis_proto::common::LogEntryProto;
 use uuid::Uuid;
 
 use crate::error::LogError;
 use crate::files::LogFiles;
-use crate::folder::FsFolder;
 use crate::group::{GroupLog, LogListener};
-use crate::meta;
 use crate::metrics::{DiskMetrics, Workload};
 use crate::queue::Queue;
 use crate::reader::LogReader;
@@ -39,6 +37,7 @@ impl Default for LogSettings {
 }
 
 struct Inner {
+    host: Host,
     path: PathBuf,
     queue: Queue<Operation>,
     next_slot: AtomicU64,
@@ -60,7 +59,8 @@ impl Disk {
     /// # Errors
     /// The directory or the thread cannot be created.
     pub fn open(path: &Path) -> Result<Self, LogError> {
-        fs::create_dir_all(path).map_err(LogError::io("create", path))?;
+        let host = Host::default();
+        host.create_dir_durably(path).map_err(LogError::io("create", path))?;
         let queue = Queue::default();
         let metrics = Arc::<DiskMetrics>::default();
         let writer = Writer::new(queue.clone(), metrics.clone());
@@ -69,6 +69,7 @@ impl Disk {
             .spawn(move || writer.run())
             .map_err(LogError::io("start a writer thread for", path))?;
         let inner = Inner {
+            host,
             path: path.to_owned(),
             queue,
             next_slot: AtomicU64::new(0),
@@ -86,11 +87,20 @@ impl Disk {
     /// # Errors
     /// The directory cannot be created.
     pub fn open_without_thread(path: &Path) -> Result<Self, LogError> {
-        fs::create_dir_all(path).map_err(LogError::io("create", path))?;
+        Self::open_on(Host::default(), path)
+    }
+
+    /// As [`Self::open_without_thread`], on any host.
+    ///
+    /// # Errors
+    /// The directory cannot be created.
+    pub fn open_on(host: Host, path: &Path) -> Result<Self, LogError> {
+        host.create_dir_durably(path).map_err(LogError::io("create", path))?;
         let queue = Queue::default();
         let metrics = Arc::<DiskMetrics>::default();
         let writer = Some(Mutex::new(Writer::new(queue.clone(), metrics.clone())));
         let inner = Inner {
+            host,
             path: path.to_owned(),
             queue,
             next_slot: AtomicU64::new(0),
@@ -125,7 +135,16 @@ impl Disk {
     /// # Errors
     /// The directory cannot be listed.
     pub fn groups(&self) -> Result<Vec<Uuid>, LogError> {
-        storage::groups(self.path())
+        storage::groups(&self.inner.host, self.path())
+    }
+
+    fn paths(&self, group: Uuid) -> GroupPaths {
+        GroupPaths::new(&self.inner.host, self.path(), group)
+    }
+
+    /// Where the state machine of a group keeps its files.
+    pub fn state_machine_directory(&self, group: Uuid) -> PathBuf {
+        self.paths(group).state_machine
     }
 
     /// Opens a group's log, creating it if need be: with `members`, a configuration entry, as
@@ -140,37 +159,42 @@ impl Disk {
         listener: Arc<dyn LogListener>,
         members: Option<&LogEntryProto>,
     ) -> Result<(GroupLog, Recovered), LogError> {
-        let paths = GroupPaths::new(self.path(), group);
+        let paths = self.paths(group);
         let is_new = paths.create(members)?;
         let lock = paths.lock()?;
-        let folder = FsFolder(paths.current.clone());
-        let (files, mut recovered) = LogFiles::open(Box::new(folder), settings)?;
+        let (files, mut recovered) = LogFiles::open(Box::new(paths.folder()), settings)?;
         recovered.is_new = is_new;
         let slot = self.inner.next_slot.fetch_add(1, Ordering::Relaxed);
-        let reader = LogReader { current: paths.current.clone(), segments: files.segments() };
+        let reader = LogReader { current: paths.folder(), segments: files.segments() };
         let files = GroupFiles::new(paths.root.clone(), files, listener, lock);
         self.send(Operation::Open(slot, Box::new(files)));
         let log = GroupLog::new(self.clone(), slot, paths, reader, recovered.next);
         Ok((log, recovered))
     }
 
+    /// Records durably that the removal of a group has begun: it must not take part in Raft again.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn mark_removed(&self, group: Uuid) -> Result<(), LogError> {
+        self.paths(group).mark_removed()
+    }
+
+    /// Whether [`Self::mark_removed`] was called, also by an earlier process.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn is_marked_removed(&self, group: Uuid) -> Result<bool, LogError> {
+        self.paths(group).is_marked_removed()
+    }
+
     /// Removes the directory of a group whose log is closed, or moves it below `renamed_to`.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// I/O failed.
     pub fn remove_group(&self, group: Uuid, renamed_to: Option<&Path>) -> Result<(), LogError> {
-        let root = GroupPaths::new(self.path(), group).root;
-        if let Some(folder) = renamed_to {
-            fs::create_dir_all(folder).map_err(LogError::io("create", folder))?;
-            let target = folder.join(group.to_string());
-            fs::rename(&root, &target).map_err(LogError::io("rename", &root))?;
-        } else {
-            // raft-meta first: half a directory must not look like a group.
-            let metadata = root.join("current").join(meta::META);
-            fs::remove_file(&metadata).map_err(LogError::io("remove", &metadata))?;
-            fs::remove_dir_all(&root).map_err(LogError::io("remove", &root))?;
-        }
-        meta::sync_folder(self.path())
+        let paths = self.paths(group);
+        renamed_to.map_or_else(|| paths.delete(), |folder| paths.move_to(folder))
     }
 
     /// Finishes what is queued, closes all files and ends the writer. Blocks.

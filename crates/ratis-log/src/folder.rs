@@ -1,10 +1,10 @@
 //! The folder with a group's log, as the log needs it: a handful of operations, so that a test can put
 //! a simulated disk beneath the very code that runs on a real one.
 
-use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+
+use ozone_host::{File, Host, OpenMode};
 
 use crate::error::LogError;
 
@@ -66,6 +66,15 @@ pub trait Folder: Send {
     /// The file is not there, or the disk refuses.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
 
+    /// Syncs a file and returns what the disk holds of it. After a failed sync, also one of an earlier process, the page
+    /// cache may hold more.
+    ///
+    /// # Errors
+    /// The file is not there, or I/O failed.
+    fn read_durable(&self, name: &str) -> io::Result<Vec<u8>> {
+        self.read(name)
+    }
+
     /// Opens an empty file, in place of one that may be there.
     ///
     /// # Errors
@@ -99,65 +108,71 @@ pub trait Folder: Send {
 
 impl WritableFile for File {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        FileExt::write_all_at(self, bytes, offset)
+        self.as_ref().write_all_at(bytes, offset)
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        Self::set_len(self, bytes)
+        self.as_ref().set_len(bytes)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.metadata()?.len())
+        self.size()
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        Self::sync_data(self)
+        self.as_ref().sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        Self::sync_all(self)
+        self.as_ref().sync_all()
     }
 }
 
-/// A folder of the file system.
+/// A directory of a host.
 #[derive(Clone, Debug)]
-pub(crate) struct FsFolder(pub PathBuf);
+pub(crate) struct HostFolder {
+    pub host: Host,
+    pub path: PathBuf,
+}
 
-impl Folder for FsFolder {
+impl Folder for HostFolder {
     fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.0)? {
-            names.extend(entry?.file_name().into_string());
-        }
-        Ok(names)
+        Ok(self.host.read_dir(&self.path)?.iter().map(|entry| entry.name().to_owned()).collect())
     }
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        fs::read(self.0.join(name))
+        self.host.read(&self.path.join(name))
+    }
+
+    fn read_durable(&self, name: &str) -> io::Result<Vec<u8>> {
+        let file = self.host.open(&self.path.join(name), OpenMode::Read)?;
+        file.as_ref().sync_data()?;
+        file.drop_cache()?;
+        file.read_all()
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn WritableFile>> {
-        Ok(Box::new(File::create(self.0.join(name))?))
+        Ok(Box::new(self.host.open(&self.path.join(name), OpenMode::Truncate)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn WritableFile>> {
-        Ok(Box::new(OpenOptions::new().write(true).open(self.0.join(name))?))
+        Ok(Box::new(self.host.open(&self.path.join(name), OpenMode::Write)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.0.join(from), self.0.join(to))
+        self.host.rename(&self.path.join(from), &self.path.join(to))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.0.join(name))
+        self.host.remove_file(&self.path.join(name))
     }
 
     fn sync(&self) -> io::Result<()> {
-        File::open(&self.0)?.sync_all()
+        self.host.sync_dir(&self.path)
     }
 }
 
@@ -188,6 +203,10 @@ impl Place {
 
     pub fn read(&self, name: &str) -> Result<Vec<u8>, LogError> {
         self.tried("read", name, self.0.read(name))
+    }
+
+    pub fn read_durable(&self, name: &str) -> Result<Vec<u8>, LogError> {
+        self.tried("read", name, self.0.read_durable(name))
     }
 
     /// `None` if there is no such file.

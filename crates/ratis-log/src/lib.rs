@@ -18,6 +18,7 @@
 //!                        current/raft-meta.conf       the latest applied configuration entry
 //!                        current/log_<first>-<last>   closed segments
 //!                        current/log_inprogress_<first>
+//!                        removing                     present once the group's removal has begun
 //!                        sm/                          the state machine's own
 //! segment = "RaftLog1" { varint32 N, N bytes LogEntryProto, CRC32C big endian of both }* 0x00*
 //! ```

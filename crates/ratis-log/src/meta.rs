@@ -1,8 +1,5 @@
 //! Term and vote (`raft-meta`) and the latest configuration (`raft-meta.conf`).
 
-use std::fs::File;
-use std::path::Path;
-
 use prost::Message;
 use ratis_proto::common::LogEntryProto;
 
@@ -105,11 +102,6 @@ pub(crate) fn read_configuration(place: &Place) -> Result<Option<LogEntryProto>,
         offset: 0,
         reason: e.to_string(),
     })
-}
-
-/// Makes names in a folder durable.
-pub(crate) fn sync_folder(folder: &Path) -> Result<(), LogError> {
-    File::open(folder).and_then(|f| f.sync_all()).map_err(LogError::io("sync", folder))
 }
 
 #[cfg(test)]

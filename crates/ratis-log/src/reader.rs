@@ -1,16 +1,15 @@
 //! Reading entries back from disk, beside the writer.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
+use ozone_host::OpenMode;
 use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::LogEntryProto;
 
 use crate::error::LogError;
+use crate::folder::HostFolder;
 use crate::format::{self, Frame};
 use crate::segment::Segments;
 
@@ -23,7 +22,7 @@ const LOOKUPS_MAX: usize = 5;
 /// Reads entries that are on disk. Blocks: not for the async runtime's threads.
 #[derive(Clone, Debug)]
 pub struct LogReader {
-    pub(crate) current: PathBuf,
+    pub(crate) current: HostFolder,
     pub(crate) segments: Arc<Mutex<Segments>>,
 }
 
@@ -91,9 +90,15 @@ impl LogReader {
                 first: segments.first(),
                 next: segments.next,
             })?;
-            (self.current.join(segment.name()), segment.mark(index), segment.next, segment.bytes)
+            (
+                self.current.path.join(segment.name()),
+                segment.mark(index),
+                segment.next,
+                segment.bytes,
+            )
         };
-        let file = File::open(&path).map_err(LogError::io("open", &path))?;
+        let file =
+            self.current.host.open(&path, OpenMode::Read).map_err(LogError::io("open", &path))?;
         let (mut at, mut offset) = mark;
         let mut buffer = Vec::new();
         let mut used = 0;

@@ -100,7 +100,7 @@ pub(crate) fn recover(place: &Place, found: &mut Recovered) -> Result<Segments, 
         }
 
         segment.next = first;
-        let bytes = place.read(&name)?;
+        let bytes = if segment.closed { place.read(&name)? } else { place.read_durable(&name)? };
         let stop = scan(&bytes, &mut segment, found);
         if segment.closed {
             if let Some(reason) = stop.damage {

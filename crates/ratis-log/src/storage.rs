@@ -1,77 +1,124 @@
 //! A group's directory and its lock.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use ozone_host::{File, Host, OpenMode};
 use prost::Message;
 use ratis_proto::common::LogEntryProto;
 use uuid::Uuid;
 
 use crate::error::LogError;
-use crate::folder::{FsFolder, Place};
+use crate::folder::{HostFolder, Place};
 use crate::meta::{self, Metadata};
+
+/// An empty file in the directory of a group whose removal has begun.
+const REMOVAL_MARKER: &str = "removing";
+/// Extension of a group's directory while it is deleted.
+const DELETED_EXTENSION: &str = "deleted";
 
 /// Paths of a group.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupPaths {
+    host: Host,
     pub root: PathBuf,
     pub current: PathBuf,
     pub state_machine: PathBuf,
 }
 
 impl GroupPaths {
-    pub fn new(storage: &Path, group: Uuid) -> Self {
-        let root = storage.join(group.to_string());
-        Self { current: root.join("current"), state_machine: root.join("sm"), root }
+    pub fn new(host: &Host, storage: &Path, group: Uuid) -> Self {
+        let (host, root) = (host.clone(), storage.join(group.to_string()));
+        Self { host, current: root.join("current"), state_machine: root.join("sm"), root }
+    }
+
+    /// The directory with the segments.
+    pub fn folder(&self) -> HostFolder {
+        HostFolder { host: self.host.clone(), path: self.current.clone() }
     }
 
     /// Makes the folders, `raft-meta.conf` with the first members if they are given, and last an
     /// initial `raft-meta`: a group that has one knows its members. True if the group is new.
     pub fn create(&self, members: Option<&LogEntryProto>) -> Result<bool, LogError> {
         for folder in [&self.current, &self.state_machine] {
-            fs::create_dir_all(folder).map_err(LogError::io("create", folder))?;
+            self.host.create_dir_all(folder).map_err(LogError::io("create", folder))?;
         }
-        if self.current.join(meta::META).exists() {
-            return Ok(false);
+        let metadata = self.current.join(meta::META);
+        let is_new = !self.host.try_exists(&metadata).map_err(LogError::io("read", &metadata))?;
+        if is_new {
+            let current = Place::new(Box::new(self.folder()));
+            if let Some(members) = members {
+                current.replace(meta::CONFIGURATION, &members.encode_to_vec())?;
+            }
+            current.replace(meta::META, Metadata::default().to_properties().as_bytes())?;
         }
-        let current = Place::new(Box::new(FsFolder(self.current.clone())));
-        if let Some(members) = members {
-            current.replace(meta::CONFIGURATION, &members.encode_to_vec())?;
-        }
-        let initial = Metadata::default().to_properties();
-        current.replace(meta::META, initial.as_bytes())?;
-        meta::sync_folder(&self.root)?;
-        if let Some(storage) = self.root.parent() {
-            meta::sync_folder(storage)?;
-        }
-        Ok(true)
+        // Also for an existing group: the process that created it may have been killed before this.
+        self.sync(&self.root)?;
+        self.sync(ozone_host::parent(&self.root))?;
+        Ok(is_new)
+    }
+
+    fn sync(&self, folder: &Path) -> Result<(), LogError> {
+        self.host.sync_dir(folder).map_err(LogError::io("sync", folder))
     }
 
     /// Takes `in_use.lock`; held until the file is dropped.
     pub fn lock(&self) -> Result<File, LogError> {
         let path = self.root.join("in_use.lock");
-        let mut file = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .read(true)
-            .write(true)
-            .open(&path)
-            .map_err(LogError::io("open", &path))?;
-        if !try_lock(&file).map_err(LogError::io("lock", &path))? {
+        let file = self.host.open(&path, OpenMode::Create).map_err(LogError::io("open", &path))?;
+        if !file.descriptor().map_or(Ok(true), try_lock).map_err(LogError::io("lock", &path))? {
             return Err(LogError::InUse { path });
         }
+        // The text only informs operators; a log on a full disk must still open.
         let text = format!("{}@ozonide", std::process::id());
-        file.set_len(0)
-            .and_then(|()| file.write_all(text.as_bytes()))
-            .map_err(LogError::io("write", &path))?;
+        if let Err(error) = file.set_len(0).and_then(|()| file.write_all_at(text.as_bytes(), 0)) {
+            tracing::warn!(path = %path.display(), %error, "failed to write the lock file");
+        }
         Ok(file)
+    }
+
+    /// Records durably that the removal of the group has begun.
+    pub fn mark_removed(&self) -> Result<(), LogError> {
+        let path = self.root.join(REMOVAL_MARKER);
+        self.host.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
+        self.sync(&self.root)
+    }
+
+    /// Whether the removal of the group has begun.
+    pub fn is_marked_removed(&self) -> Result<bool, LogError> {
+        let path = self.root.join(REMOVAL_MARKER);
+        self.host.try_exists(&path).map_err(LogError::io("read", &path))
+    }
+
+    /// Moves the directory below `folder`.
+    pub fn move_to(&self, folder: &Path) -> Result<(), LogError> {
+        self.host.create_dir_durably(folder).map_err(LogError::io("create", folder))?;
+        self.rename(&folder.join(self.root.file_name().unwrap_or_default()))
+    }
+
+    /// Deletes the directory. The rename is the atomic step; [`groups`] finishes what a crash interrupts.
+    pub fn delete(&self) -> Result<(), LogError> {
+        let deleted = self.root.with_extension(DELETED_EXTENSION);
+        self.rename(&deleted)?;
+        finish_deletion(&self.host, &deleted);
+        Ok(())
+    }
+
+    fn rename(&self, target: &Path) -> Result<(), LogError> {
+        self.host.rename(&self.root, target).map_err(LogError::io("rename", &self.root))?;
+        self.sync(ozone_host::parent(&self.root))
+    }
+}
+
+fn finish_deletion(host: &Host, directory: &Path) {
+    if let Err(error) = host.remove_dir_all(directory) {
+        let path = directory.display();
+        tracing::warn!(%path, %error, "failed to delete a removed raft log; the next start retries");
     }
 }
 
 /// A record lock of the whole file. It collides with Java's `FileChannel.tryLock` (a POSIX record
 /// lock) and, being bound to the open file, with another user in this process as well.
-fn try_lock(file: &File) -> std::io::Result<bool> {
+fn try_lock(file: &std::fs::File) -> std::io::Result<bool> {
     use std::os::fd::AsRawFd;
     // SAFETY: flock is plain data for which all zeros is a valid value.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
@@ -90,17 +137,19 @@ fn try_lock(file: &File) -> std::io::Result<bool> {
 }
 
 /// Groups that have a directory in a storage directory.
-pub(crate) fn groups(storage: &Path) -> Result<Vec<Uuid>, LogError> {
+pub(crate) fn groups(host: &Host, storage: &Path) -> Result<Vec<Uuid>, LogError> {
     let mut groups = Vec::new();
-    let entries = fs::read_dir(storage).map_err(LogError::io("list", storage))?;
-    for entry in entries {
-        let entry = entry.map_err(LogError::io("list", storage))?;
-        let name = entry.file_name();
-        let Some(group) = name.to_str().and_then(|n| Uuid::try_parse(n).ok()) else { continue };
-        if entry.path().join("current").join(meta::META).exists() {
+    for entry in host.read_dir(storage).map_err(LogError::io("list", storage))? {
+        let (name, extension) = entry.name().split_once('.').unwrap_or((entry.name(), ""));
+        let Ok(group) = Uuid::try_parse(name) else { continue };
+        if extension == DELETED_EXTENSION {
+            finish_deletion(host, &entry.path);
+        } else if !extension.is_empty() {
+            continue;
+        } else if host.try_exists(&entry.path.join("current").join(meta::META)).unwrap_or(true) {
             groups.push(group);
         } else {
-            tracing::warn!(path = %entry.path().display(), "raft group directory without raft-meta is ignored");
+            tracing::warn!(path = %entry.path.display(), "raft group directory without raft-meta is ignored");
         }
     }
     groups.sort_unstable();

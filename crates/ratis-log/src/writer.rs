@@ -1,11 +1,11 @@
 //! What writes the logs of all groups on one disk, in rounds: a thread, or the loop of a group.
 
-use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
+use ozone_host::File;
 use rustc_hash::FxHashMap;
 
 use crate::error::LogError;

@@ -30,6 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("chunk-checksum", &["hdds-proto"]),
     ("bulk-buffers", &[]),
+    ("ozone-host", &[]),
     // engines
     ("ozone-db", &[]),
     ("ozone-db-rocks", &["ozone-db"]),
@@ -39,7 +40,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("hadoop-rpc", &["hadoop-auth", "proto-build", "ozone-config", "ozone-metrics"]),
     ("ratis-proto", &["proto-build"]),
     ("ratis-core", &["ratis-proto"]),
-    ("ratis-log", &["ratis-proto", "ozone-metrics"]),
+    ("ratis-log", &["ozone-host", "ratis-proto", "ozone-metrics"]),
     ("ratis", &["ratis-proto", "bulk-buffers", "ozone-transport"]),
     (
         "multiraft",
@@ -94,6 +95,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "container-store",
         &[
+            "ozone-host",
             "bulk-buffers",
             "hdds-proto",
             "hdds-types",
@@ -108,6 +110,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "datanode",
         &[
+            "ozone-host",
             "hadoop-auth",
             "hdds-security",
             "ozone-transport",
@@ -211,6 +214,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "fuzz-targets",
         &[
+            "ozone-host",
             "s3-gateway",
             "hadoop-auth",
             "hadoop-rpc",
