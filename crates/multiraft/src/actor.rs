@@ -186,7 +186,7 @@ impl Actor {
             let mut closing = None;
             for event in events.drain(..) {
                 match event {
-                    Event::Close { snapshot, done } => closing = Some((snapshot, done)),
+                    Event::Close { done } => closing = Some(done),
                     event => self.handle(event),
                 }
             }
@@ -440,12 +440,11 @@ impl Actor {
         self.group.machine.leadership_changed(&stopped);
     }
 
-    async fn close(mut self, closing: Option<(bool, oneshot::Sender<()>)>) {
-        let (snapshot, done) = closing.map_or((false, None), |(s, d)| (s, Some(d)));
+    async fn close(mut self, done: Option<oneshot::Sender<()>>) {
         self.links.keep(&[]);
         // What is committed is still applied, and its clients answered.
         let (drained, wait) = oneshot::channel();
-        let snapshot = snapshot && self.broken.is_none();
+        let snapshot = done.is_some() && self.broken.is_none();
         self.applier.push(Job::Stop { snapshot, done: drained });
         // An error means that the applier died; there is nothing more to wait for.
         let _ = wait.await;

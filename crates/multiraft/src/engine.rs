@@ -23,6 +23,7 @@ use crate::actor::Actor;
 use crate::clock::Clock;
 use crate::error::{RaftError, StartError};
 use crate::group::{Event, Group};
+use crate::removal;
 use crate::settings::RaftSettings;
 use crate::state_machine::StateMachines;
 use crate::types::{ClientRequest, GroupId, GroupInfo, Leadership, Reply};
@@ -35,9 +36,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// A disk on which a write waits for so long gets no new group while there is another.
 const SLOW: Duration = Duration::from_secs(1);
-
-/// Folder beside a storage directory's groups for those that were removed but not deleted.
-const REMOVED_GROUPS: &str = "removed-groups";
 
 /// A running group.
 struct Running {
@@ -56,6 +54,8 @@ pub(crate) struct Engine {
     pub clock: Arc<Clock>,
     disks: Vec<Disk>,
     groups: RwLock<FxHashMap<GroupId, Running>>,
+    /// Groups that have a directory but do not run: their log failed to open, or their removal has not finished.
+    stopped: Mutex<FxHashMap<GroupId, Disk>>,
     /// Held while a group is added or removed.
     changing: tokio::sync::Mutex<()>,
     stopping: AtomicBool,
@@ -104,6 +104,7 @@ impl MultiRaft {
             };
             for group in groups {
                 if machines.owns(group, &path.join(group.to_string())) {
+                    machines.found(group, &disk.state_machine_directory(group));
                     found.push((group, disk.clone()));
                 } else {
                     tracing::info!(%group, path = %path.display(), "left alone: a raft group of another daemon");
@@ -132,12 +133,14 @@ impl MultiRaft {
             clock: Arc::new(Clock::new()),
             disks,
             groups: RwLock::default(),
+            stopped: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
             stopping: AtomicBool::new(false),
             services: Mutex::new(None),
             ticker: Mutex::new(None),
         });
         engine.open_found(found).await;
+        engine.resume_removals().await;
         let settings = &engine.settings;
         let addresses = Addresses {
             server: settings.server_address,
@@ -173,13 +176,18 @@ impl MultiRaft {
         self.engine.clone().add_group(id, peers).await
     }
 
-    /// Stops a group and removes its directory.
+    /// Stops a group, has its state machine drain the log, and removes its directory.
     ///
     /// # Errors
-    /// [`RaftError::GroupMismatch`] where there is none.
+    /// [`RaftError::GroupMismatch`] where there is none; else the log is kept for [`Self::resume_removals`].
     pub async fn remove_group(&self, id: GroupId) -> Result<(), RaftError> {
         let delete = self.engine.settings.delete_removed_groups;
         self.engine.clone().remove_group(id, delete).await
+    }
+
+    /// Retries the removals that failed or that a crash interrupted.
+    pub async fn resume_removals(&self) {
+        self.engine.resume_removals().await;
     }
 
     /// Asks another node's admin service to add or remove the group. Errors are for the log only.
@@ -380,6 +388,7 @@ impl Engine {
 
     /// Opens the groups that were here before, several at a time.
     async fn open_found(self: &Arc<Self>, found: Vec<(GroupId, Disk)>) {
+        self.stopped.lock().extend(found.iter().cloned());
         let opening: Vec<_> = found
             .into_iter()
             .map(|(id, disk)| (id, tokio::spawn(self.clone().open(id, disk, Vec::new()))))
@@ -387,6 +396,7 @@ impl Engine {
         for (id, task) in opening {
             match task.await {
                 Ok(Ok(())) => self.machines.added(id),
+                Ok(Err(RaftError::AlreadyClosed(_))) => {}
                 Ok(Err(error)) => {
                     tracing::error!(group = %id, %error, "raft group cannot be opened");
                 }
@@ -419,7 +429,8 @@ impl Engine {
             // A directory that could not be opened at the start is tried again, not doubled.
             match self.disks.iter().find(has) {
                 Some(disk) => vec![disk.clone()],
-                None => disks,
+                None if self.machines.may_create(id) => disks,
+                None => return Err(RaftError::AlreadyClosed(id)),
             }
         };
         let mut opened = Err(RaftError::AlreadyClosed(id));
@@ -459,6 +470,7 @@ impl Engine {
             tokio::spawn(actor.run())
         };
         self.groups.write().insert(id, Running { group, disk, task });
+        self.stopped.lock().remove(&id);
         self.clock.nudge();
         Ok(())
     }
@@ -466,17 +478,29 @@ impl Engine {
     /// Stops a group and removes its directory.
     pub async fn remove_group(self: Arc<Self>, id: GroupId, delete: bool) -> Result<(), RaftError> {
         let _changing = self.changing.lock().await;
-        let running = self.groups.write().remove(&id).ok_or(RaftError::GroupMismatch(id))?;
-        let disk = running.disk.clone();
-        running.close(false).await;
-        self.machines.removed(id);
-        let renamed_to = (!delete).then(|| disk.path().join(REMOVED_GROUPS));
-        let removed =
-            tokio::task::spawn_blocking(move || disk.remove_group(id, renamed_to.as_deref()));
-        match removed.await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(RaftError::Log { group: id, message: error.to_string() }),
-            Err(_) => Err(RaftError::AlreadyClosed(id)),
+        let running = self.groups.write().remove(&id);
+        if let Some(running) = running {
+            self.stopped.lock().insert(id, running.disk.clone());
+            // The snapshot records what is known to be committed.
+            running.close().await;
+        }
+        let disk = self.stopped.lock().get(&id).cloned().ok_or(RaftError::GroupMismatch(id))?;
+        let machines = self.machines.clone();
+        let remove = move || removal::remove(&disk, id, machines.as_ref(), delete);
+        tokio::task::spawn_blocking(remove).await.map_err(|_| RaftError::AlreadyClosed(id))??;
+        self.stopped.lock().remove(&id);
+        Ok(())
+    }
+
+    async fn resume_removals(self: &Arc<Self>) {
+        let stopped = self.stopped.lock().clone();
+        let marked = tokio::task::spawn_blocking(move || {
+            let is_marked = |id, disk: Disk| disk.is_marked_removed(id).unwrap_or(false);
+            stopped.into_iter().filter_map(|(id, disk)| is_marked(id, disk).then_some(id)).collect()
+        });
+        for id in marked.await.unwrap_or_else(|_| Vec::new()) {
+            // A failure is logged where it happens, and the next call retries.
+            let _ = self.clone().remove_group(id, self.settings.delete_removed_groups).await;
         }
     }
 
@@ -487,7 +511,7 @@ impl Engine {
         let services = self.services.lock().take();
         let ticker = self.ticker.lock().take();
         let running: Vec<_> = self.groups.write().drain().map(|(_, running)| running).collect();
-        futures_util::future::join_all(running.into_iter().map(|r| r.close(true))).await;
+        futures_util::future::join_all(running.into_iter().map(Running::close)).await;
         if let Some(services) = services {
             services.stop().await;
         }
@@ -509,9 +533,9 @@ impl Engine {
 }
 
 impl Running {
-    async fn close(self, snapshot: bool) {
+    async fn close(self) {
         let (done, closed) = tokio::sync::oneshot::channel();
-        self.group.send(Event::Close { snapshot, done });
+        self.group.send(Event::Close { done });
         // An error means that the loop has ended already.
         let _ = closed.await;
         if self.task.await.is_err() {

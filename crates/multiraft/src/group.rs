@@ -70,8 +70,8 @@ pub(crate) enum Event {
     Tick,
     /// The group cannot go on.
     Broken(String),
-    /// Stop; with a snapshot if it is cheap to have one.
-    Close { snapshot: bool, done: oneshot::Sender<()> },
+    /// Stop, with a snapshot.
+    Close { done: oneshot::Sender<()> },
 }
 
 /// Where the end of a change of configuration or leadership is reported.

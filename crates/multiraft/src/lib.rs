@@ -18,6 +18,7 @@
 //! - An entry goes to the log after its bulk bytes were written, or together with them, so that what is
 //!   found in the log after a crash is whole; peers get it meanwhile.
 //! - A (client, call) is applied at most once per retry-cache lifetime, whoever leads.
+//! - A log is deleted only after its state machine has taken all of it, the uncommitted tail included ([`removal`]).
 //! - What a vote allows happens after the vote is on disk.
 //! - A group that cannot go on (disk error, failed bulk write, panicking state machine) stops, says
 //!   so to everybody who waits, and leaves the other groups alone.
@@ -42,6 +43,7 @@ mod links;
 mod look;
 mod metrics;
 mod open;
+pub mod removal;
 mod retry_cache;
 mod settings;
 mod snapshots;
@@ -52,8 +54,10 @@ mod watches;
 pub use engine::MultiRaft;
 pub use error::{RaftError, StartError};
 pub use look::look_behind;
+pub use open::{Stored, open_stored};
 pub use ratis_core::{PeerId, Role, TermIndex};
 pub use ratis_log::Workload;
+pub use removal::FinalLog;
 pub use settings::RaftSettings;
 pub use state_machine::{
     Committed, Context, KnownReply, StateMachine, StateMachineError, StateMachines, Transaction,

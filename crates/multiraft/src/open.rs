@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ratis_core::{Core, HardState, Millis, PeerId, Settings, TermIndex};
-use ratis_log::{Disk, LogSettings};
+use ratis_log::{Disk, GroupLog, LogListener, LogSettings};
 use ratis_proto::common::{
     LogEntryProto, RaftConfigurationProto, RaftPeerProto, RaftPeerRole,
     log_entry_proto::LogEntryBody,
@@ -20,6 +20,7 @@ use crate::group::{Bounds, Group};
 use crate::links::Links;
 use crate::retry_cache::RetryCache;
 use crate::snapshots::Snapshots;
+use crate::state_machine::{StateMachine, StateMachines};
 use crate::types::GroupId;
 
 /// A vote that is not answered within this share of the election timeout is lost.
@@ -29,26 +30,39 @@ fn millis(duration: Duration) -> Millis {
     duration.as_millis() as Millis
 }
 
-/// Opens a group; `peers` are its first members if it is new. Blocks while the log is read.
-pub(crate) fn open(
-    engine: &Arc<Engine>,
-    id: GroupId,
+/// What a member finds on its disk.
+pub struct Stored {
+    /// Its log.
+    pub log: GroupLog,
+    /// Its state machine.
+    pub machine: Arc<dyn StateMachine>,
+    /// What its Raft core starts from.
+    pub recovered: ratis_core::Recovered,
+    /// The last entry of the log.
+    pub last: Option<TermIndex>,
+}
+
+/// Opens the log and the state machine of a group; `peers` are its first members if it is new. Blocks while the log is read.
+///
+/// # Errors
+/// One of them cannot be opened, they do not fit together, or the group is being removed.
+pub fn open_stored(
     disk: &Disk,
+    id: GroupId,
     peers: &[RaftPeerProto],
-) -> Result<Actor, RaftError> {
-    let settings = engine.settings.clone();
+    log_settings: LogSettings,
+    reports: Arc<dyn LogListener>,
+    machines: &dyn StateMachines,
+) -> Result<Stored, RaftError> {
     let log_error = |message: String| RaftError::Log { group: id, message };
-    let (mailbox, events) = mpsc::unbounded_channel();
-    let log_settings = LogSettings {
-        segment_bytes_max: settings.segment_bytes_max,
-        preallocated_bytes: settings.segment_preallocated_bytes,
-    };
+    if disk.is_marked_removed(id).map_err(|e| log_error(e.to_string()))? {
+        return Err(RaftError::AlreadyClosed(id));
+    }
     let members = (!peers.is_empty()).then(|| first_configuration(peers));
-    let reports = Arc::new(DiskReports(mailbox.clone()));
     let (mut log, found) = disk
         .open_group(id, log_settings, reports, members.as_ref())
         .map_err(|e| log_error(e.to_string()))?;
-    let machine = match engine.machines.open(id, log.state_machine_directory()) {
+    let machine = match machines.open(id, log.state_machine_directory()) {
         Ok(machine) => machine,
         Err(error) => {
             log.close();
@@ -93,6 +107,26 @@ pub(crate) fn open(
         terms: runs(&terms, next),
         commit: found.noted_commit,
     };
+    Ok(Stored { log, machine, recovered, last })
+}
+
+/// Opens a group; `peers` are its first members if it is new. Blocks while the log is read.
+pub(crate) fn open(
+    engine: &Arc<Engine>,
+    id: GroupId,
+    disk: &Disk,
+    peers: &[RaftPeerProto],
+) -> Result<Actor, RaftError> {
+    let settings = engine.settings.clone();
+    let (mailbox, events) = mpsc::unbounded_channel();
+    let log_settings = LogSettings {
+        segment_bytes_max: settings.segment_bytes_max,
+        preallocated_bytes: settings.segment_preallocated_bytes,
+    };
+    let reports = Arc::new(DiskReports(mailbox.clone()));
+    let Stored { log, machine, recovered, last } =
+        open_stored(disk, id, peers, log_settings, reports, engine.machines.as_ref())?;
+    let durable = recovered.snapshot;
     let core = Core::new(core_settings(&settings, id), recovered, engine.clock.now());
 
     let directory = log.directory().to_owned();

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use ratis_proto::common::StateMachineLogEntryProto;
 use thiserror::Error;
 
-use crate::{GroupId, Leadership, PeerId, TermIndex};
+use crate::{FinalLog, GroupId, Leadership, PeerId, TermIndex};
 
 /// Something the leader has at hand when it proposes an entry and wants back when it applies it, so
 /// that it need not parse its own entry again. Followers, replay and resent entries have none.
@@ -207,6 +207,11 @@ pub trait StateMachines: Send + Sync + 'static {
         true
     }
 
+    /// A group that this daemon owns was found at the start, whether or not it can be opened; `directory` is its `sm` folder.
+    fn found(&self, group: GroupId, directory: &Path) {
+        let _ = (group, directory);
+    }
+
     /// The state machine of `group`; `directory` is the group's `sm` folder, for its snapshots.
     ///
     /// # Errors
@@ -222,7 +227,29 @@ pub trait StateMachines: Send + Sync + 'static {
         let _ = group;
     }
 
-    /// The group was removed: its open work must be wound up.
+    /// Whether a group may begin here with an empty log. A member that has lost or deleted its log must not vote again.
+    fn may_create(&self, group: GroupId) -> bool {
+        let _ = group;
+        true
+    }
+
+    /// The group has stopped for good and its log is about to be deleted: makes durable whatever only the log holds.
+    /// `directory` is the group's `sm` folder; `log` is `None` where it cannot be read. Called again after an error or a
+    /// crash. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The log is kept.
+    fn drain(
+        &self,
+        group: GroupId,
+        directory: &Path,
+        log: Option<&FinalLog>,
+    ) -> Result<(), StateMachineError> {
+        let _ = (group, directory, log);
+        Ok(())
+    }
+
+    /// The group and its directory are gone.
     fn removed(&self, group: GroupId) {
         let _ = group;
     }
