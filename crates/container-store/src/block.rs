@@ -5,7 +5,7 @@
 //!                             batch ─► one database write ─► counters in memory follow
 //! ```
 //! A put with an index not above its container's BCSID is a replay and writes nothing. The write is
-//! logged but not synced: what a crash of the machine loses, the Raft log repeats.
+//! logged but not synced: what a power cut loses, the Raft log repeats. A put outside Raft is synced.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -172,7 +172,13 @@ impl ContainerStore {
         put: PutBlock,
     ) -> Result<CommittedBlock, StoreError> {
         let lost = || StoreError::new(Code::ContainerInternalError, "a PutBlock got no result");
-        self.put_blocks(vec![(container.clone(), put)]).pop().unwrap_or_else(|| Err(lost()))
+        let is_unlogged = put.index == 0;
+        let block = self.put_blocks(vec![(container.clone(), put)]).pop().ok_or_else(lost)??;
+        if is_unlogged && self.settings.sync_chunks {
+            self.sync_data(container)?;
+            self.sync_rows(container)?;
+        }
+        Ok(block)
     }
 
     /// A committed block, checked against the id that is asked for.
@@ -184,6 +190,15 @@ impl ContainerStore {
         &self,
         container: &Container,
         id: &DatanodeBlockId,
+    ) -> Result<BlockData, StoreError> {
+        self.checked_block(container, id, Container::rows_without_waiting)
+    }
+
+    fn checked_block(
+        &self,
+        container: &Container,
+        id: &DatanodeBlockId,
+        rows: fn(&Container) -> Result<Rows<'_>, StoreError>,
     ) -> Result<BlockData, StoreError> {
         container.check_replica_index(id.replica_index)?;
         let asked = id.block_commit_sequence_id.unwrap_or(0);
@@ -200,7 +215,7 @@ impl ContainerStore {
                 ),
             ));
         }
-        let block = self.stored_block(container, id.local_id)?.ok_or_else(|| {
+        let block = stored_block(&rows(container)?, id.local_id)?.ok_or_else(|| {
             if let Some(reason) = container.doubt() {
                 return StoreError::new(Code::ContainerUnhealthy, reason);
             }
@@ -228,20 +243,6 @@ impl ContainerStore {
         Ok(block)
     }
 
-    /// The row of a block with its partial last chunk, if any.
-    pub(crate) fn stored_block(
-        &self,
-        container: &Container,
-        local_id: i64,
-    ) -> Result<Option<BlockData>, StoreError> {
-        let rows = container.rows()?;
-        match rows.block(local_id)? {
-            Some(block) => with_last_chunk(&rows, local_id, block).map(Some),
-            // Java before 2.1 gave a block no row until its first chunk was full.
-            None => rows.last_chunk(local_id),
-        }
-    }
-
     /// Blocks in key order from `start` on.
     ///
     /// # Errors
@@ -256,7 +257,7 @@ impl ContainerStore {
             return Err(StoreError::new(Code::ContainerUnhealthy, reason));
         }
         let limit = count.min(LIST_BLOCKS_MAX);
-        let rows = container.rows()?;
+        let rows = container.rows_without_waiting()?;
         let mut blocks = Vec::new();
         rows.visit_blocks(start, |local_id, block| {
             if blocks.len() == limit {
@@ -278,7 +279,7 @@ impl ContainerStore {
         container: &Container,
         id: &DatanodeBlockId,
     ) -> Result<BlockData, StoreError> {
-        let block = self.get_block(container, id)?;
+        let block = self.checked_block(container, id, Container::rows)?;
         let mut batch = Batch::default();
         let rows = container.rows()?;
         rows.put(&mut batch, FINALIZE_BLOCKS, id.local_id, tables::counter(id.local_id));
@@ -530,6 +531,18 @@ fn append(chunks: &mut Vec<ChunkInfo>, new: Vec<ChunkInfo>) -> Result<(), StoreE
     }
     chunks.extend(new);
     Ok(())
+}
+
+/// The row of a block with its partial last chunk, if any.
+pub(crate) fn stored_block(
+    rows: &Rows<'_>,
+    local_id: i64,
+) -> Result<Option<BlockData>, StoreError> {
+    match rows.block(local_id)? {
+        Some(block) => with_last_chunk(rows, local_id, block).map(Some),
+        // Java before 2.1 gave a block no row until its first chunk was full.
+        None => rows.last_chunk(local_id),
+    }
 }
 
 fn with_last_chunk(

@@ -16,6 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bulk_buffers::{Buffers, PAGE_BYTES, is_aligned};
 use bytes::Bytes;
+use ozone_host::{Host, OpenMode};
+
+use crate::sync::{Epoch, SharedSync};
 
 /// Unaligned data is copied in pieces of this size to where the disk can take it from, in bytes.
 const COPY_BYTES: usize = 4 << 20;
@@ -24,6 +27,7 @@ const SYS_CACHESTAT: libc::c_long = 451;
 
 /// How one disk reads and writes block files.
 pub(crate) struct BlockIo {
+    host: Host,
     /// Pieces of at least this many bytes pass the page cache by; `None`: none do.
     direct_bytes_min: Option<usize>,
     /// The file system knows no other way than the page cache.
@@ -34,22 +38,25 @@ pub(crate) struct BlockIo {
 /// A block file open for writing.
 pub(crate) struct BlockFile {
     path: PathBuf,
-    cached: File,
+    cached: ozone_host::File,
+    /// When it was opened, by the syncs of its directory.
+    opened: Epoch,
+    name_is_durable: AtomicBool,
     /// The same file past the page cache, once needed; `None` where that is refused.
     direct: OnceLock<Option<File>>,
 }
 
 impl BlockFile {
-    /// Opens the file, creating it if need be.
-    pub fn open(path: PathBuf) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        let cached = options.read(true).write(true).create(true).truncate(false).open(&path)?;
-        Ok(Self { path, cached, direct: OnceLock::new() })
+    /// Opens the file, creating it if need be; `directory` has the syncs of its directory.
+    pub fn open(host: &Host, path: PathBuf, directory: &SharedSync) -> io::Result<Self> {
+        let cached = host.open(&path, OpenMode::Create)?;
+        let (opened, name_is_durable) = (directory.epoch(), AtomicBool::new(false));
+        Ok(Self { path, cached, opened, name_is_durable, direct: OnceLock::new() })
     }
 
     /// Bytes in the file.
     pub fn len(&self) -> io::Result<u64> {
-        Ok(self.cached.metadata()?.len())
+        self.cached.size()
     }
 
     /// Cuts the file.
@@ -57,12 +64,21 @@ impl BlockFile {
         self.cached.set_len(len)
     }
 
-    /// Makes all that was written durable, whichever way it went.
-    pub fn sync_data(&self) -> io::Result<()> {
-        self.cached.sync_data()
+    /// Makes all that was written durable, whichever way it went, and the name of the file.
+    pub fn sync(&self, host: &Host, directory: &SharedSync) -> io::Result<()> {
+        if planted!(ChunksAreNotSynced) {
+            return Ok(());
+        }
+        self.cached.sync_data()?;
+        if !self.name_is_durable.load(Ordering::Acquire) {
+            directory.sync(self.opened, || host.sync_dir(ozone_host::parent(&self.path)))?;
+            self.name_is_durable.store(true, Ordering::Release);
+        }
+        Ok(())
     }
 
     fn direct(&self) -> Option<&File> {
+        self.cached.descriptor()?;
         let open = || OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(&self.path);
         self.direct.get_or_init(|| open().ok()).as_ref()
     }
@@ -70,9 +86,10 @@ impl BlockFile {
 
 impl BlockIo {
     /// With the threshold of the settings (0: everything through the page cache).
-    pub fn new(direct_bytes_min: u64, buffers: Buffers) -> Self {
+    pub fn new(host: Host, direct_bytes_min: u64, buffers: Buffers) -> Self {
         let threshold = usize::try_from(direct_bytes_min).ok().filter(|bytes| *bytes > 0);
         Self {
+            host,
             direct_bytes_min: threshold.map(|bytes| bytes.max(PAGE_BYTES)),
             refused: AtomicBool::new(false),
             buffers,
@@ -120,14 +137,18 @@ impl BlockIo {
     /// Reads exactly `len` bytes at `offset`: from the page cache what is there already, a large piece
     /// that is not there past it.
     pub fn read(&self, path: &Path, offset: u64, len: usize) -> io::Result<Bytes> {
-        let file = File::open(path)?;
+        let file = self.host.open(path, OpenMode::Read)?;
         if offset.checked_add(len as u64).is_none_or(|end| i64::try_from(end).is_err()) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        let Some(descriptor) = file.descriptor() else {
+            let mut data = vec![0; len];
+            return file.read_exact_at(&mut data, offset).map(|()| data.into());
+        };
         if !self.is_large(len) {
-            return read_small(&file, offset, len);
+            return read_small(descriptor, offset, len);
         }
-        if !is_cached(&file, offset, len)
+        if !is_cached(descriptor, offset, len)
             && let Some(data) = self.read_direct(path, offset, len)?
         {
             return Ok(data);
@@ -291,7 +312,7 @@ mod tests {
     const DIRECT_BYTES_MIN: u64 = 16 << 10;
 
     fn io_over(direct_bytes_min: u64) -> BlockIo {
-        BlockIo::new(direct_bytes_min, Buffers::new(16 << 20))
+        BlockIo::new(Host::default(), direct_bytes_min, Buffers::new(16 << 20))
     }
 
     /// Appends and rewrites of the tail, of any length and from any address; after each the file holds
@@ -300,7 +321,7 @@ mod tests {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let path = directory.join(format!("{seed}.block"));
-        let file = BlockFile::open(path.clone()).unwrap();
+        let file = BlockFile::open(&Host::default(), path.clone(), &SharedSync::default()).unwrap();
         let mut expected: Vec<u8> = Vec::new();
         let mut source = io.buffers.take(300 << 10).unwrap();
         random.fill_bytes(&mut source);
@@ -321,7 +342,7 @@ mod tests {
             assert!(io.read(&path, at as u64, count).unwrap() == expected[at..at + count]);
             assert!(io.read(&path, 0, expected.len()).unwrap() == expected);
         }
-        file.sync_data().unwrap();
+        file.sync(&Host::default(), &SharedSync::default()).unwrap();
         assert!(std::fs::read(&path).unwrap() == expected);
         let past = io.read(&path, 0, expected.len() + 1).unwrap_err();
         assert_eq!(past.kind(), io::ErrorKind::UnexpectedEof);
@@ -343,7 +364,12 @@ mod tests {
     fn a_file_system_that_refuses_is_used_through_the_page_cache() {
         let directory = tempfile::tempdir().unwrap();
         let io = io_over(DIRECT_BYTES_MIN);
-        let file = BlockFile::open(directory.path().join("1.block")).unwrap();
+        let file = BlockFile::open(
+            &Host::default(),
+            directory.path().join("1.block"),
+            &SharedSync::default(),
+        )
+        .unwrap();
         // As if the open had been refused, and as if the first write was.
         file.direct.set(None).ok().unwrap();
         io.write(&file, &[7; 64 << 10], 0).unwrap();
@@ -369,7 +395,8 @@ mod tests {
         }
         assert!(io.read(&path, 4096, 512 << 10).unwrap() == vec![7; 512 << 10]);
         // Written past the cache, no longer in it, read as it is now.
-        let block = BlockFile::open(path.clone()).unwrap();
+        let block =
+            BlockFile::open(&Host::default(), path.clone(), &SharedSync::default()).unwrap();
         io.write(&block, &vec![8; 1 << 20], 0).unwrap();
         assert!(io.read(&path, 4096, 512 << 10).unwrap() == vec![8; 512 << 10]);
         assert!(io.read(&path, 0, 10).unwrap() == [8; 10][..]);

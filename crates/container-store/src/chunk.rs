@@ -4,7 +4,7 @@
 //! in the file. There is no header and no checksum in it; checksums live in the block table.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -34,6 +34,15 @@ pub struct ChunkWrite {
     pub data: Bytes,
 }
 
+/// When a write becomes durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SyncPoint {
+    /// Before it returns.
+    Now,
+    /// With the next snapshot of the pipeline, or when the container closes.
+    Snapshot,
+}
+
 /// Block files open for writing, by last use.
 #[derive(Default)]
 pub(crate) struct OpenBlocks {
@@ -52,7 +61,7 @@ impl OpenBlocks {
                 return Ok(file.clone());
             }
         }
-        let file = Arc::new(BlockFile::open(container.block_path(local_id))?);
+        let file = Arc::new(container.open_file(container.block_path(local_id))?);
         let mut guard = self.files.lock();
         let (clock, files) = &mut *guard;
         if files.len() >= OPEN_BLOCKS_MAX
@@ -87,6 +96,28 @@ impl OpenBlocks {
 }
 
 impl Container {
+    /// Opens a file of its data for writing.
+    pub(crate) fn open_file(&self, path: PathBuf) -> io::Result<BlockFile> {
+        BlockFile::open(self.host(), path, &self.unsynced.directory)
+    }
+
+    /// Writes to a file of its data. A retry must repeat this whole call: a failed sync may have dropped the bytes.
+    pub(crate) fn write_file(
+        &self,
+        file: &BlockFile,
+        data: &[u8],
+        offset: u64,
+        when: SyncPoint,
+    ) -> io::Result<()> {
+        let write = || self.volume().block_io.write(file, data, offset);
+        match when {
+            SyncPoint::Now => {
+                write().and_then(|()| file.sync(self.host(), &self.unsynced.directory))
+            }
+            SyncPoint::Snapshot => self.write_unsynced(write),
+        }
+    }
+
     /// Times and counts a write of so many bytes, which says by how much the container grew.
     pub(crate) fn count_write(
         &self,
@@ -115,8 +146,13 @@ impl ContainerStore {
     /// before it are missing; `CHECKSUM_MISMATCH` if checked; the disk's.
     pub fn write_chunk(&self, container: &Container, write: &ChunkWrite) -> Result<(), StoreError> {
         self.write_with(container, write, |data| {
-            self.put_bytes(container, write.local_id, &write.info, data)
+            self.put_bytes(container, write.local_id, &write.info, data, self.chunk_sync_point())
         })
+    }
+
+    /// When data become durable that are not in a Raft log.
+    pub(crate) fn chunk_sync_point(&self) -> SyncPoint {
+        if self.settings.sync_chunks { SyncPoint::Now } else { SyncPoint::Snapshot }
     }
 
     /// Writes a chunk by way of `put`, which says by how much the container grew.
@@ -160,9 +196,10 @@ impl ContainerStore {
         local_id: i64,
         info: &ChunkInfo,
         data: &[u8],
+        when: SyncPoint,
     ) -> Result<i64, StoreError> {
         if container.layout() == ChunkLayout::FilePerChunk {
-            return self.put_chunk_file(container, info, data);
+            return self.put_chunk_file(container, info, data, when);
         }
         let fail = |error: io::Error| {
             self.write_failed(container, &container.block_path(local_id), &error)
@@ -184,12 +221,7 @@ impl ContainerStore {
                 ),
             ));
         }
-        // As one step: after a sync that failed the system may have dropped the bytes.
-        let write = || {
-            volume.block_io.write(&file, data, info.offset)?;
-            if self.settings.sync_chunks { file.sync_data() } else { Ok(()) }
-        };
-        volume.persist(write).map_err(fail)?;
+        volume.persist(|| container.write_file(&file, data, info.offset, when)).map_err(fail)?;
         Ok(end.saturating_sub(before).cast_signed())
     }
 
@@ -207,7 +239,7 @@ impl ContainerStore {
         failure
     }
 
-    /// A failed read makes the disk be checked, unless the file is only missing or short.
+    /// A failed read returns at once, since the reader has other replicas; container and volume are checked in the background.
     pub(crate) fn read_failed(
         &self,
         container: &Container,
@@ -217,15 +249,13 @@ impl ContainerStore {
         error: &io::Error,
     ) -> StoreError {
         self.suspect(container);
+        container.volume().request_check();
         match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => StoreError::new(
                 Code::UnableToFindChunk,
                 format!("Chunk file cannot be read at {offset}+{len}: {}: {error}", path.display()),
             ),
-            _ => {
-                container.volume().check();
-                StoreError::io(format!("cannot read {}", path.display()), error)
-            }
+            _ => StoreError::io(format!("cannot read {}", path.display()), error),
         }
     }
 
@@ -266,7 +296,7 @@ impl ContainerStore {
         let read = container.volume().block_io.read(&path, offset, len as usize);
         if read.is_err()
             && container.layout() == ChunkLayout::Packed
-            && container.rows()?.place(local_id)?.is_some()
+            && container.rows_without_waiting()?.place(local_id)?.is_some()
         {
             // A sweep has packed it meanwhile.
             return self.read_packed(container, local_id, offset, len);
@@ -323,7 +353,7 @@ impl ContainerStore {
         let open = container.volume().open_blocks.find(container.id(), local_id, eof);
         let length = match open {
             Some(file) => file.len(),
-            None => std::fs::metadata(&path).map(|metadata| metadata.len()),
+            None => container.host().metadata(&path).map(|metadata| metadata.len),
         };
         if !eof && length.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
             return Ok(());

@@ -8,15 +8,15 @@
 //! ```
 //! Ozone 1.0 and older made containers with a file per chunk; new ones are never made (`FilePerChunkStrategy`).
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use hdds_proto::datanode::{BlockData, ChunkInfo};
 
-use crate::block_file::BlockFile;
-use crate::chunk::check_size;
+use crate::block::stored_block;
+use crate::chunk::{SyncPoint, check_size};
+use crate::destroy::{self, BlockFileRemoval};
 use crate::{Code, Container, ContainerStore, StoreError};
 
 /// Between a chunk's name and term and index of the entry that wrote it.
@@ -74,20 +74,18 @@ impl ContainerStore {
         container: &Container,
         info: &ChunkInfo,
         data: &[u8],
+        when: SyncPoint,
     ) -> Result<i64, StoreError> {
         let path = container.chunk_path(&info.chunk_name)?;
         let mut first = None;
         let write = || {
-            let file = BlockFile::open(path.clone())?;
+            let file = container.open_file(path.clone())?;
             // A write that failed may have left a part.
             let before = *first.get_or_insert(file.len()?);
             if before > info.len {
                 file.truncate(info.len)?;
             }
-            container.volume().block_io.write(&file, data, 0)?;
-            if self.settings.sync_chunks {
-                file.sync_data()?;
-            }
+            container.write_file(&file, data, 0, when)?;
             Ok(info.len.cast_signed() - before.cast_signed())
         };
         let written = container.volume().persist(write);
@@ -103,7 +101,7 @@ impl ContainerStore {
         len: u64,
     ) -> Result<Bytes, StoreError> {
         let end = offset.saturating_add(len);
-        let block = self.stored_block(container, local_id)?;
+        let block = stored_block(&container.rows_without_waiting()?, local_id)?;
         let chunks = block.map(|block| block.chunks).unwrap_or_default();
         let mut pieces = Vec::new();
         let mut at = offset;
@@ -145,8 +143,8 @@ impl ContainerStore {
         check_size(len)?;
         let path = container.chunk_path(&info.chunk_name)?;
         let io = &container.volume().block_io;
-        let length = match fs::metadata(&path) {
-            Ok(metadata) => metadata.len(),
+        let length = match container.host().metadata(&path) {
+            Ok(metadata) => metadata.len,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let (_, data) = find_temporary(container, &path, info)
                     .ok_or_else(|| self.read_failed(container, &path, offset, len, &error))?;
@@ -174,11 +172,12 @@ impl ContainerStore {
     ) -> Result<(), StoreError> {
         for info in &block.chunks {
             let path = container.chunk_path(&info.chunk_name)?;
-            let length = match fs::metadata(&path) {
-                Ok(metadata) => metadata.len(),
+            let length = match container.host().metadata(&path) {
+                Ok(metadata) => metadata.len,
                 Err(_) => match find_temporary(container, &path, info) {
                     Some((temporary, _)) => {
-                        let renamed = fs::rename(temporary, &path);
+                        let renamed =
+                            container.write_unsynced(|| container.host().rename(&temporary, &path));
                         renamed.map_err(|e| self.write_failed(container, &path, &e))?;
                         container.add_bytes(info.len.cast_signed());
                         info.len
@@ -200,26 +199,32 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Removes the files of a block; `block` is its row, if it has one. What may belong to other blocks as well stays.
+    /// Removes the files of a deleted block; `block` is its row, if it has one. What may belong to other blocks as well stays.
+    /// Returns the size of its block file.
     pub(crate) fn remove_block_files(
         &self,
         container: &Container,
         local_id: i64,
         block: Option<&BlockData>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<u64, StoreError> {
+        let size = |path: &Path| container.host().metadata(path).map(|metadata| metadata.len);
+        let remove = |path: &Path| destroy::block_file(container, path, BlockFileRemoval::Deleted);
         container.volume().open_blocks.close(container.id(), local_id);
         if container.layout() != ChunkLayout::FilePerChunk {
-            return remove(&container.block_path(local_id));
+            let path = container.block_path(local_id);
+            return match size(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+                found => remove(&path).map(|()| found.unwrap_or(0)),
+            };
         }
         let Some(block) = block else {
             let own = format!("{local_id}_chunk_");
-            return files(container)
-                .filter(|(name, _)| name.starts_with(&own))
-                .try_for_each(|(_, path)| remove(&path));
+            let mut files = files(container).filter(|(name, _)| name.starts_with(&own));
+            return files.try_for_each(|(_, path)| remove(&path)).map(|()| 0);
         };
         for info in &block.chunks {
             let path = container.chunk_path(&info.chunk_name)?;
-            match fs::metadata(&path).map(|metadata| metadata.len()) {
+            match size(&path) {
                 Ok(length)
                     if length != info.len && length != info.len.saturating_add(info.offset) =>
                 {
@@ -231,23 +236,14 @@ impl ContainerStore {
                 _ => remove(&path)?,
             }
         }
-        Ok(())
-    }
-}
-
-fn remove(path: &Path) -> Result<(), StoreError> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(StoreError::io(format!("cannot remove {}", path.display()), &error))
-        }
-        _ => Ok(()),
+        Ok(0)
     }
 }
 
 /// Names and paths of what is in the directory of the chunks.
 fn files(container: &Container) -> impl Iterator<Item = (String, PathBuf)> {
-    let entries = fs::read_dir(container.chunks_dir()).into_iter().flatten().flatten();
-    entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
+    let entries = container.host().entries(&container.chunks_dir());
+    entries.into_iter().map(|entry| (entry.name().to_owned(), entry.path))
 }
 
 /// The file that an entry of Java's log left for this chunk. The same chunk may have been written for several entries, of
@@ -260,7 +256,7 @@ fn find_temporary(
     let begin = format!("{}{TEMPORARY}", path.file_name()?.to_string_lossy());
     let found = files(container).filter(|(name, _)| name.starts_with(&begin));
     found.into_iter().find_map(|(_, path)| {
-        let data = Bytes::from(fs::read(&path).ok()?);
+        let data = Bytes::from(container.host().read(&path).ok()?);
         let fits = data.len() as u64 == info.len
             && chunk_checksum::verify(&info.checksum_data, 0, &data).is_ok();
         fits.then_some((path, data))

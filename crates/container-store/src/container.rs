@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use hdds_types::ContainerId;
+use ozone_host::Host;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashSet;
 
@@ -14,6 +15,8 @@ use crate::descriptor::Descriptor;
 use crate::own_database::OwnDatabase;
 use crate::rows::{Database, Rows};
 use crate::schema::Keys;
+use crate::seal::LogEnd;
+use crate::sync::Unsynced;
 use crate::{ChunkLayout, Code, ReplicaState, Schema, StoreError, Volume};
 
 /// Figures of a container. Those with a row in the block table are kept equal to it by `block` and
@@ -71,6 +74,9 @@ pub struct Container {
     dir: PathBuf,
     bytes_max: u64,
     replica_index: u32,
+    /// As in `descriptor`, whose lock may be held while the disk does not respond.
+    origin_node: Box<str>,
+    origin_pipeline: Box<str>,
     layout: ChunkLayout,
     /// It has packs, whatever it began as.
     packed: AtomicBool,
@@ -88,6 +94,14 @@ pub struct Container {
     close_asked: AtomicBool,
     /// This process has looked for small blocks with files of their own.
     pub(crate) swept: AtomicBool,
+    /// Its packs may hold deleted blocks that no pending deletion accounts for.
+    pub(crate) repack_due: AtomicBool,
+    /// An earlier process left it open, and it has not been verified since.
+    pub(crate) was_open_at_start: AtomicBool,
+    /// It takes entries of its Raft log although it is UNHEALTHY.
+    pub(crate) salvaging: AtomicBool,
+    pub(crate) log_end: Mutex<LogEnd>,
+    pub(crate) unsynced: Unsynced,
     pub(crate) finalized: RwLock<FxHashSet<i64>>,
     pub(crate) committed: Mutex<Committed>,
     /// Held to read while it is packed, and to write while blocks are removed from it.
@@ -122,6 +136,15 @@ impl Container {
             dir,
             bytes_max: descriptor.bytes_max,
             replica_index: descriptor.replica_index,
+            origin_node: descriptor.origin_node.as_str().into(),
+            origin_pipeline: descriptor.origin_pipeline.as_str().into(),
+            was_open_at_start: AtomicBool::new(
+                matches!(presence, Presence::OnDisk) && descriptor.state.takes_writes(),
+            ),
+            salvaging: AtomicBool::new(false),
+            repack_due: AtomicBool::new(layout == ChunkLayout::Packed),
+            log_end: Mutex::default(),
+            unsynced: Unsynced::default(),
             state: RwLock::new(descriptor.state),
             on_disk: AtomicBool::new(matches!(presence, Presence::OnDisk)),
             committed: Mutex::new(match presence {
@@ -148,6 +171,10 @@ impl Container {
         &self.volume
     }
 
+    pub(crate) fn host(&self) -> &Host {
+        &self.volume.host
+    }
+
     /// Its directory.
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -169,13 +196,13 @@ impl Container {
     }
 
     /// Pipeline through which it was created.
-    pub fn origin_pipeline(&self) -> String {
-        self.descriptor.lock().origin_pipeline.clone()
+    pub fn origin_pipeline(&self) -> &str {
+        &self.origin_pipeline
     }
 
     /// Datanode that created it.
-    pub fn origin_node(&self) -> String {
-        self.descriptor.lock().origin_node.clone()
+    pub fn origin_node(&self) -> &str {
+        &self.origin_node
     }
 
     /// A copy of the descriptor.
@@ -207,6 +234,10 @@ impl Container {
         self.counters.data_checksum.store(sum + 1, Ordering::Release);
     }
 
+    pub(crate) fn clear_data_checksum(&self) {
+        self.counters.data_checksum.store(0, Ordering::Release);
+    }
+
     /// When its data were last read whole, in milliseconds since 1970.
     pub fn last_scan(&self) -> u64 {
         self.descriptor.lock().data_scan_timestamp.unwrap_or(0)
@@ -232,6 +263,11 @@ impl Container {
         *self.presence.lock() = presence;
     }
 
+    /// Whether blocks may be written.
+    pub fn accepts_writes(&self) -> bool {
+        self.state().takes_writes() || self.salvaging.load(Ordering::Acquire)
+    }
+
     /// Refuses unless blocks may be written (`KeyValueHandler.checkContainerOpen`).
     ///
     /// # Errors
@@ -240,6 +276,7 @@ impl Container {
         let state = self.state();
         let code = match state {
             state if state.takes_writes() => return Ok(()),
+            ReplicaState::Unhealthy if self.accepts_writes() => return Ok(()),
             ReplicaState::QuasiClosed | ReplicaState::Closed => Code::ClosedContainerIo,
             ReplicaState::Unhealthy => Code::ContainerUnhealthy,
             _ => Code::InvalidContainerState,
@@ -289,7 +326,7 @@ impl Container {
         }
         let layout = if packed { ChunkLayout::Packed } else { ChunkLayout::FilePerBlock };
         let changed = Descriptor { layout_version: layout.version(), ..descriptor.clone() };
-        changed.write(&self.descriptor_path())?;
+        changed.write(self.host(), &self.descriptor_path())?;
         *descriptor = changed;
         self.packed.store(packed, Ordering::Release);
         Ok(())
@@ -305,9 +342,27 @@ impl Container {
         self.dir.join("chunks")
     }
 
+    /// Whether there are data.
+    pub(crate) fn has_files(&self) -> bool {
+        !self.host().entries(&self.chunks_dir()).is_empty()
+    }
+
+    /// Makes the names in the directory of the data durable.
+    pub(crate) fn sync_chunks_dir(&self) -> Result<(), StoreError> {
+        let chunks = self.chunks_dir();
+        let synced = self.host().sync_dir(&chunks);
+        synced
+            .map_err(|error| StoreError::io(format!("failed to sync {}", chunks.display()), &error))
+    }
+
     /// File of a block, in containers that have one for each.
     pub fn block_path(&self, local_id: i64) -> PathBuf {
         self.dir.join(format!("chunks/{local_id}.block"))
+    }
+
+    /// Where the database with its rows is.
+    pub fn database_path(&self) -> &Path {
+        self.own.as_ref().map_or(self.volume.database_path(), |own| own.path())
     }
 
     /// Its own database; `None` where the disk has one for all.
@@ -320,9 +375,18 @@ impl Container {
     /// # Errors
     /// The database is missing or does not open.
     pub(crate) fn rows(&self) -> Result<Rows<'_>, StoreError> {
+        self.rows_in(self.volume.database())
+    }
+
+    /// As [`Self::rows`], for a reader, who has other replicas: it fails at once while the disk does.
+    pub(crate) fn rows_without_waiting(&self) -> Result<Rows<'_>, StoreError> {
+        self.rows_in(self.volume.database_without_waiting())
+    }
+
+    fn rows_in<'a>(&'a self, shared: &'a dyn ozone_db::Store) -> Result<Rows<'a>, StoreError> {
         let keys = Keys { schema: self.schema, container: self.id };
         let database = match &self.own {
-            None => Database::Shared(self.volume.database()),
+            None => Database::Shared(shared),
             Some(own) => Database::Own(own.open()?, own),
         };
         Ok(Rows { database, keys })
@@ -367,6 +431,11 @@ impl Container {
             let after = before.saturating_add_signed(delta);
             self.volume.space.add_committed(self.promise(after) - self.promise(before));
         }
+    }
+
+    /// Corrects the count of its bytes.
+    pub(crate) fn set_bytes_used(&self, bytes: u64) {
+        self.add_bytes(bytes.cast_signed() - self.bytes_used().cast_signed());
     }
 
     /// What an open container of `used` bytes is promised.

@@ -7,13 +7,13 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use hdds_types::ContainerId;
+use ozone_host::{Host, parent};
 
 use crate::container::{Form, Presence, database_path};
 use crate::descriptor::Descriptor;
@@ -141,10 +141,15 @@ impl ContainerStore {
         }
         // Listed only when it is there: what a crash leaves of it before may be made again.
         let create = || {
-            create_files(container, &descriptor).and_then(|()| {
+            self.create_files(container, &descriptor).and_then(|()| {
                 let (state, replica_index) = (descriptor.state, descriptor.replica_index);
-                let listed = self.witness.created(container.id(), state, replica_index);
-                listed.inspect_err(|_| discard_files(container))
+                let listed = self.witness.created(
+                    container.id(),
+                    state,
+                    replica_index,
+                    ozone_db::Durability::Synced,
+                );
+                listed.inspect_err(|_| self.discard_unfinished(container))
             })
         };
         // Once more after a fault of the disk that has passed.
@@ -198,55 +203,50 @@ impl ContainerStore {
         self.ensure_on_disk(&container)?;
         Ok(container)
     }
-}
 
-fn create_files(container: &Container, descriptor: &Descriptor) -> Result<(), StoreError> {
-    let dir = container.dir();
-    let fail = |error: io::Error| {
-        let mut failure = StoreError::io(format!("cannot create {}", dir.display()), &error);
-        match (error.kind(), failure.code) {
-            (io::ErrorKind::AlreadyExists, _) => failure.code = Code::ContainerAlreadyExists,
-            (_, Code::DiskOutOfSpace) => {}
-            _ => failure.code = Code::ContainerFilesCreateError,
+    fn create_files(
+        &self,
+        container: &Container,
+        descriptor: &Descriptor,
+    ) -> Result<(), StoreError> {
+        let dir = container.dir();
+        let fail = |error: io::Error| {
+            let mut failure = StoreError::io(format!("cannot create {}", dir.display()), &error);
+            match (error.kind(), failure.code) {
+                (io::ErrorKind::AlreadyExists, _) => failure.code = Code::ContainerAlreadyExists,
+                (_, Code::DiskOutOfSpace) => {}
+                _ => failure.code = Code::ContainerFilesCreateError,
+            }
+            failure
+        };
+        let host = container.host();
+        host.create_dir_durably(parent(dir)).map_err(fail)?;
+        match host.create_dir(dir) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && is_bare(host, dir) => {}
+            made => made.map_err(fail)?,
         }
-        failure
-    };
-    if let Some(parent) = dir.parent() {
-        fs::create_dir_all(parent).map_err(fail)?;
-    }
-    match fs::create_dir(dir) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && is_bare(dir) => {}
-        made => made.map_err(fail)?,
-    }
-    let written = fs::create_dir_all(dir.join("metadata"))
-        .and_then(|()| fs::create_dir_all(dir.join("chunks")))
-        .map_err(fail)
-        .and_then(|()| container.own_database().map_or(Ok(()), |own| Ok(own.create()?)))
-        .and_then(|()| descriptor.write(&container.descriptor_path()).map_err(fail));
-    written.inspect_err(|_| discard_files(container))
-}
-
-/// Half a container would be in the way of the next attempt. All of it was made just now.
-fn discard_files(container: &Container) {
-    if let Some(own) = container.own_database() {
-        own.discard();
-    }
-    if let Err(error) = fs::remove_dir_all(container.dir()) {
-        tracing::warn!(dir = %container.dir().display(), %error, "cannot remove half a container");
+        // The descriptor comes last: whatever has one can be found after a power cut, with both directories.
+        let create_dirs = || {
+            ["metadata", "chunks"]
+                .iter()
+                .try_for_each(|name| host.create_dir_all(&dir.join(name)))?;
+            host.sync_dir(dir).and_then(|()| host.sync_dir(parent(dir)))
+        };
+        create_dirs()
+            .map_err(fail)
+            .and_then(|()| container.own_database().map_or(Ok(()), |own| Ok(own.create()?)))
+            .and_then(|()| descriptor.write(host, &container.descriptor_path()).map_err(fail))
+            .inspect_err(|_| self.discard_unfinished(container))
     }
 }
 
 /// Whether a directory is what a crash left of a container that was about to be made: no data, no rows, no descriptor.
-pub(crate) fn is_bare(dir: &Path) -> bool {
-    let names = |dir: &Path| -> Option<Vec<String>> {
-        let entries = fs::read_dir(dir).ok()?;
-        entries.map(|entry| Some(entry.ok()?.file_name().to_string_lossy().into_owned())).collect()
+pub(crate) fn is_bare(host: &Host, dir: &Path) -> bool {
+    let is_empty = |dir: &Path| {
+        let inside = host.read_dir(dir);
+        inside.is_ok_and(|inside| inside.iter().all(|file| file.name().ends_with(".container.tmp")))
     };
-    let is_empty = |name: &str| match names(&dir.join(name)) {
-        Some(inside) => inside.iter().all(|file| file.ends_with(".container.tmp")),
-        None => false,
-    };
-    names(dir).is_some_and(|inside| {
-        inside.iter().all(|name| matches!(name.as_str(), "metadata" | "chunks") && is_empty(name))
+    host.read_dir(dir).is_ok_and(|inside| {
+        inside.iter().all(|it| matches!(it.name(), "metadata" | "chunks") && is_empty(&it.path))
     })
 }

@@ -7,6 +7,7 @@
 //!                  block files, then rows and counters in one batch
 //! ```
 
+use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +19,7 @@ use ozone_db::{Batch, Durability};
 use crate::care::tree;
 use crate::rows::{Deletion, Rows};
 use crate::tables::{self, DELETE_TXNS};
-use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError, block};
+use crate::{ChunkLayout, Code, Container, ContainerStore, ReplicaState, StoreError, block};
 
 /// Transactions of one container (in schema 1: blocks) that one round takes on.
 const TRANSACTIONS_PER_ROUND_MAX: usize = 1000;
@@ -43,6 +44,15 @@ pub struct DeletionRound {
     pub bytes: u64,
 }
 
+/// What the removal of one transaction's files changes in the counters.
+#[derive(Default)]
+struct Removed {
+    rows: i64,
+    files: usize,
+    bytes: i64,
+    packed_bytes: i64,
+}
+
 impl AddAssign for DeletionRound {
     fn add_assign(&mut self, more: Self) {
         self.blocks += more.blocks;
@@ -51,9 +61,16 @@ impl AddAssign for DeletionRound {
     }
 }
 
+/// An UNHEALTHY replica stays as long as there is no healthy one, and must not keep deleted blocks meanwhile.
+fn takes_deletions(container: &Container) -> bool {
+    let state = container.state();
+    let is_readable = state == ReplicaState::Unhealthy && container.doubt().is_none();
+    (state.is_closed() || is_readable) && !container.accepts_writes()
+}
+
 impl ContainerStore {
     /// Notes a transaction. Repeating the newest one changes nothing; an older one is applied but
-    /// does not lower `#delTX`.
+    /// does not lower `#delTX`. SCM forgets what is acknowledged: call [`Self::sync_rows`] before that.
     ///
     /// # Errors
     /// The disk's.
@@ -105,7 +122,8 @@ impl ContainerStore {
         let mut candidates: Vec<Arc<Container>> = self
             .containers()
             .into_iter()
-            .filter(|c| c.state().is_closed() && pending(c) > 0 && may_delete(c))
+            .filter(|c| pending(c) > 0 || c.repack_due.load(Ordering::Acquire))
+            .filter(|c| takes_deletions(c) && may_delete(c))
             .collect();
         candidates.sort_by_key(|container| std::cmp::Reverse(pending(container)));
         let mut round = DeletionRound::default();
@@ -137,6 +155,9 @@ impl ContainerStore {
         let mut round = DeletionRound::default();
         // Somebody copies it: the next round.
         let Some(_content) = container.content.try_write() else { return Ok(round) };
+        if !takes_deletions(container) {
+            return Ok(round);
+        }
         let rows = container.rows()?;
         let deletions = rows.deletions(TRANSACTIONS_PER_ROUND_MAX)?;
         if deletions.is_empty() {
@@ -144,55 +165,64 @@ impl ContainerStore {
             container.counters.pending_deletes.store(0, Ordering::Release);
             container.counters.pending_delete_bytes.store(0, Ordering::Release);
         }
-        let mut buried = Vec::new();
+        let (mut buried, mut done) = (BTreeMap::new(), Vec::new());
         for deletion in deletions {
             // A transaction is one step; at least one goes ahead however large it is.
             if round.files > 0 && round.files + deletion.blocks.len() > blocks_max {
                 break;
             }
-            round += self.carry_out(container, &rows, &deletion, &mut buried)?;
+            let removed = self.remove_data(container, &rows, &deletion, &mut buried)?;
+            let (blocks, bytes) = (deletion.blocks.len(), removed.bytes.cast_unsigned());
+            round += DeletionRound { blocks, files: removed.files, bytes };
+            done.push((deletion, removed));
         }
-        if round.blocks > 0 {
-            self.repack(container, &rows)?;
+        // Files and the tree go first: the transactions are what repeats their removal after a power cut.
+        if round.files > 0 && container.host().is_dir(&container.chunks_dir()) {
+            container.sync_chunks_dir()?;
         }
         if !buried.is_empty() && container.data_checksum().is_some() {
-            self.bury(container, &buried)?;
+            self.bury(container, &buried.into_iter().collect::<Vec<_>>())?;
         }
+        container.repack_due.store(true, Ordering::Release);
+        for (deletion, removed) in &done {
+            let _commit = container.volume().commit.lock();
+            self.settle_deletion(container, &rows, deletion, removed)?;
+        }
+        self.repack(container, &rows)?;
+        container.repack_due.store(false, Ordering::Release);
         Ok(round)
     }
 
-    /// Files first: a crash in between leaves rows without files, which the repetition removes.
-    fn carry_out(
+    /// Removes the files of a transaction. `buried` has the blocks of this round, which may be named twice.
+    fn remove_data(
         &self,
         container: &Container,
         rows: &Rows<'_>,
         deletion: &Deletion,
-        buried: &mut Vec<(i64, i64)>,
-    ) -> Result<DeletionRound, StoreError> {
-        let (mut removed, mut bytes, mut packed) = (0_i64, 0_i64, 0_i64);
-        let mut files = 0;
+        buried: &mut BTreeMap<i64, i64>,
+    ) -> Result<Removed, StoreError> {
+        let mut removed = Removed::default();
         for local_id in &deletion.blocks {
-            let block = rows.doomed_block(*local_id)?;
-            let place = match container.layout() {
-                ChunkLayout::Packed => rows.place(*local_id)?,
-                _ => None,
-            };
-            files += usize::from(place.is_none());
-            let last = if place.is_some() { None } else { rows.last_chunk(*local_id)? };
-            match place {
-                Some(place) => packed += place.record_bytes(),
-                None => self.remove_block_files(container, *local_id, block.as_ref())?,
+            if buried.contains_key(local_id) {
+                continue;
             }
+            let block = rows.doomed_block(*local_id)?;
+            let place =
+                rows.place(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed);
+            removed.files += usize::from(place.is_none());
+            removed.packed_bytes += place.map_or(0, |place| place.record_bytes());
+            let last = if place.is_some() { None } else { rows.last_chunk(*local_id)? };
+            let committed = block.iter().chain(&last).map(|data| block::sum(&data.chunks));
+            // Also a packed block may have a file: one that an interrupted sweep or an abandoned write left.
+            let file_bytes = self.remove_block_files(container, *local_id, block.as_ref())?;
+            let bytes = committed.sum::<i64>().max(file_bytes.cast_signed());
+            removed.bytes = removed.bytes.saturating_add(bytes);
             if let Some(found) = &block {
-                removed += 1;
-                buried.push((*local_id, tree::sum_of(found)));
-                let of_both = block.iter().chain(&last).map(|data| block::sum(&data.chunks));
-                bytes = bytes.saturating_add(of_both.sum::<i64>().max(0));
+                removed.rows += 1;
+                buried.insert(*local_id, tree::sum_of(found));
             }
         }
-        let _commit = container.volume().commit.lock();
-        self.settle_deletion(container, rows, deletion, removed, bytes, packed)?;
-        Ok(DeletionRound { blocks: deletion.blocks.len(), files, bytes: bytes.cast_unsigned() })
+        Ok(removed)
     }
 
     fn settle_deletion(
@@ -200,10 +230,9 @@ impl ContainerStore {
         container: &Container,
         rows: &Rows<'_>,
         deletion: &Deletion,
-        removed: i64,
-        bytes: i64,
-        packed: i64,
+        removed: &Removed,
     ) -> Result<(), StoreError> {
+        let &Removed { rows: removed, bytes, packed_bytes: packed, .. } = removed;
         let counters = &container.counters;
         let listed = i64::try_from(deletion.blocks.len()).unwrap_or(i64::MAX);
         let listed_bytes = deletion.bytes.unwrap_or(bytes);
@@ -211,7 +240,11 @@ impl ContainerStore {
         let pending = (counters.pending_deletes.load(Ordering::Acquire) - listed).max(0);
         let pending_bytes =
             (counters.pending_delete_bytes.load(Ordering::Acquire) - listed_bytes).max(0);
-        let used = container.bytes_used().saturating_sub(bytes.cast_unsigned());
+        let used = match blocks {
+            // Whatever was counted for writes that failed or were repeated.
+            0 if container.layout() != ChunkLayout::FilePerChunk => container.block_file_bytes()?,
+            _ => container.bytes_used().saturating_sub(bytes.cast_unsigned()),
+        };
         let mut batch = Batch::default();
         rows.forget(&mut batch, deletion);
         rows.put_counter(&mut batch, tables::BLOCK_COUNT, blocks);
@@ -227,7 +260,7 @@ impl ContainerStore {
         counters.blocks.store(blocks, Ordering::Release);
         counters.pending_deletes.store(pending, Ordering::Release);
         counters.pending_delete_bytes.store(pending_bytes, Ordering::Release);
-        container.add_bytes(-bytes);
+        container.set_bytes_used(used);
         Ok(())
     }
 }

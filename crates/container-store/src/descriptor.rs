@@ -9,11 +9,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use hdds_types::ContainerId;
+use ozone_host::Host;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
@@ -161,29 +160,27 @@ impl Descriptor {
     ///
     /// # Errors
     /// The disk refuses.
-    pub fn write(&self, path: &Path) -> std::io::Result<()> {
-        let temporary = path.with_extension("container.tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(self.to_text().as_bytes())?;
-        file.sync_all()?;
-        drop(file);
-        fs::rename(&temporary, path)?;
-        match path.parent() {
-            Some(parent) => File::open(parent)?.sync_all(),
-            None => Ok(()),
-        }
+    pub fn write(&self, host: &Host, path: &Path) -> std::io::Result<()> {
+        host.replace(path, &path.with_extension("container.tmp"), self.to_text().as_bytes())
+    }
+
+    /// Whether it marks a replica that was being deleted, or a full replica that was being imported.
+    pub(crate) fn is_leftover(&self) -> bool {
+        self.state == ReplicaState::Deleted
+            || self.state == ReplicaState::Recovering && self.replica_index == 0
     }
 
     /// Reads a file.
     ///
     /// # Errors
     /// [`DescriptorError`]; the checksum counts only when `verify` is set.
-    pub fn read(path: &Path, verify: bool) -> Result<Self, DescriptorError> {
+    pub fn read(host: &Host, path: &Path, verify: bool) -> Result<Self, DescriptorError> {
         let io = |source| DescriptorError::Io { path: path.to_owned(), source };
-        if fs::metadata(path).map_err(io)?.len() > DESCRIPTOR_BYTES_MAX {
+        if host.metadata(path).map_err(io)?.len > DESCRIPTOR_BYTES_MAX {
             return Err(malformed(path, "the file is too large"));
         }
-        let text = fs::read_to_string(path).map_err(io)?;
+        let text = String::from_utf8(host.read(path).map_err(io)?)
+            .map_err(|_| malformed(path, "the file is not UTF-8"))?;
         Self::parse(path, &text, verify)
     }
 
@@ -335,6 +332,7 @@ fn is_plain(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn sample() -> Descriptor {
         Descriptor {
@@ -418,10 +416,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("3.container");
         let mut descriptor = sample();
-        descriptor.write(&path).unwrap();
+        descriptor.write(&Host::default(), &path).unwrap();
         descriptor.state = ReplicaState::Closed;
-        descriptor.write(&path).unwrap();
-        assert_eq!(Descriptor::read(&path, true).unwrap(), descriptor);
+        descriptor.write(&Host::default(), &path).unwrap();
+        assert_eq!(Descriptor::read(&Host::default(), &path, true).unwrap(), descriptor);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 

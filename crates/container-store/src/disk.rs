@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Instant;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use ozone_host::{Host, Job};
 use ozone_metrics::{Record, Timer};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -22,8 +23,6 @@ use crate::{Code, StoreError};
 const LANE_JOBS_MAX: usize = 1024;
 /// Reads that wait; further ones block the caller.
 const READ_JOBS_MAX: usize = 4096;
-
-type Job = Box<dyn FnOnce() + Send>;
 
 struct Queue {
     sender: Sender<Job>,
@@ -74,6 +73,7 @@ impl Queue {
 
 /// Write lanes and read threads of a disk.
 pub struct DiskThreads {
+    host: Host,
     lanes: Vec<Queue>,
     reads: Queue,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
@@ -89,12 +89,12 @@ struct Waits {
 
 impl DiskThreads {
     /// Up to `write_threads` lanes and `read_threads` readers, at least one of each.
-    pub fn new(write_threads: usize, read_threads: usize) -> Self {
+    pub fn new(host: Host, write_threads: usize, read_threads: usize) -> Self {
         let lanes = (0..write_threads.max(1))
             .map(|n| Queue::new(format!("disk-write-{n}"), LANE_JOBS_MAX, 1))
             .collect();
         let reads = Queue::new("disk-read".to_owned(), READ_JOBS_MAX, read_threads.max(1));
-        Self { lanes, reads, threads: Mutex::new(Vec::new()), waits: Arc::default() }
+        Self { host, lanes, reads, threads: Mutex::new(Vec::new()), waits: Arc::default() }
     }
 
     /// Depth of the queues and how long jobs waited in them.
@@ -143,6 +143,10 @@ impl DiskThreads {
             // Nobody waiting any more is fine.
             let _ = sender.send(job());
         });
+        if let Some(scheduler) = self.host.scheduler() {
+            scheduler.schedule(job);
+            return Pending(Ok(receiver));
+        }
         match queue.push(&self.threads, job) {
             Ok(()) => Pending(Ok(receiver)),
             Err(error) => Pending(Err(error)),
@@ -201,7 +205,7 @@ mod tests {
 
     #[test]
     fn jobs_of_one_key_run_in_order_and_a_drop_waits_for_them() {
-        let threads = DiskThreads::new(3, 2);
+        let threads = DiskThreads::new(Host::default(), 3, 2);
         let seen = Arc::new(Mutex::new(Vec::new()));
         for n in 0..200 {
             let seen = seen.clone();

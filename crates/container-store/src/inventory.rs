@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use hdds_proto::datanode::{BlockData, DatanodeBlockId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::block::stored_block;
 use crate::rows::Rows;
 use crate::tables::BLOCK_DATA;
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError, pack};
@@ -63,7 +64,7 @@ impl ContainerStore {
     ) -> Result<Vec<InventoryBlock>, StoreError> {
         let rows = container.rows()?;
         // Before the rows: a block that is removed meanwhile loses its file first, and must not look damaged.
-        let pending = rows.deletions(usize::MAX)?.into_iter().flat_map(|one| one.blocks).collect();
+        let pending = rows.pending_deletions()?;
         let listed = self.list_blocks(container, start, count)?;
         let mut inventory = Inventory { container, rows, pending, packs: FxHashMap::default() };
         let mut blocks = Vec::with_capacity(listed.len());
@@ -71,7 +72,7 @@ impl ContainerStore {
             for local_id in inventory.unlisted()? {
                 let container_id = container.id().0.cast_signed();
                 let block_id = DatanodeBlockId { container_id, local_id, ..Default::default() };
-                let block = self.stored_block(container, local_id)?;
+                let block = stored_block(&inventory.rows, local_id)?;
                 let block = block.unwrap_or_else(|| BlockData { block_id, ..Default::default() });
                 let block = InventoryBlock { is_unlisted: true, ..inventory.examine(&block)? };
                 blocks.extend(block.age.is_some().then_some(block));
@@ -133,7 +134,7 @@ impl Inventory<'_> {
         let Some(place) = self.rows.place(local_id)? else {
             return facts(&self.container.block_path(local_id));
         };
-        let end = place.offset.saturating_add(place.size.cast_unsigned());
+        let end = place.end();
         let pack = match self.packs.entry(place.pack) {
             Entry::Occupied(known) if known.get().bytes >= end => *known.get(),
             entry => {

@@ -14,13 +14,36 @@
 //! - a PutBlock, its container's counters and its BCSID are one database write; a repeated one
 //!   (index not above the container's BCSID) changes nothing;
 //! - a container that was ever here and is gone is *missing*: it is not created a second time;
+//! - a closed replica is durable, and so is a chunk when its write returns (`sync`);
+//! - whatever is removed passes a check (`destroy`);
+//! - files, clocks and randomness come from a [`ozone_host::Host`], which may be simulated;
 //! - calls block on the disk: run them on [`DiskThreads`], never on the async runtime.
 //!
 //! Start reading at [`ContainerStore`], then [`container`], [`block`] and [`chunk`].
 
+/// Whether a bug is planted on purpose; `false` without the feature `planted-bugs`.
+#[cfg(feature = "planted-bugs")]
+#[macro_export]
+macro_rules! planted {
+    ($bug:ident) => {
+        $crate::bugs::PLANTED.get() == Some($crate::bugs::Bug::$bug)
+    };
+}
+
+/// Whether a bug is planted on purpose; `false` without the feature `planted-bugs`.
+#[cfg(not(feature = "planted-bugs"))]
+#[macro_export]
+macro_rules! planted {
+    ($bug:ident) => {
+        ::std::convert::identity(false)
+    };
+}
+
 mod archive;
 pub mod block;
 mod block_file;
+#[cfg(feature = "planted-bugs")]
+pub mod bugs;
 mod care;
 pub mod chunk;
 mod chunk_files;
@@ -29,6 +52,7 @@ pub mod container;
 mod create;
 mod delete;
 pub mod descriptor;
+mod destroy;
 pub mod disk;
 mod error;
 mod inventory;
@@ -40,11 +64,13 @@ pub mod report;
 mod rows;
 mod scan;
 mod schema;
+mod seal;
 pub mod settings;
 mod state;
 mod store;
 mod stream;
 mod sweep;
+mod sync;
 pub mod tables;
 mod upgrade;
 pub mod volume;
@@ -52,12 +78,13 @@ mod witness;
 
 pub use archive::Archived;
 pub use block::{CommittedBlock, PutBlock};
-pub use care::{Lack, Missing, Scanned};
+pub use care::{Lack, Missing, Scanned, is_corruption};
 pub use chunk::ChunkWrite;
 pub use chunk_files::ChunkLayout;
 pub use container::Container;
 pub use create::NewContainer;
 pub use delete::{DeleteOutcome, DeletionRound};
+pub use destroy::ReplicaDeletion;
 pub use disk::DiskThreads;
 pub use error::{Code, StoreError, is_shared};
 pub use inventory::InventoryBlock;

@@ -195,7 +195,7 @@ impl OwnDatabase {
 
     /// Whether there is a database.
     pub(crate) fn is_there(&self) -> bool {
-        self.path.join("CURRENT").exists()
+        self.health.host().exists(&self.path.join("CURRENT"))
     }
 
     /// Where it lives.
@@ -240,6 +240,7 @@ impl OwnDatabase {
 
 #[cfg(test)]
 mod tests {
+    use ozone_host::Host;
     use std::time::Duration;
 
     use ozone_db::MemoryStore;
@@ -255,7 +256,7 @@ mod tests {
             Ok(Arc::new(MemoryStore::default()) as Arc<dyn Store>)
         });
         let all = OwnDatabases::new(open);
-        let health = Health::new(dir.path(), Duration::ZERO);
+        let health = Health::new(&Host::default(), dir.path(), Duration::ZERO);
         let place = |n| dir.path().join(format!("{n}-dn-container.db"));
         let databases: Vec<_> =
             (0..3 * OPEN_MAX).map(|n| all.at(place(n), Schema::Two, health.clone())).collect();
@@ -325,7 +326,7 @@ mod tests {
         let open: OpenDatabase =
             Arc::new(move |_: &Path, _: &[&'static str]| Ok(Arc::new(Stubborn(told.clone()))));
         let all = OwnDatabases::new(open);
-        let health = Health::new(dir.path(), Duration::ZERO);
+        let health = Health::new(&Host::default(), dir.path(), Duration::ZERO);
         let database = all.at(dir.path().join("1-dn-container.db"), Schema::One, health);
         database.create().unwrap();
         let store = database.open().unwrap();
@@ -346,7 +347,7 @@ mod tests {
         let open: OpenDatabase =
             Arc::new(|_: &Path, _: &[&'static str]| Ok(Arc::new(MemoryStore::default())));
         let all = OwnDatabases::new(open);
-        let health = Health::new(dir.path(), Duration::ZERO);
+        let health = Health::new(&Host::default(), dir.path(), Duration::ZERO);
         let database = all.at(dir.path().join("1-dn-container.db"), Schema::One, health);
         database.create().unwrap();
         let store = Arc::downgrade(&database.open().unwrap());

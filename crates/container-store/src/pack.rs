@@ -7,18 +7,19 @@
 //! Only rows say which records count: what a crash, a repetition or a deletion leaves between them is dead, and goes when the
 //! pack is written anew (`repack`). Checksums are those of the row. New blocks go to the pack with the highest number.
 
-use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use hdds_types::ContainerId;
+use ozone_host::{File, Host, OpenMode};
 use parking_lot::Mutex;
 use prost::Message;
 use rustc_hash::FxHashMap;
+
+use crate::Container;
 
 /// Blocks of at most so many bytes are packed.
 pub const PACKED_BYTES_MAX: usize = 64 << 10;
@@ -61,6 +62,11 @@ impl Place {
         self.offset.saturating_sub(HEADER_BYTES)
     }
 
+    /// Where its record ends.
+    pub fn end(self) -> u64 {
+        self.offset.saturating_add(self.size.unsigned_abs())
+    }
+
     /// Bytes of its record.
     pub fn record_bytes(self) -> i64 {
         self.size.saturating_add(HEADER_BYTES.cast_signed())
@@ -69,25 +75,24 @@ impl Place {
 
 /// A pack that is written to.
 pub(crate) struct Pack {
-    file: Arc<File>,
+    file: File,
     number: u32,
     end: u64,
-    synced: u64,
+    is_synced: bool,
     /// Up to here the system was asked to write.
     hurried: u64,
 }
 
 impl Pack {
     /// Opens a pack, creating it if need be.
-    pub fn open(chunks: &Path, number: u32) -> io::Result<Self> {
-        let path = path(chunks, number);
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-        let end = file.metadata()?.len();
+    pub fn open(host: &Host, chunks: &Path, number: u32) -> io::Result<Self> {
+        let file = host.open(&path(chunks, number), OpenMode::Create)?;
+        let end = file.size()?;
         if end == 0 {
             // Rows will name it.
-            File::open(chunks)?.sync_all()?;
+            host.sync_dir(chunks)?;
         }
-        Ok(Self { file: Arc::new(file), number, end, synced: 0, hurried: end })
+        Ok(Self { file, number, end, is_synced: false, hurried: end })
     }
 
     /// Adds a block. What a failed attempt leaves is overwritten by the next.
@@ -115,6 +120,7 @@ impl Pack {
     }
 
     fn write(&mut self, records: &[u8]) -> io::Result<()> {
+        self.is_synced = false;
         self.file.write_all_at(records, self.end)?;
         self.end += records.len() as u64;
         if self.end - self.hurried >= HURRIED_BYTES {
@@ -123,22 +129,31 @@ impl Pack {
         Ok(())
     }
 
+    /// Writes a record again where its row has it.
+    fn rewrite(&mut self, place: Place, record: &[u8]) -> io::Result<()> {
+        self.is_synced = false;
+        self.file.write_all_at(record, place.record_offset())?;
+        self.end = self.end.max(place.end());
+        Ok(())
+    }
+
     /// Has the system begin to write, so that a sync finds little to do and holds up nobody else's.
     fn hurry(&mut self) {
         let begin = libc::off64_t::try_from(self.hurried).unwrap_or(0);
         let count = libc::off64_t::try_from(self.end - self.hurried).unwrap_or(0);
         self.hurried = self.end;
+        let Some(file) = self.file.descriptor() else { return };
         // SAFETY: the file is open as long as this lives. Where the call is refused, the sync does it all.
         unsafe {
-            libc::sync_file_range(self.file.as_raw_fd(), begin, count, libc::SYNC_FILE_RANGE_WRITE);
+            libc::sync_file_range(file.as_raw_fd(), begin, count, libc::SYNC_FILE_RANGE_WRITE);
         }
     }
 
-    /// Makes all of it durable.
+    /// Makes all of it durable. After an error, what was written since the last sync must be written again.
     pub fn sync(&mut self) -> io::Result<()> {
-        if self.synced < self.end {
+        if !self.is_synced {
             self.file.sync_data()?;
-            self.synced = self.end;
+            self.is_synced = true;
         }
         Ok(())
     }
@@ -152,23 +167,34 @@ pub(crate) struct OpenPacks {
 }
 
 impl OpenPacks {
-    /// Writes blocks, and says where they are.
-    pub fn append(
+    /// Writes blocks, and returns where they are.
+    pub fn append(&self, container: &Container, blocks: &[(i64, Bytes)]) -> io::Result<Vec<Place>> {
+        self.newest(container)?.lock().append_all(blocks)
+    }
+
+    /// Writes a block again where its row has it.
+    pub fn rewrite(
         &self,
-        container: ContainerId,
-        chunks: &Path,
-        blocks: &[(i64, Bytes)],
-    ) -> io::Result<Vec<Place>> {
-        let known = self.packs.lock().get(&container).cloned();
-        let pack = match known {
-            Some(pack) => pack,
-            None => {
-                let newest = numbers(chunks)?.into_iter().max().unwrap_or(0);
-                let opened = Arc::new(Mutex::new(Pack::open(chunks, newest)?));
-                self.packs.lock().entry(container).or_insert(opened).clone()
-            }
-        };
-        pack.lock().append_all(blocks)
+        container: &Container,
+        place: Place,
+        local_id: i64,
+        data: &[u8],
+    ) -> io::Result<()> {
+        let (record, newest) = (record(local_id, data), self.newest(container)?);
+        let mut newest = newest.lock();
+        if newest.number == place.pack {
+            return newest.rewrite(place, &record);
+        }
+        let mut older = Pack::open(container.host(), &container.chunks_dir(), place.pack)?;
+        older.rewrite(place, &record).and_then(|()| older.sync())
+    }
+
+    fn newest(&self, container: &Container) -> io::Result<Arc<Mutex<Pack>>> {
+        if let Some(known) = self.packs.lock().get(&container.id()) {
+            return Ok(known.clone());
+        }
+        let opened = Arc::new(Mutex::new(open_newest(container)?));
+        Ok(self.packs.lock().entry(container.id()).or_insert(opened).clone())
     }
 
     /// Keeps the data of a block until its commit, which follows at once.
@@ -181,23 +207,13 @@ impl OpenPacks {
         self.fresh.lock().remove(&(container, local_id))
     }
 
-    /// Makes all packs durable.
-    pub fn sync(&self) -> io::Result<()> {
-        let packs: Vec<_> = self.packs.lock().values().cloned().collect();
-        packs.iter().try_for_each(|pack| pack.lock().sync())
-    }
-
-    /// Nothing more is written to a container; what it has becomes durable.
-    pub fn close(&self, container: ContainerId) -> io::Result<()> {
+    /// Makes the pack of a container durable.
+    pub fn sync(&self, container: ContainerId) -> io::Result<()> {
         let pack = self.packs.lock().get(&container).cloned();
-        if let Some(pack) = pack {
-            pack.lock().sync()?;
-        }
-        self.forget(container);
-        Ok(())
+        pack.map_or(Ok(()), |pack| pack.lock().sync())
     }
 
-    /// The container is gone.
+    /// The container is closed or gone.
     pub fn forget(&self, container: ContainerId) {
         self.packs.lock().remove(&container);
         self.fresh.lock().retain(|(id, _), _| *id != container);
@@ -223,26 +239,28 @@ pub(crate) fn path(chunks: &Path, number: u32) -> PathBuf {
     chunks.join(format!("{number}.{EXTENSION}"))
 }
 
-/// Whether a file is a pack.
-pub(crate) fn is_pack(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == EXTENSION)
+/// The number of a pack; `None` for another file.
+pub(crate) fn number_of(path: &Path) -> Option<u32> {
+    path.extension().filter(|extension| *extension == EXTENSION)?;
+    path.file_stem()?.to_str()?.parse().ok()
 }
 
 /// The packs of a container.
-pub(crate) fn numbers(chunks: &Path) -> io::Result<Vec<u32>> {
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(chunks)? {
-        let path = entry?.path();
-        if is_pack(&path) {
-            numbers.extend(path.file_stem().and_then(|stem| stem.to_str()?.parse::<u32>().ok()));
-        }
-    }
-    Ok(numbers)
+pub(crate) fn numbers(container: &Container) -> io::Result<Vec<u32>> {
+    let entries = container.host().read_dir(&container.chunks_dir())?;
+    Ok(entries.iter().filter_map(|entry| number_of(&entry.path)).collect())
+}
+
+/// Opens the pack of a container that new blocks go to.
+pub(crate) fn open_newest(container: &Container) -> io::Result<Pack> {
+    let newest = numbers(container)?.into_iter().max().unwrap_or(0);
+    Pack::open(container.host(), &container.chunks_dir(), newest)
 }
 
 #[cfg(test)]
 mod tests {
     use hdds_proto::datanode::BlockData;
+    use std::fs;
 
     use super::*;
 
@@ -261,14 +279,14 @@ mod tests {
     fn a_pack_goes_on_after_what_a_crash_left() {
         let dir = tempfile::tempdir().unwrap();
         let chunks = dir.path();
-        let first = Pack::open(chunks, 0).unwrap().append(7, b"hello").unwrap();
+        let first = Pack::open(&Host::default(), chunks, 0).unwrap().append(7, b"hello").unwrap();
         let torn = fs::OpenOptions::new().append(true).open(path(chunks, 0)).unwrap();
         io::Write::write_all(&mut &torn, b"OZP1\0\0").unwrap();
-        let second = Pack::open(chunks, 0).unwrap().append(8, b"again").unwrap();
+        let second = Pack::open(&Host::default(), chunks, 0).unwrap().append(8, b"again").unwrap();
         let content = fs::read(path(chunks, 0)).unwrap();
         for (place, data) in [(first, b"hello"), (second, b"again")] {
             assert_eq!(&content[place.offset as usize..][..place.size as usize], data);
         }
-        assert_eq!(numbers(chunks).unwrap(), [0]);
+        assert_eq!(number_of(&path(chunks, 0)), Some(0));
     }
 }

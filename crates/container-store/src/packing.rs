@@ -1,21 +1,20 @@
 //! Packed blocks as the rest of the store sees them: written, read, removed, and given a file each again.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use hdds_proto::datanode::BlockData;
+use hdds_proto::datanode::{BlockData, ChunkInfo};
 use ozone_db::{Batch, Durability};
 use prost::Message;
 
-use crate::block_file::BlockFile;
+use crate::chunk::SyncPoint;
 use crate::pack::{self, PACKED_BYTES_MAX, Pack, Place};
-use crate::rows::Rows;
+use crate::rows::{Rows, decode};
 use crate::tables::{self, BLOCK_DATA};
-use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, StoreError};
+use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, StoreError, destroy};
 
 /// Dead bytes that are worth no new pack.
 const DEAD_BYTES_MIN: i64 = 1 << 20;
@@ -37,7 +36,7 @@ impl ContainerStore {
     }
 
     /// Takes a whole small block, to be committed at once. The commit writes it into the container's pack if it has them,
-    /// together with others; else it is written as by [`Self::write_chunk`].
+    /// together with others; else it gets a file. Neither is synced: the Raft log has the data, and a commit outside Raft syncs.
     ///
     /// # Errors
     /// Those of [`Self::write_chunk`].
@@ -48,7 +47,9 @@ impl ContainerStore {
             && !write.data.is_empty()
             && write.data.len() <= PACKED_BYTES_MAX;
         if !is_packed {
-            return self.write_chunk(container, write);
+            return self.write_with(container, write, |data| {
+                self.put_bytes(container, write.local_id, &write.info, data, SyncPoint::Snapshot)
+            });
         }
         self.write_with(container, write, |data| {
             let volume = container.volume();
@@ -78,10 +79,10 @@ impl ContainerStore {
                 fresh.push((local_id, data));
             }
         }
-        for (id, (container, positions, fresh)) in together {
+        for (container, positions, fresh) in together.into_values() {
             let (volume, chunks) = (container.volume(), container.chunks_dir());
             let written = container.check_writable().and_then(|()| {
-                let written = volume.persist(|| volume.open_packs.append(id, &chunks, &fresh));
+                let written = volume.persist(|| volume.open_packs.append(container, &fresh));
                 written.map_err(|error| self.write_failed(container, &chunks, &error))
             });
             for (number, at) in positions.into_iter().enumerate() {
@@ -92,8 +93,8 @@ impl ContainerStore {
         outcomes
     }
 
-    /// Holds a small block that was committed at `index` against its entry of the Raft log, and writes it again if it
-    /// differs: a power cut may take the data and leave the row.
+    /// Writes a small block that was committed at `index` again, from its entry of the Raft log: a power cut may take the data
+    /// and leave the row. Reading it back would prove nothing, since the page cache outlives a failed sync.
     ///
     /// # Errors
     /// The disk's.
@@ -109,23 +110,17 @@ impl ContainerStore {
         if committed != Some(index) || container.layout() == ChunkLayout::FilePerChunk {
             return Ok(());
         }
-        let (path, offset, wanted) = match rows.place(write.local_id)? {
-            Some(place) => {
-                let record = pack::record(write.local_id, &write.data).into();
-                (pack::path(&container.chunks_dir(), place.pack), place.record_offset(), record)
+        let (volume, ChunkWrite { local_id, info, data }) = (container.volume(), write);
+        match rows.place(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed) {
+            Some(place) => volume
+                .persist(|| volume.open_packs.rewrite(container, place, *local_id, data))
+                .map_err(|error| self.write_failed(container, &container.chunks_dir(), &error)),
+            None => {
+                self.put_bytes(container, *local_id, info, data, SyncPoint::Snapshot)?;
+                volume.open_blocks.close(container.id(), *local_id);
+                Ok(())
             }
-            None => (container.block_path(write.local_id), 0, write.data.clone()),
-        };
-        let volume = container.volume();
-        if volume.block_io.read(&path, offset, wanted.len()).is_ok_and(|found| found == wanted) {
-            return Ok(());
         }
-        let restore = || {
-            let file = BlockFile::open(path.clone())?;
-            volume.block_io.write(&file, &wanted, offset)?;
-            file.sync_data()
-        };
-        volume.persist(restore).map_err(|error| self.write_failed(container, &path, &error))
     }
 
     /// Reads a stretch of a block that may be packed.
@@ -138,7 +133,7 @@ impl ContainerStore {
     ) -> Result<Bytes, StoreError> {
         let mut before = None;
         loop {
-            let Some(place) = container.rows()?.place(local_id)? else {
+            let Some(place) = container.rows_without_waiting()?.place(local_id)? else {
                 return self.read_block_file(container, local_id, offset, len);
             };
             let path = pack::path(&container.chunks_dir(), place.pack);
@@ -167,10 +162,11 @@ impl ContainerStore {
         }
         let chunks = container.chunks_dir();
         let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
-        let old = pack::numbers(&chunks).map_err(fail)?;
-        let sizes = old.iter().map(|number| fs::metadata(pack::path(&chunks, *number)));
+        let host = container.host();
+        let old = pack::numbers(container).map_err(fail)?;
+        let sizes = old.iter().map(|number| host.metadata(&pack::path(&chunks, *number)));
         let sizes: Vec<u64> =
-            sizes.map(|found| Ok(found?.len())).collect::<io::Result<_>>().map_err(fail)?;
+            sizes.map(|found| Ok(found?.len)).collect::<io::Result<_>>().map_err(fail)?;
         let live = container.counters.packed_bytes.load(Ordering::Acquire);
         let dead = sizes.iter().sum::<u64>().cast_signed() - live;
         if live > 0 && dead < DEAD_BYTES_MIN.max(live / 4) {
@@ -179,7 +175,7 @@ impl ContainerStore {
         // Whatever is counted, a block that has a row is copied.
         let (next, mut left) = (old.iter().max().map_or(0, |newest| newest + 1), 0);
         self.each_packed(container, rows, |moving| {
-            let mut pack = Pack::open(&chunks, next).map_err(fail)?;
+            let mut pack = Pack::open(host, &chunks, next).map_err(fail)?;
             let mut batch = Batch::default();
             for Moving { local_id, block, place } in moving {
                 let data = read_place(container, place).map_err(fail)?;
@@ -195,9 +191,8 @@ impl ContainerStore {
         rows.put_counter(&mut batch, tables::PACKED_BYTES, left);
         rows.database.write(batch, Durability::Synced)?;
         container.counters.packed_bytes.store(left, Ordering::Release);
-        for number in old {
-            fs::remove_file(pack::path(&chunks, number)).map_err(fail)?;
-        }
+        container.volume().open_packs.forget(container.id());
+        destroy::packs(container, rows, &old)?;
         tracing::debug!(container = %container.id(), live, dead, "packs written anew");
         Ok(())
     }
@@ -214,27 +209,46 @@ impl ContainerStore {
         let rows = container.rows()?;
         let chunks = container.chunks_dir();
         let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
-        let folder = File::open(&chunks).map_err(fail)?;
+
         let mut count = 0;
         self.each_packed(container, &rows, |moving| {
             let mut batch = Batch::default();
             count += moving.len() as u64;
             for Moving { local_id, block, place } in moving {
                 let data = read_place(container, place).map_err(fail)?;
-                fs::write(container.block_path(local_id), &data).map_err(fail)?;
+                let path = container.block_path(local_id);
+                container.write_unsynced(|| container.host().write(&path, &data)).map_err(fail)?;
                 rows.put_block(&mut batch, local_id, &block, None);
             }
-            rustix::fs::syncfs(&folder).map_err(|error| fail(error.into()))?;
+            self.sync_data(container)?;
             rows.database.write(batch, Durability::Logged)
         })?;
         let mut batch = Batch::default();
         rows.put_counter(&mut batch, tables::PACKED_BYTES, 0);
         rows.database.write(batch, Durability::Synced)?;
         container.set_packed(false).map_err(fail)?;
-        for number in pack::numbers(&chunks).map_err(fail)? {
-            fs::remove_file(pack::path(&chunks, number)).map_err(fail)?;
-        }
+        container.volume().open_packs.forget(container.id());
+        destroy::packs(container, &rows, &pack::numbers(container).map_err(fail)?)?;
         Ok(count)
+    }
+
+    /// Removes pack offsets from the rows of a container that has no packs. Releases up to data format 2 imported them with a
+    /// replica; they would count as soon as it got a pack.
+    pub(crate) fn remove_foreign_places(
+        &self,
+        container: &Container,
+        rows: &Rows<'_>,
+    ) -> Result<(), StoreError> {
+        self.each_packed(container, rows, |moving| {
+            let mut batch = Batch::default();
+            moving.iter().for_each(|it| rows.put_block(&mut batch, it.local_id, &it.block, None));
+            rows.database.write(batch, Durability::Logged)
+        })?;
+        let mut batch = Batch::default();
+        rows.put_counter(&mut batch, tables::PACKED_BYTES, 0);
+        rows.database.write(batch, Durability::Synced)?;
+        container.counters.packed_bytes.store(0, Ordering::Release);
+        Ok(())
     }
 
     /// Shows the data of all packed blocks of a container, whose content is held.
@@ -305,6 +319,45 @@ pub(crate) fn read_place(container: &Container, place: Place) -> io::Result<Byte
     let path = pack::path(&container.chunks_dir(), place.pack);
     let len = usize::try_from(place.size).map_err(|_| io::ErrorKind::UnexpectedEof)?;
     container.volume().block_io.read(&path, place.offset, len)
+}
+
+/// Whether the pack holds the record that the row of a block names, with the right checksums.
+pub(crate) fn verify_record(
+    container: &Container,
+    rows: &Rows<'_>,
+    local_id: i64,
+) -> Result<bool, StoreError> {
+    let (Some(block), Some(place)) = (rows.block(local_id)?, rows.place(local_id)?) else {
+        return Ok(false);
+    };
+    let path = pack::path(&container.chunks_dir(), place.pack);
+    let len = usize::try_from(place.record_bytes()).unwrap_or(0).min(2 * PACKED_BYTES_MAX);
+    let record = match container.volume().block_io.read(&path, place.record_offset(), len) {
+        Ok(record) => record,
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) =>
+        {
+            return Ok(false);
+        }
+        Err(error) => {
+            return Err(StoreError::io(format!("failed to read {}", path.display()), &error));
+        }
+    };
+    let data = &record[len.saturating_sub(place.size.unsigned_abs() as usize)..];
+    let matches = |chunk: &ChunkInfo| {
+        let range = chunk.offset as usize..chunk.offset.saturating_add(chunk.len) as usize;
+        data.get(range)
+            .is_some_and(|it| chunk_checksum::verify(&chunk.checksum_data, 0, it).is_ok())
+    };
+    Ok(record == pack::record(local_id, data) && block.chunks.iter().all(matches))
+}
+
+/// A row of the block table without its pack offset, which means nothing on another datanode.
+pub(crate) fn without_place(row: &[u8]) -> Result<Vec<u8>, StoreError> {
+    match Place::of_row(row) {
+        Some(_) if !planted!(PackOffsetsTravel) => Ok(decode(BLOCK_DATA, row)?.encode_to_vec()),
+        _ => Ok(row.to_vec()),
+    }
 }
 
 impl Rows<'_> {

@@ -38,8 +38,10 @@ fn line(container: &Container, state: State) -> ContainerReplicaProto {
         read_bytes: unsigned(&counters.read_bytes),
         write_bytes: unsigned(&counters.write_bytes),
         delete_transaction_id: Some(counters.delete_transaction.load(Ordering::Relaxed)),
-        block_commit_sequence_id: Some(container.bcsid()),
-        origin_node_id: Some(container.origin_node()),
+        block_commit_sequence_id: Some(container.committed_bcsid()),
+        tail_sequence_id: container.tail_bcsid(),
+        last_log_term: container.last_log_term().filter(|_| state == State::QuasiClosed),
+        origin_node_id: Some(container.origin_node().to_owned()),
         replica_index: Some(container.replica_index().cast_signed()),
         // What only seems empty, for want of its rows, is not.
         is_empty: Some(

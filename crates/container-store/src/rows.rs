@@ -9,6 +9,7 @@ use hdds_proto::datanode::BlockData;
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use ozone_db::{Batch, Durability, Range, Store};
 use prost::Message;
+use rustc_hash::FxHashSet;
 
 use crate::own_database::OwnDatabase;
 use crate::schema::Keys;
@@ -182,7 +183,7 @@ impl Rows<'_> {
         Ok(any)
     }
 
-    fn visit(
+    pub(crate) fn visit(
         &self,
         table: &'static str,
         from: Option<Bytes>,
@@ -255,6 +256,11 @@ impl Rows<'_> {
             None => Ok(deletions),
             Some(error) => Err(malformed(DELETE_TXNS, &error)),
         }
+    }
+
+    /// All blocks that wait for their deletion. Their files go before their rows.
+    pub(crate) fn pending_deletions(&self) -> Result<FxHashSet<i64>, StoreError> {
+        Ok(self.deletions(usize::MAX)?.into_iter().flat_map(|deletion| deletion.blocks).collect())
     }
 
     /// A block that waits for its removal.

@@ -4,7 +4,6 @@
 //! log and left as it is: a directory without its descriptor, a descriptor that fails its checksum, a schema or layout of
 //! a newer version. Data without their rows make a container unhealthy, never empty.
 
-use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::container::{Presence, descriptor_path};
 use crate::create::is_bare;
 use crate::descriptor::Descriptor;
-use crate::life::{has_files, stranger};
+
 use crate::rows::Rows;
 use crate::tables::{self, FINALIZE_BLOCKS};
 use crate::{
@@ -33,18 +32,23 @@ type Listed = FxHashMap<ContainerId, Option<u32>>;
 /// Loads all disks at the same time. Returns what is there but cannot be used.
 pub(crate) fn load(store: &ContainerStore, listed: &Listed) -> Vec<ContainerId> {
     let unusable = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for volume in store.volumes() {
-            scope.spawn(|| {
-                let loaded = load_volume(store, volume, listed, &unusable);
-                let volume = volume.root().display();
-                match loaded {
-                    Ok(containers) => tracing::info!(%volume, containers, "disk loaded"),
-                    Err(error) => tracing::error!(%volume, %error, "disk not fully loaded"),
-                }
-            });
+    let load = |volume: &Arc<Volume>| {
+        let loaded = load_volume(store, volume, listed, &unusable);
+        let volume = volume.root().display();
+        match loaded {
+            Ok(containers) => tracing::info!(%volume, containers, "disk loaded"),
+            Err(error) => tracing::error!(%volume, %error, "disk not fully loaded"),
         }
-    });
+    };
+    if store.host().scheduler().is_some() {
+        store.volumes().iter().for_each(load);
+    } else {
+        std::thread::scope(|scope| {
+            for volume in store.volumes() {
+                scope.spawn(|| load(volume));
+            }
+        });
+    }
     unusable.into_inner()
 }
 
@@ -56,7 +60,7 @@ fn load_volume(
 ) -> Result<usize, StoreError> {
     let finalized = finalized_blocks(volume)?;
     let mut count = 0;
-    for (id, dir) in container_dirs(&volume.current_dir()) {
+    for (id, dir) in container_dirs(volume) {
         match load_container(store, volume, id, &dir, listed) {
             Ok(Some(container)) => {
                 if let Some(blocks) = finalized.get(&container.id()) {
@@ -76,15 +80,10 @@ fn load_volume(
     Ok(count)
 }
 
-fn container_dirs(current: &Path) -> Vec<(ContainerId, PathBuf)> {
-    let entries = |dir: &Path| -> Vec<PathBuf> {
-        fs::read_dir(dir).map_or_else(|_| Vec::new(), |d| d.flatten().map(|e| e.path()).collect())
-    };
-    let with_id = |path: PathBuf| {
-        let id = path.file_name()?.to_str()?.parse().ok()?;
-        Some((ContainerId(id), path))
-    };
-    entries(current).iter().flat_map(|dir| entries(dir)).filter_map(with_id).collect()
+fn container_dirs(volume: &Volume) -> Vec<(ContainerId, PathBuf)> {
+    let groups = volume.host.entries(&volume.current_dir());
+    let dirs = groups.iter().flat_map(|group| volume.host.entries(&group.path));
+    dirs.filter_map(|dir| Some((ContainerId(dir.name().parse().ok()?), dir.path))).collect()
 }
 
 /// `None` for what is no container: leftovers, which are removed.
@@ -95,13 +94,14 @@ fn load_container(
     dir: &Path,
     listed: &Listed,
 ) -> Result<Option<Container>, anyhow::Error> {
-    let path = descriptor_path(dir, id);
-    if !path.exists() && is_bare(dir) {
+    let (host, path) = (&volume.host, descriptor_path(dir, id));
+    let has_descriptor = host.exists(&path);
+    if !has_descriptor && is_bare(host, dir) {
         tracing::info!(container = %id, "its creation was interrupted; there is nothing in it");
         return Ok(None);
     }
-    anyhow::ensure!(path.exists(), "{} is missing; restore it from a copy", path.display());
-    let mut descriptor = Descriptor::read(&path, store.settings.verify_descriptors)?;
+    anyhow::ensure!(has_descriptor, "{} is missing; restore it from a copy", path.display());
+    let mut descriptor = Descriptor::read(host, &path, store.settings.verify_descriptors)?;
     anyhow::ensure!(descriptor.id == id, "the descriptor names container {}", descriptor.id);
     let newer = "of a newer version; start that version, or let SCM replicate the container";
     let layout = ChunkLayout::from_version(descriptor.layout_version)
@@ -110,12 +110,10 @@ fn load_container(
         .with_context(|| format!("schemaVersion {} is {newer}", descriptor.schema_version))?;
     schema.version().clone_into(&mut descriptor.schema_version);
     let is_copy = descriptor.state == ReplicaState::Recovering;
-    if descriptor.state == ReplicaState::Deleted || is_copy && descriptor.replica_index == 0 {
-        if let Some(path) = stranger(dir, id) {
-            anyhow::bail!("its deletion waits for {}: move it away", path.display());
-        }
+    if descriptor.is_leftover() {
         tracing::info!(container = %id, state = %descriptor.state, "removing a leftover");
-        return remove_leftover(store, volume, id, dir, schema);
+        store.remove_interrupted(volume, dir, &descriptor, schema)?;
+        return Ok(None);
     }
     if let Some(Some(index)) = listed.get(&id)
         && descriptor.replica_index > 0
@@ -127,7 +125,7 @@ fn load_container(
     if is_copy {
         // Nobody goes on rebuilding it, but its blocks may be the only ones left.
         descriptor.state = ReplicaState::Unhealthy;
-        descriptor.write(&path)?;
+        descriptor.write(host, &path)?;
     }
     let form = store.form(volume, id, dir, layout, schema);
     let container =
@@ -139,24 +137,11 @@ fn load_container(
         own.close();
     }
     if container.state().takes_writes() {
-        fs::create_dir_all(container.chunks_dir())?;
+        host.create_dir_all(&container.chunks_dir())?;
+        // Chunks are written before the rows that count them, and a replay finds them there.
+        container.counters.bytes_used.fetch_max(container.block_file_bytes()?, Ordering::AcqRel);
     }
     Ok(Some(container))
-}
-
-fn remove_leftover(
-    store: &ContainerStore,
-    volume: &Volume,
-    id: ContainerId,
-    dir: &Path,
-    schema: Schema,
-) -> Result<Option<Container>, anyhow::Error> {
-    fs::remove_dir_all(dir)?;
-    if schema == Schema::Three {
-        store.remove_rows(volume, id)?;
-    }
-    store.witness.removed(id)?;
-    Ok(None)
 }
 
 /// Of two replicas on different disks the more useful one counts; the other is left alone. Copies of an erasure coded
@@ -199,12 +184,13 @@ fn enter(store: &ContainerStore, container: Container) {
 pub(crate) fn load_rows(container: &Container) -> Result<(), StoreError> {
     let rows = container.rows()?;
     load_counters(container, &rows)?;
+    container.load_log_end(&rows)?;
     if container.own_database().is_some() {
         container.finalized.write().extend(rows.finalized()?);
     }
     let nothing_counted =
         container.bcsid() == 0 && container.blocks() == 0 && container.bytes_used() == 0;
-    if nothing_counted && has_files(container) && !rows.any()? {
+    if nothing_counted && container.has_files() && !rows.any()? {
         // An open container may have data that nobody committed yet, unless its table was made after them.
         let closed = !container.state().takes_writes();
         if closed || is_younger_than_data(container) {
@@ -217,7 +203,8 @@ pub(crate) fn load_rows(container: &Container) -> Result<(), StoreError> {
 
 /// Whether the database was made after the newest data of the container.
 fn is_younger_than_data(container: &Container) -> bool {
-    let changed = |path: &Path| -> Option<SystemTime> { fs::metadata(path).ok()?.modified().ok() };
+    let changed =
+        |path: &Path| -> Option<SystemTime> { container.host().metadata(path).ok()?.modified };
     let database = match container.own_database() {
         Some(own) => own.path().to_owned(),
         None => {
@@ -226,8 +213,8 @@ fn is_younger_than_data(container: &Container) -> bool {
             cluster.join(container.volume().storage_id()).join("container.db")
         }
     };
-    let files = fs::read_dir(container.chunks_dir()).into_iter().flatten().flatten();
-    let newest = files.filter_map(|file| changed(&file.path())).max();
+    let files = container.host().entries(&container.chunks_dir());
+    let newest = files.iter().filter_map(|file| changed(&file.path)).max();
     changed(&database.join("IDENTITY")).is_some_and(|made| newest.is_some_and(|data| data < made))
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ozone_config::{ConfigError, Configuration, Unit};
 use ozone_daemon::location::Location;
 use ozone_db::{DbError, Store};
+use ozone_host::Host;
 
 use crate::volume::StorageType;
 
@@ -39,6 +40,8 @@ pub struct VolumeSettings {
 /// What the store is told. Keys and defaults are those of the genuine datanode.
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
+    /// The machine with the disks.
+    pub host: Host,
     /// `hdds.datanode.dir`: where data goes, one entry per disk, a path or a `file:` URI with an optional
     /// `[SSD]`, `[DISK]`, `[ARCHIVE]` or `[RAM_DISK]` before it.
     pub volumes: Vec<VolumeSettings>,
@@ -53,7 +56,7 @@ pub struct StoreSettings {
     pub metadata: PathBuf,
     /// `ozone.scm.container.size`, 5 GB: size at which a container is full, in bytes.
     pub container_bytes_max: u64,
-    /// `hdds.container.chunk.write.sync`, false: sync every chunk before it is acknowledged.
+    /// `hdds.container.chunk.write.sync`, true (Java Ozone: false): sync every chunk before it is acknowledged.
     pub sync_chunks: bool,
     /// `ozonide.datanode.direct.io.min.size`, 512 KB: pieces of block files from this size on are written
     /// and read past the page cache, in bytes; 0: none.
@@ -78,6 +81,8 @@ pub struct StoreSettings {
     pub read_threads_per_volume: usize,
     /// `hdds.datanode.block.deleting.limit.per.interval`, 20000: blocks removed in one round.
     pub deletions_per_round_max: usize,
+    /// Small block files from which a closed container is packed, 100: fewer are not worth a form that Java Ozone cannot read.
+    pub sweep_files_min: usize,
 }
 
 impl StoreSettings {
@@ -90,7 +95,8 @@ impl StoreSettings {
             fault_patience: Duration::from_secs(20),
             layout: LAYOUT_VERSION,
             container_bytes_max: 5 << 30,
-            sync_chunks: false,
+            host: Host::default(),
+            sync_chunks: true,
             direct_bytes_min: 512 << 10,
             verify_on_write: false,
             verify_descriptors: true,
@@ -101,6 +107,7 @@ impl StoreSettings {
             write_threads_per_volume: 10,
             read_threads_per_volume: 10,
             deletions_per_round_max: 20_000,
+            sweep_files_min: 100,
         }
     }
 

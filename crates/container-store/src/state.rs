@@ -36,6 +36,8 @@ pub enum ReplicaEvent {
     QuasiClose,
     /// Close for good.
     Close,
+    /// Take the rest of the Raft log, which was not readable at the quasi-close.
+    Reopen,
     /// Found damaged.
     MarkUnhealthy,
     /// Remove.
@@ -63,6 +65,7 @@ impl ReplicaState {
         match (self, event) {
             (S::Open | S::Recovering, E::MarkClosing) => Ok(S::Closing),
             (S::Open | S::Closing, E::QuasiClose) => Ok(S::QuasiClosed),
+            (S::QuasiClosed, E::Reopen) => Ok(S::Closing),
             (S::Open | S::Closing | S::Recovering | S::QuasiClosed, E::Close) => Ok(S::Closed),
             (S::Deleted, E::Delete) => Ok(self),
             (_, E::Delete) => Ok(S::Deleted),

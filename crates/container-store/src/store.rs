@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use bulk_buffers::Buffers;
 use hdds_proto::hdds::{ContainerReplicaProto, StorageReportProto};
 use hdds_types::ContainerId;
-use ozone_db::DbError;
+use ozone_db::{DbError, Durability};
+use ozone_host::Host;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use thiserror::Error;
@@ -57,6 +58,10 @@ pub struct ContainerStore {
     pub(crate) packs: AtomicBool,
     /// Containers whose data could not be read.
     suspects: Mutex<FxHashSet<ContainerId>>,
+    /// Pipelines whose Raft logs are on this datanode.
+    logs: RwLock<FxHashSet<String>>,
+    /// Pipelines with an open container on a volume that has failed since the start.
+    pub(crate) interrupted_pipelines: Mutex<FxHashSet<String>>,
 }
 
 impl ContainerStore {
@@ -73,7 +78,7 @@ impl ContainerStore {
         changes: StateChanges,
     ) -> Result<Self, OpenError> {
         let witness_path = settings.metadata.join("witnessed_container.db");
-        let health = Health::forgiving(&settings.metadata, settings.fault_patience);
+        let health = Health::forgiving(&settings.host, &settings.metadata, settings.fault_patience);
         let witness = Database::open(witness_path, tables::WITNESS, open_database, health)
             .map_err(OpenError::Witness)?;
         let mut store = Self {
@@ -91,6 +96,8 @@ impl ContainerStore {
             layout: AtomicU32::new(LAYOUT_NEWEST),
             packs: AtomicBool::new(false),
             suspects: Mutex::default(),
+            logs: RwLock::default(),
+            interrupted_pipelines: Mutex::default(),
         };
         let mut last_error = None;
         for volume in &store.settings.volumes {
@@ -109,6 +116,7 @@ impl ContainerStore {
         }
         let listed = store.witness.listed().map_err(OpenError::Witness)?;
         let unusable = scan::load(&store, &listed);
+        store.sync_open_containers();
         store.estimate_used();
         store.note_missing(listed, unusable);
         Ok(store)
@@ -135,6 +143,15 @@ impl ContainerStore {
         self.databases.trim();
     }
 
+    /// A process that was killed leaves data and names in the page cache, and no record of which.
+    fn sync_open_containers(&self) {
+        let mut open = self.containers();
+        open.retain(|container| container.state().takes_writes());
+        open.iter().for_each(|container| container.write_unsynced(|| ()));
+        // A failure has made the replica UNHEALTHY.
+        open.iter().for_each(|container| drop(self.sync_data(container)));
+    }
+
     /// Disks without a recent measurement count their containers until the next one.
     fn estimate_used(&self) {
         let containers = self.containers.read();
@@ -156,7 +173,9 @@ impl ContainerStore {
         let still_listed = self.witness.listed().unwrap_or_default();
         for container in containers.values().filter(|c| !still_listed.contains_key(&c.id())) {
             let (id, state) = (container.id(), container.state());
-            if let Err(error) = self.witness.created(id, state, container.replica_index()) {
+            if let Err(error) =
+                self.witness.created(id, state, container.replica_index(), Durability::Logged)
+            {
                 tracing::warn!(container = %id, %error, "container not listed");
             }
         }
@@ -199,6 +218,32 @@ impl ContainerStore {
         self.containers.read().values().cloned().collect()
     }
 
+    /// Records whether the Raft log of a pipeline is on this datanode. While it is, only CLOSED replicas of its containers are
+    /// imported: any other would keep out what the log adds.
+    pub fn set_has_log(&self, pipeline: &str, has_log: bool) {
+        let mut logs = self.logs.write();
+        if has_log {
+            logs.insert(pipeline.to_owned());
+        } else {
+            logs.remove(pipeline);
+        }
+    }
+
+    /// Whether the Raft log of a pipeline is on this datanode.
+    pub fn has_log(&self, pipeline: &str) -> bool {
+        self.logs.read().contains(pipeline)
+    }
+
+    /// The machine with the disks.
+    pub fn host(&self) -> &Host {
+        &self.settings.host
+    }
+
+    /// Whether a volume failed or could not be opened: containers that are missing may come back with it.
+    pub fn has_failed_volume(&self) -> bool {
+        !self.unusable.is_empty() || self.volumes.iter().any(|volume| volume.is_failed())
+    }
+
     /// The datanode's UUID.
     pub fn datanode(&self) -> &str {
         &self.datanode
@@ -230,7 +275,7 @@ impl ContainerStore {
     }
 
     /// Somebody could not read what should be there.
-    pub(crate) fn suspect(&self, container: &Container) {
+    pub fn suspect(&self, container: &Container) {
         self.suspects.lock().insert(container.id());
     }
 
@@ -248,6 +293,13 @@ impl ContainerStore {
         self.drop_lost()
     }
 
+    /// Checks the volumes on which a read has failed since the last call. Blocks while one does not respond.
+    pub fn check_suspect_volumes(&self) {
+        for volume in self.volumes.iter().filter(|volume| volume.take_check_request()) {
+            volume.check();
+        }
+    }
+
     /// Containers of disks that were given up since the last call are dropped and reported as deleted. Returns
     /// them; `None` if no disk was given up.
     pub fn drop_lost(&self) -> Option<Vec<Arc<Container>>> {
@@ -258,8 +310,12 @@ impl ContainerStore {
         let mut containers = self.containers();
         containers.retain(|container| lost.iter().any(|v| Arc::ptr_eq(container.volume(), v)));
         for container in &containers {
-            self.containers.write().remove(&container.id());
+            if !container.state().is_closed() {
+                self.interrupted_pipelines.lock().insert(container.origin_pipeline().to_owned());
+            }
+            // In this order: in between, a write would create it again on another volume.
             self.witness.add_missing([container.id()]);
+            self.containers.write().remove(&container.id());
             (self.changes)(report::deleted(container));
         }
         lost.iter().for_each(|volume| volume.close());
@@ -269,16 +325,6 @@ impl ContainerStore {
     /// The datanode is stopping: nothing waits for a disk that refuses any more.
     pub fn hurry(&self) {
         self.volumes.iter().for_each(|volume| volume.hurry());
-    }
-
-    /// Makes all block tables durable.
-    ///
-    /// # Errors
-    /// A disk refuses.
-    pub fn flush(&self) -> Result<(), StoreError> {
-        self.witness.flush()?;
-        self.databases.flush()?;
-        self.volumes.iter().try_for_each(|volume| volume.flush())
     }
 
     /// Before a stop: everything durable, use of the disks noted.

@@ -4,6 +4,7 @@ use std::io;
 
 use hdds_proto::datanode::ChunkInfo;
 
+use crate::block::stored_block;
 use crate::block_file::BlockFile;
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError};
 
@@ -22,7 +23,7 @@ impl ContainerStore {
             ));
         }
         self.ensure_on_disk(container)?;
-        match self.stored_block(container, local_id)? {
+        match stored_block(&container.rows()?, local_id)? {
             Some(_) => refused(format!("block {local_id} is written already: ask for another")),
             None => Ok(()),
         }
@@ -43,8 +44,10 @@ impl ContainerStore {
         container.check_writable()?;
         self.check_not_finalized(container, local_id)?;
         let info = ChunkInfo { offset, len: data.len() as u64, ..ChunkInfo::default() };
-        container.count_write(info.len, || self.put_bytes(container, local_id, &info, data))?;
-        if sync { self.with_file(container, local_id, BlockFile::sync_data) } else { Ok(()) }
+        let when = self.chunk_sync_point();
+        container
+            .count_write(info.len, || self.put_bytes(container, local_id, &info, data, when))?;
+        if sync { self.sync_data(container) } else { Ok(()) }
     }
 
     /// Cuts off what came behind the `length` bytes of the block.
@@ -58,7 +61,7 @@ impl ContainerStore {
         length: u64,
     ) -> Result<(), StoreError> {
         let committed =
-            self.stored_block(container, local_id)?.and_then(|block| block.size).unwrap_or(0);
+            stored_block(&container.rows()?, local_id)?.and_then(|block| block.size).unwrap_or(0);
         if committed.unsigned_abs() > length {
             return Err(StoreError::malformed(format!(
                 "the stream ends at {length}, but {committed} bytes are committed"
@@ -80,7 +83,7 @@ impl ContainerStore {
         work: impl FnOnce(&BlockFile) -> io::Result<()>,
     ) -> Result<(), StoreError> {
         let path = container.block_path(local_id);
-        let done = BlockFile::open(path.clone()).and_then(|file| work(&file));
+        let done = container.open_file(path.clone()).and_then(|file| work(&file));
         done.map_err(|error| self.write_failed(container, &path, &error))
     }
 }

@@ -2,24 +2,24 @@
 //! write in two steps, those of a copy from another datanode, and those from before packs were turned on.
 //!
 //! ```text
-//!  files of a closed container ─► held against their checksums ─► pack, synced ─► rows, synced ─► files removed
+//!  files of a closed container ─► held against their checksums ─► pack, synced ─► rows, synced ─► read back ─► files removed
 //! ```
 //! Nothing notes how far a sweep is. Each process looks at each container once, and goes on where a crash left it.
 
 use std::cmp::Reverse;
+use std::io;
 use std::sync::atomic::Ordering;
-use std::{fs, io};
 
 use bytes::Bytes;
 use hdds_proto::datanode::BlockData;
 use ozone_db::{Batch, Durability};
 
-use crate::pack::{self, PACKED_BYTES_MAX, Pack};
+use crate::destroy::{self, BlockFileRemoval};
+use crate::pack::{self, PACKED_BYTES_MAX};
+use crate::packing::verify_record;
 use crate::rows::Rows;
 use crate::{ChunkLayout, Container, ContainerStore, ReplicaState, StoreError, tables};
 
-/// Fewer small files are not worth a form that Java Ozone cannot read.
-const FILES_MIN: usize = 100;
 /// Files that share a sync; deletions and copies of the container wait so long.
 const STEP_FILES: usize = 1024;
 /// Containers that a round looks at.
@@ -46,7 +46,7 @@ impl ContainerStore {
         !container.swept.load(Ordering::Relaxed)
             && container.state() == ReplicaState::Closed
             && container.replica_index() == 0
-            && container.blocks().unsigned_abs() >= FILES_MIN as u64
+            && container.blocks().unsigned_abs() >= self.settings.sweep_files_min as u64
             && self.packs_into(container)
     }
 
@@ -57,7 +57,8 @@ impl ContainerStore {
     ) -> Result<usize, StoreError> {
         let small = small_files(container)
             .map_err(|error| StoreError::io("cannot list its blocks", &error))?;
-        if small.len() < FILES_MIN && container.layout() != ChunkLayout::Packed {
+        if small.len() < self.settings.sweep_files_min && container.layout() != ChunkLayout::Packed
+        {
             return Ok(0);
         }
         let mut gone = 0;
@@ -73,6 +74,15 @@ impl ContainerStore {
             }
             gone += self.pack_files(container, step)?;
         }
+        // Releases up to data format 2 removed files whose rows only had the pack offsets of another datanode.
+        if goes_on()
+            && let Some(_content) = container.content.try_read()
+            && container.packs_are_truncated()?
+            && let Some(local_id) = container.recount()?.and_then(|recount| recount.truncated)
+            && !container.host().exists(&container.block_path(local_id))
+        {
+            self.mark_unhealthy(container, &format!("block {local_id} is missing in its pack"))?;
+        }
         Ok(gone)
     }
 
@@ -80,42 +90,48 @@ impl ContainerStore {
         let (rows, chunks) = (container.rows()?, container.chunks_dir());
         let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
         if container.layout() != ChunkLayout::Packed {
+            if !planted!(PackOffsetsTravel) {
+                self.remove_foreign_places(container, &rows)?;
+            }
             container.set_packed(true).map_err(fail)?;
         }
-        let newest = pack::numbers(&chunks).map_err(fail)?.into_iter().max().unwrap_or(0);
-        let mut pack = Pack::open(&chunks, newest).map_err(fail)?;
+        let mut pack = pack::open_newest(container).map_err(fail)?;
         let mut bytes = container.counters.packed_bytes.load(Ordering::Acquire);
-        let (mut batch, mut spare) = (Batch::default(), Vec::new());
+        let (mut batch, mut packed) = (Batch::default(), Vec::new());
         for &local_id in blocks {
-            if rows.place(local_id)?.is_none() {
+            let before = rows.place(local_id)?;
+            let is_trusted = before.is_some() && planted!(PackOffsetsTravel);
+            if !is_trusted && !verify_record(container, &rows, local_id)? {
                 let Some((block, data)) = sound_block(container, &rows, local_id)? else {
                     continue;
                 };
                 let place = pack.append(local_id, &data).map_err(fail)?;
-                bytes += place.record_bytes();
+                bytes += place.record_bytes() - before.map_or(0, |it| it.record_bytes());
                 rows.put_block(&mut batch, local_id, &block, Some(place));
             }
-            spare.push(container.block_path(local_id));
+            packed.push(local_id);
         }
         pack.sync().map_err(fail)?;
         rows.put_counter(&mut batch, tables::PACKED_BYTES, bytes);
         rows.database.write(batch, Durability::Synced)?;
         container.counters.packed_bytes.store(bytes, Ordering::Release);
-        spare.iter().try_for_each(fs::remove_file).map_err(fail)?;
-        Ok(spare.len())
+        for &local_id in &packed {
+            let reason = BlockFileRemoval::Packed(&rows, local_id);
+            destroy::block_file(container, &container.block_path(local_id), reason)?;
+        }
+        container.sync_chunks_dir()?;
+        Ok(packed.len())
     }
 }
 
 /// Blocks with small files, in the order in which they were handed out.
 fn small_files(container: &Container) -> io::Result<Vec<i64>> {
     let mut blocks = Vec::new();
-    for entry in fs::read_dir(container.chunks_dir())? {
-        let entry = entry?;
-        if entry.metadata().is_ok_and(|file| file.len() <= PACKED_BYTES_MAX as u64) {
-            let name = entry.file_name();
-            blocks.extend(
-                name.to_str().and_then(|name| name.strip_suffix(".block")?.parse::<i64>().ok()),
-            );
+    let host = container.host();
+    for entry in host.read_dir(&container.chunks_dir())? {
+        if host.metadata(&entry.path).is_ok_and(|file| file.len <= PACKED_BYTES_MAX as u64) {
+            let name = entry.name().strip_suffix(".block");
+            blocks.extend(name.and_then(|name| name.parse::<i64>().ok()));
         }
     }
     blocks.sort_unstable();
@@ -130,7 +146,7 @@ fn sound_block(
 ) -> Result<Option<(BlockData, Bytes)>, StoreError> {
     let Some(block) = rows.block(local_id)? else { return Ok(None) };
     let [chunk] = block.chunks.as_slice() else { return Ok(None) };
-    let Ok(data) = fs::read(container.block_path(local_id)) else { return Ok(None) };
+    let Ok(data) = container.host().read(&container.block_path(local_id)) else { return Ok(None) };
     let is_sound = (chunk.offset, chunk.len) == (0, data.len() as u64)
         && chunk_checksum::verify(&chunk.checksum_data, 0, &data).is_ok()
         && rows.last_chunk(local_id)?.is_none();

@@ -45,6 +45,10 @@ pub const PENDING_DELETE_BYTES: &str = "#PENDINGDELETEBLOCKBYTES";
 pub const DELETE_TRANSACTION: &str = "#delTX";
 /// Bytes of the records in packs that belong to blocks; Java has no such row.
 pub const PACKED_BYTES: &str = "#PACKEDBYTES";
+/// The highest BCSID known to be committed, while the replica is in doubt; Java has no such row.
+pub const COMMITTED_BCSID: &str = "#COMMITTEDBCSID";
+/// Term of the last entry of the Raft log, once all of it is applied; Java has no such row.
+pub const LAST_LOG_TERM: &str = "#LASTLOGTERM";
 /// Checksum over all blocks.
 pub const DATA_CHECKSUM: &str = "#DATACHECKSUM";
 

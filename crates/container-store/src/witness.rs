@@ -47,12 +47,13 @@ impl Witness {
         Ok(listed)
     }
 
-    /// Logged before the container's first byte is acknowledged.
+    /// Durable before the container's first byte is acknowledged.
     pub(crate) fn created(
         &self,
         id: ContainerId,
         state: ReplicaState,
         replica_index: u32,
+        durability: Durability,
     ) -> Result<(), StoreError> {
         let info = ContainerCreateInfo {
             state: State::from(state).into(),
@@ -60,7 +61,7 @@ impl Witness {
         };
         let mut batch = Batch::default();
         CONTAINER_CREATE_INFO.put(&mut batch, &id.0, &info);
-        self.database.write(batch, Durability::Logged)?;
+        self.database.write(batch, durability)?;
         self.missing.write().remove(&id);
         Ok(())
     }

@@ -50,7 +50,7 @@ fn a_copy_has_all_blocks_and_the_origin_of_the_first_one_also_after_a_restart() 
     {
         let target = to.start("dn-2");
         let copy = target.import(ID, container.bytes_used(), archive.as_slice()).unwrap();
-        assert_eq!((copy.origin_node(), copy.bcsid()), ("dn-1".to_owned(), BLOCKS as u64));
+        assert_eq!((copy.origin_node(), copy.bcsid()), ("dn-1", BLOCKS as u64));
         assert_eq!(copy.bytes_used(), container.bytes_used());
         let reports = to.reports.lock();
         assert_eq!((reports.len(), reports[0].key_count), (1, Some(BLOCKS)));

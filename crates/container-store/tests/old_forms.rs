@@ -10,7 +10,8 @@ use bytes::Bytes;
 use chunk_checksum::Algorithm;
 use container_store::{
     ChunkLayout, ChunkWrite, Code, Container, ContainerStore, DeleteOutcome, NewContainer,
-    OpenDatabase, PutBlock, ReplicaState, Schema, StorageType, StoreSettings, VolumeSettings,
+    OpenDatabase, PutBlock, ReplicaDeletion, ReplicaState, Schema, StorageType, StoreSettings,
+    VolumeSettings,
 };
 use hdds_proto::datanode::{BlockData, ChunkInfo, ContainerChecksumInfo, DatanodeBlockId};
 use hdds_proto::hdds::{DeletedBlocksTransaction, container_replica_proto::State};
@@ -20,6 +21,7 @@ use ozone_db_rocks::{RocksSettings, RocksStore};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+const REDUNDANT: ReplicaDeletion = ReplicaDeletion::Redundant { kept_bcsid: None };
 const PIPELINE: &str = "11111111-2222-3333-4444-555555555555";
 const SMALL: &str = "d1c36fa27608";
 const FILE: &str = "ab336d8ad145";
@@ -245,6 +247,7 @@ fn blocks_of_every_older_form_are_deleted_with_their_files_and_rows() {
         let store = node.start();
         let container = store.get(old.id).unwrap();
         let used = container.bytes_used();
+        pad_blocks_without_data(&store, &container);
         delete(&store, &container, &[gone.0, 5]);
         store.close_container(&container).unwrap();
         store.close().unwrap();
@@ -284,7 +287,7 @@ fn an_open_container_of_an_older_form_is_written_in_that_form_until_it_closes() 
         let mut opened =
             container_store::descriptor::Descriptor::parse(&descriptor, &text, true).unwrap();
         opened.state = ReplicaState::Open;
-        opened.write(&descriptor).unwrap();
+        opened.write(&ozone_host::Host::default(), &descriptor).unwrap();
         let store = node.start();
         let container = store.get(old.id).unwrap();
         let before = (container.blocks(), container.bytes_used());
@@ -309,11 +312,12 @@ fn an_open_container_of_an_older_form_is_written_in_that_form_until_it_closes() 
             _ => "chunks/7.block",
         };
         assert!(container.dir().join(file).is_file());
+        delete_blocks_without_data(&store, &container);
         store.mark_closing(&container).unwrap();
         store.quasi_close(&container).unwrap();
         store.close_container(&container).unwrap();
         assert_known_blocks(&store, &old);
-        store.delete_container(&container, true).unwrap();
+        store.delete_container(&container, REDUNDANT).unwrap();
         assert!(!container.dir().exists());
     }
 }
@@ -401,7 +405,7 @@ fn a_container_whose_rows_are_gone_is_unhealthy_and_not_empty() {
             let error = store.get_block(&container, &id(old.id, old.known[0].0)).unwrap_err();
             assert_ne!(error.code, Code::NoSuchBlock, "{error}");
             store.list_blocks(&container, None, 1).unwrap_err();
-            store.delete_container(&container, false).unwrap_err();
+            store.delete_container(&container, ReplicaDeletion::Empty).unwrap_err();
             store.delete_blocks(&|_| true);
             store.close().unwrap();
             assert_eq!(database.exists(), replaced, "no new database is made");
@@ -476,9 +480,14 @@ fn a_chunk_that_java_wrote_and_had_not_applied_gets_its_name_with_its_block() {
     let node = Node::with(old);
     let dir = node.container_dir("d1", old.id);
     let descriptor = dir.join("metadata/3.container");
-    let mut opened = container_store::descriptor::Descriptor::read(&descriptor, true).unwrap();
+    let mut opened = container_store::descriptor::Descriptor::read(
+        &ozone_host::Host::default(),
+        &descriptor,
+        true,
+    )
+    .unwrap();
     opened.state = ReplicaState::Open;
-    opened.write(&descriptor).unwrap();
+    opened.write(&ozone_host::Host::default(), &descriptor).unwrap();
     let write = chunk(7, 1, 0, b"in the log");
     fs::write(dir.join("chunks/7_chunk_1.tmp.2.30"), b"given up!!").unwrap();
     fs::write(dir.join("chunks/7_chunk_1.tmp.3.31"), b"in the log").unwrap();
@@ -506,12 +515,13 @@ fn a_file_that_no_datanode_made_keeps_its_container_from_being_deleted() {
     fs::write(&note, "do not delete").unwrap();
     let store = node.start();
     let container = store.get(old.id).unwrap();
+    pad_blocks_without_data(&store, &container);
     store.close_container(&container).unwrap();
-    let error = store.delete_container(&container, true).unwrap_err();
+    let error = store.delete_container(&container, REDUNDANT).unwrap_err();
     assert!(error.message.contains("README"), "{error}");
     assert_known_blocks(&store, old);
     fs::remove_file(note).unwrap();
-    store.delete_container(&container, true).unwrap();
+    store.delete_container(&container, REDUNDANT).unwrap();
 }
 
 #[test]
@@ -521,9 +531,14 @@ fn of_a_container_on_two_disks_the_closed_one_is_served_and_the_other_left() {
     let (first, second) = (node.container_dir("d1", old.id), node.container_dir("d2", old.id));
     copy(&first, &second);
     let descriptor = second.join("metadata/1001.container");
-    let mut closed = container_store::descriptor::Descriptor::read(&descriptor, true).unwrap();
+    let mut closed = container_store::descriptor::Descriptor::read(
+        &ozone_host::Host::default(),
+        &descriptor,
+        true,
+    )
+    .unwrap();
     closed.state = ReplicaState::Closed;
-    closed.write(&descriptor).unwrap();
+    closed.write(&ozone_host::Host::default(), &descriptor).unwrap();
     let store = node.start();
     assert_eq!(store.get(old.id).unwrap().dir(), second);
     let committed = store.volumes().iter().map(|volume| volume.usage().unwrap().committed);
@@ -531,8 +546,18 @@ fn of_a_container_on_two_disks_the_closed_one_is_served_and_the_other_left() {
     assert!(first.join("metadata/1001.container").exists());
 }
 
-/// The samples lack the files of their largest blocks.
-fn remove_blocks_without_data(store: &ContainerStore, container: &Container) {
+/// The samples lack the files of their largest blocks: these get one of the right size.
+fn pad_blocks_without_data(store: &ContainerStore, container: &Container) {
+    for block in store.list_blocks(container, None, usize::MAX).unwrap() {
+        let path = container.block_path(block.block_id.local_id);
+        if container.state().takes_writes() && !path.exists() {
+            fs::File::create(path).unwrap().set_len(block.size.unwrap().unsigned_abs()).unwrap();
+        }
+    }
+}
+
+/// The samples lack the files of their largest blocks: these are deleted with the next round.
+fn delete_blocks_without_data(store: &ContainerStore, container: &Container) {
     let blocks = store.list_blocks(container, None, usize::MAX).unwrap();
     let is_gone = |block: &&BlockData| {
         let (id, chunk) = (block.block_id.local_id, &block.chunks[0]);
@@ -546,7 +571,6 @@ fn remove_blocks_without_data(store: &ContainerStore, container: &Container) {
     };
     if !transaction.local_id.is_empty() {
         store.accept_deletion(&transaction).unwrap();
-        assert!(store.delete_blocks(&|_| true).blocks > 0);
     }
 }
 
@@ -556,10 +580,9 @@ fn containers_of_every_older_form_can_be_copied_to_another_datanode() {
         let (node, to) = (Node::with(&old), Node::new());
         let from = node.start();
         let container = from.get(old.id).unwrap();
-        if container.state().takes_writes() {
-            from.close_container(&container).unwrap();
-        }
-        remove_blocks_without_data(&from, &container);
+        delete_blocks_without_data(&from, &container);
+        from.close_container(&container).unwrap();
+        from.delete_blocks(&|_| true);
         let mut archive = Vec::new();
         from.export(&container, &mut archive).unwrap();
         {

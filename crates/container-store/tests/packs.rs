@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::{BLOCKS, ID, Node, block_id, content, filled, put};
 use container_store::{
-    ChunkLayout, Code, Container, ContainerStore, NewContainer, PACKED_BYTES_MAX, Scanned,
+    ChunkLayout, Code, Container, ContainerStore, NewContainer, PACKED_BYTES_MAX, ReplicaDeletion,
+    Scanned,
 };
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_types::ContainerId;
@@ -132,7 +133,7 @@ fn what_removed_blocks_held_is_given_back() {
     check(&container);
     delete(&store, &container, 3, (61..=100).collect());
     assert!(names(&container).is_empty());
-    store.delete_container(&container, false).unwrap();
+    store.delete_container(&container, ReplicaDeletion::Empty).unwrap();
 }
 
 #[test]

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use chunk_checksum::Algorithm;
 use container_store::{
     ChunkWrite, Code, CommittedBlock, Container, ContainerStore, DeleteOutcome, NewContainer,
-    OpenDatabase, PutBlock, ReplicaState, StorageType, StoreSettings, VolumeSettings,
+    OpenDatabase, PutBlock, ReplicaDeletion, ReplicaState, StorageType, StoreSettings,
+    VolumeSettings,
 };
 use hdds_proto::datanode::{BlockData, ChunkInfo, DatanodeBlockId, KeyValue};
 use hdds_proto::hdds::{ContainerReplicaProto, DeletedBlocksTransaction, container_replica_proto};
@@ -17,6 +18,7 @@ use hdds_types::ContainerId;
 use ozone_db::{MemoryStore, Store};
 use parking_lot::Mutex;
 
+const REDUNDANT: ReplicaDeletion = ReplicaDeletion::Redundant { kept_bcsid: None };
 const CONTAINER: ContainerId = ContainerId(513);
 const PIPELINE: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -330,11 +332,11 @@ fn only_closed_empty_containers_are_deleted_unless_forced() {
     let store = node.start();
     write_block(&store, 1, b"data", 5);
     let container = container(&store);
-    let code = |force| store.delete_container(&container, force).map_err(|error| error.code);
-    assert_eq!(code(false), Err(Code::DeleteOnOpenContainer));
+    let code = |reason| store.delete_container(&container, reason).map_err(|error| error.code);
+    assert_eq!(code(ReplicaDeletion::Empty), Err(Code::DeleteOnOpenContainer));
     store.close_container(&container).unwrap();
-    assert_eq!(code(false), Err(Code::DeleteOnNonEmptyContainer));
-    assert_eq!(code(true), Ok(()));
+    assert_eq!(code(ReplicaDeletion::Empty), Err(Code::DeleteOnNonEmptyContainer));
+    assert_eq!(code(REDUNDANT), Ok(()));
     assert!(store.get(CONTAINER).is_none() && !container.dir().exists());
     assert!(store.list_blocks(&container, None, 10).unwrap().is_empty());
     assert_eq!(node.states().last(), Some(&container_replica_proto::State::Deleted));

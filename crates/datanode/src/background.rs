@@ -18,6 +18,9 @@ const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 /// Databases of single containers that nobody used for so long are closed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How often the removal of a pipeline is retried whose log had to be kept.
+const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Starts all of it; it ends with the node.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.clone();
@@ -44,6 +47,10 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
             tell_loss(node, services, &lost);
         }
     });
+    every(node, services, LOSS_INTERVAL, |_, services| services.store.check_suspect_volumes());
+    every(node, services, REMOVAL_RETRY_INTERVAL, |_, services| {
+        tokio::runtime::Handle::current().block_on(services.raft.resume_removals());
+    });
     let slow = settings.peers.slow_write();
     every(node, services, LOSS_INTERVAL, move |node, services| {
         leave_slow_logs(node, services, slow)
@@ -59,7 +66,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
 fn tell_loss(node: &Node, services: &Services, lost: &[Arc<Container>]) {
     node.outbox.report_node_now();
     let open = lost.iter().filter(|container| container.state().takes_writes());
-    let pipelines: BTreeSet<String> = open.map(|container| container.origin_pipeline()).collect();
+    let pipelines: BTreeSet<&str> = open.map(|container| container.origin_pipeline()).collect();
     tracing::error!(
         containers = lost.len(),
         pipelines = pipelines.len(),
@@ -112,11 +119,7 @@ pub(crate) fn every(
     });
 }
 
-/// Blocks of a container whose pipeline lives on are only removed once every member has applied what
-/// this replica has: a slow follower may still ask for their bytes.
 fn may_delete(services: &Services, container: &Container) -> bool {
-    let Ok(group) = container.origin_pipeline().parse() else { return true };
-    let Some(info) = services.raft.info(group) else { return true };
-    let least = info.commits.iter().map(|commit| commit.commit_index).min();
-    least.is_some_and(|least| least >= container.bcsid())
+    let info = container.origin_pipeline().parse().ok().and_then(|group| services.raft.info(group));
+    services.dispatcher.may_delete_blocks(container, info.as_ref().map(|info| &*info.commits))
 }

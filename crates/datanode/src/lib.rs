@@ -11,7 +11,7 @@
 //! Start reading at [`Datanode`], then [`node::Node`] and [`dispatch`].
 
 mod background;
-mod care;
+pub mod care;
 pub mod copy;
 pub mod disk_balancer;
 pub mod dispatch;

@@ -39,9 +39,13 @@ pub fn datanode_files(mut data: &[u8]) {
     if std::fs::write(path, data).is_err() {
         return;
     }
-    if let Some((at, map)) = snapshot::newest(directory.path()) {
-        snapshot::write(directory.path(), at, &map).expect("the directory takes it");
-        assert_eq!(snapshot::newest(directory.path()), Some((at, map)));
+    if let Some((at, map)) = snapshot::newest(&ozone_host::Host::default(), directory.path()) {
+        snapshot::write(&ozone_host::Host::default(), directory.path(), at, &map)
+            .expect("the directory takes it");
+        assert_eq!(
+            snapshot::newest(&ozone_host::Host::default(), directory.path()),
+            Some((at, map))
+        );
     }
 }
 

@@ -1,25 +1,31 @@
 //! Packs a container.
 
-use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use ozone_db::Range;
+use ozone_host::{Host, Kind, OpenMode, Reader};
 
 use tar::{Builder, EntryType, Header};
 
-use super::{Archived, CHUNKS, DATABASE, DESCRIPTOR, failed};
-use crate::pack::is_pack;
+use super::{Archived, CHUNKS, DATABASE, DESCRIPTOR, ROWS, copy_rows, failed};
+use crate::packing::without_place;
 use crate::tables::{BLOCK_DATA, DELETE_TXNS, LAST_CHUNK_INFO, METADATA};
-use crate::{ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError};
+use crate::{
+    ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume,
+    destroy, pack,
+};
 
 /// Tables that go with a container, in the order of Java's archives.
 const TABLES: [&str; 4] = [BLOCK_DATA, DELETE_TXNS, LAST_CHUNK_INFO, METADATA];
 
 /// Files that are made for an archive only; removed when dropped.
-struct Scratch(PathBuf);
+struct Scratch<'a>(PathBuf, &'a Volume);
 
-impl Drop for Scratch {
+impl Drop for Scratch<'_> {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
+        if let Err(error) = destroy::scratch(self.1, &self.0) {
             tracing::warn!(path = %self.0.display(), %error, "the next start removes this leftover");
         }
     }
@@ -36,7 +42,7 @@ impl ContainerStore {
             state,
             ReplicaState::Closed | ReplicaState::QuasiClosed | ReplicaState::Unhealthy
         );
-        if !can {
+        if !can || container.accepts_writes() {
             let message = format!(
                 "container {} is {state}; only closed, quasi-closed and unhealthy ones are copied",
                 container.id()
@@ -54,17 +60,16 @@ impl ContainerStore {
     /// # Errors
     /// See [`Self::check_export`]; the disk, or `out`, refuses.
     pub fn export(&self, container: &Container, out: impl Write) -> Result<(), StoreError> {
-        self.check_export(container)?;
-        let id = container.id();
         // A move holds it already.
         let _content = container.content.read_recursive();
-        let name = format!("out-{id}-{}", uuid::Uuid::new_v4());
-        let scratch = Scratch(container.volume().copies_dir().join(name));
+        self.check_export(container)?;
+        let (id, host, volume) = (container.id(), container.host(), container.volume());
+        let name = format!("out-{id}-{:016x}", host.random());
+        let scratch = Scratch(volume.copies_dir().join(name), volume);
         let fail = |doing: &'static str| move |error: io::Error| failed(id, doing, &error);
-        fs::create_dir_all(&scratch.0).map_err(fail("cannot pack it"))?;
-        let database = dump(container, &scratch.0)?;
-
-        let mut archive = Archive(Builder::new(out));
+        host.create_dir_all(&scratch.0).map_err(fail("cannot pack it"))?;
+        let database = self.dump(container, &scratch.0)?;
+        let mut archive = Archive(Builder::new(out), host.clone());
         let mut descriptor = container.descriptor();
         // Archives are in Java's form.
         if container.layout() == ChunkLayout::Packed {
@@ -74,7 +79,7 @@ impl ContainerStore {
         let pack = |archive: &mut Archive<_>| -> io::Result<()> {
             archive.add(DESCRIPTOR, descriptor.len() as u64, descriptor.as_bytes())?;
             let tree = container.dir().join(format!("metadata/{id}.tree"));
-            if tree.exists() {
+            if host.exists(&tree) {
                 archive.add_file(&format!("{id}.tree"), &tree)?;
             }
             archive.add_folder(DATABASE, &database)?;
@@ -86,24 +91,36 @@ impl ContainerStore {
         pack(&mut archive).map_err(fail("cannot send it"))?;
         archive.0.into_inner().and_then(|mut out| out.flush()).map_err(fail("cannot send it"))
     }
+
+    /// Its rows in a folder of their own.
+    fn dump(&self, container: &Container, scratch: &Path) -> Result<PathBuf, StoreError> {
+        let rows = container.rows()?;
+        let folder = scratch.join(DATABASE);
+        if container.schema() != Schema::Three {
+            rows.copy_database(&folder)?;
+            return Ok(folder);
+        }
+        let created = container.host().create_dir(&folder);
+        created.map_err(|error| failed(container.id(), "cannot pack it", &error))?;
+        let has_places = container.counters.packed_bytes.load(Ordering::Acquire) > 0;
+        // The counters first, for a BCSID must not be ahead of the blocks.
+        for table in TABLES.into_iter().rev() {
+            let file = folder.join(format!("{table}.data"));
+            if table != BLOCK_DATA || !has_places {
+                rows.export(table, &file)?;
+                continue;
+            }
+            // Java Ozone would keep the pack offsets, and pass them on.
+            let stripped = (self.open_database)(&scratch.join("rows.db"), &[ROWS])?;
+            let visit = |visitor: ozone_db::Visitor<'_>| rows.visit(BLOCK_DATA, None, visitor);
+            copy_rows(visit, stripped.as_ref(), ROWS, |_, row| without_place(row).map(Some))?;
+            stripped.export_rows(ROWS, Range::ALL, &file)?;
+        }
+        Ok(folder)
+    }
 }
 
-/// Its rows in a folder of their own.
-fn dump(container: &Container, scratch: &Path) -> Result<PathBuf, StoreError> {
-    let rows = container.rows()?;
-    let folder = scratch.join(DATABASE);
-    if container.schema() != Schema::Three {
-        rows.copy_database(&folder)?;
-        return Ok(folder);
-    }
-    fs::create_dir(&folder).map_err(|error| failed(container.id(), "cannot pack it", &error))?;
-    for table in TABLES {
-        rows.export(table, &folder.join(format!("{table}.data")))?;
-    }
-    Ok(folder)
-}
-
-struct Archive<W: Write>(Builder<W>);
+struct Archive<W: Write>(Builder<W>, Host);
 
 impl<W: Write> Archive<W> {
     fn add(&mut self, name: &str, bytes: u64, content: impl Read) -> io::Result<()> {
@@ -115,9 +132,8 @@ impl<W: Write> Archive<W> {
     }
 
     fn add_file(&mut self, name: &str, path: &Path) -> io::Result<()> {
-        let file = File::open(path)?;
-        let bytes = file.metadata()?.len();
-        self.add(name, bytes, file)
+        let file = self.1.open(path, OpenMode::Read)?;
+        self.add(name, file.size()?, Reader::new(file))
     }
 
     /// A folder of files, in the order of their names. Java wants the folder itself, too.
@@ -127,12 +143,12 @@ impl<W: Write> Archive<W> {
         header.set_mode(0o755);
         header.set_size(0);
         self.0.append_data(&mut header, format!("{name}/"), io::empty())?;
-        let mut files: Vec<_> = fs::read_dir(path)?.collect::<io::Result<_>>()?;
-        files.sort_by_key(fs::DirEntry::file_name);
+        let mut files = self.1.read_dir(path)?;
+        files.sort_by(|one, other| one.path.cmp(&other.path));
         for file in files {
-            let Ok(own) = file.file_name().into_string() else { continue };
-            if file.file_type()?.is_file() && !is_pack(&file.path()) {
-                self.add_file(&format!("{name}/{own}"), &file.path())?;
+            let is_data = file.kind == Kind::File && pack::number_of(&file.path).is_none();
+            if is_data && !file.name().is_empty() {
+                self.add_file(&format!("{name}/{}", file.name()), &file.path)?;
             }
         }
         Ok(())

@@ -6,37 +6,33 @@
 //! ```
 //! A crash at any point leaves something that the next start removes: nobody counts on the copy yet.
 
-use std::fs::{self, File};
 use std::io::{self, Read};
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use hdds_types::ContainerId;
 use ozone_daemon::archive::is_file_name;
 use ozone_db::{Batch, Durability, Range};
-use prost::Message;
+use ozone_host::{OpenMode, parent};
 use rustc_hash::FxHashMap;
 use tar::{Archive, Entry, EntryType};
 
-use super::{CHUNKS, DATABASE, DESCRIPTOR, failed};
+use super::{CHUNKS, DATABASE, DESCRIPTOR, ROWS, copy_rows, failed};
 use crate::container::{Presence, database_path, descriptor_path};
-use crate::create::is_bare;
+
 use crate::descriptor::Descriptor;
 use crate::pack::{PACKED_BYTES_MAX, Pack, Place};
-use crate::rows::decode;
+use crate::packing::without_place;
+use crate::sync::Epoch;
 use crate::{
-    ChunkLayout, ChunkWrite, Code, Container, ContainerStore, ReplicaState, Schema, StoreError,
-    Volume, scan, tables, volume,
+    ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume,
+    destroy, scan, tables, volume,
 };
 
 /// Larger descriptors are none, in bytes.
 const DESCRIPTOR_BYTES_MAX: u64 = 1 << 20;
-/// Rows that are written at once, in bytes.
-const BATCH_BYTES: usize = 1 << 20;
-/// The table of a database that only reads a file of rows.
-const ROWS: &str = "rows";
+/// Bytes of a file that are copied at once.
+const COPY_BYTES: u64 = 256 << 10;
 
 /// A copy that is arriving; what there is of it goes when this is dropped.
 pub(super) struct Arrival<'a> {
@@ -48,6 +44,8 @@ pub(super) struct Arrival<'a> {
     promised: i64,
     /// Small blocks among what has come, in a pack already.
     packed: FxHashMap<i64, Place>,
+    /// When it began, by the syncs of the file system.
+    began: Epoch,
     /// That pack.
     pack: Option<Pack>,
 }
@@ -55,9 +53,7 @@ pub(super) struct Arrival<'a> {
 impl Drop for Arrival<'_> {
     fn drop(&mut self) {
         self.volume.space.add_committed(-self.promised);
-        if let Err(error) = fs::remove_dir_all(&self.dir)
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = destroy::scratch(&self.volume, &self.dir) {
             tracing::warn!(path = %self.dir.display(), %error, "the next start removes this leftover");
         }
         self.store.arriving.lock().remove(&self.id);
@@ -82,7 +78,7 @@ impl ContainerStore {
         let settled =
             self.check_arrived(&arrival, &container).and_then(|()| self.enter_copy(&container));
         if let Err(error) = settled {
-            self.discard_copy(&container);
+            self.discard_unfinished(&container);
             return Err(error);
         }
         tracing::info!(container = %id, bytes = container.bytes_used(), "a copy has arrived");
@@ -128,7 +124,8 @@ impl ContainerStore {
         volume.space.add_committed(promised);
         let dir = volume.copies_dir().join(format!("in-{id}"));
         let packed = FxHashMap::default();
-        Arrival { store: self, id, volume, dir, promised, packed, pack: None }
+        let began = volume.file_system_sync.epoch();
+        Arrival { store: self, id, began, volume, dir, promised, packed, pack: None }
     }
 
     /// Its rows are loaded, and everything fits its checksums.
@@ -145,7 +142,7 @@ impl ContainerStore {
             return Err(StoreError::new(Code::ContainerMetadataError, doubt));
         }
         if container.state() != ReplicaState::Unhealthy {
-            self.check_copy(container)?;
+            self.verify_blocks(container)?;
         }
         Ok(())
     }
@@ -154,9 +151,14 @@ impl ContainerStore {
     pub(super) fn enter_copy(&self, container: &Arc<Container>) -> Result<(), StoreError> {
         let descriptor = container.descriptor.lock();
         descriptor
-            .write(&container.descriptor_path())
+            .write(container.host(), &container.descriptor_path())
             .map_err(|error| failed(container.id(), "its copy cannot be finished", &error))?;
-        self.witness.created(container.id(), descriptor.state, descriptor.replica_index)?;
+        self.witness.created(
+            container.id(),
+            descriptor.state,
+            descriptor.replica_index,
+            Durability::Logged,
+        )?;
         drop(descriptor);
         container.volume().space.add_used(container.bytes_used().cast_signed());
         self.containers.write().insert(container.id(), container.clone());
@@ -165,42 +167,22 @@ impl ContainerStore {
 
     /// Only rows of this container come into the database that it shares with others, whatever the sender has packed.
     fn load_copied_rows(&self, arrival: &Arrival<'_>) -> Result<(), StoreError> {
-        self.remove_rows(&arrival.volume, arrival.id)?;
-        let prefix = tables::prefix(arrival.id);
+        destroy::rows(&arrival.volume, arrival.id)?;
         for table in tables::ALL {
             let file = arrival.dir.join(DATABASE).join(format!("{table}.data"));
-            if fs::metadata(&file).map_or(0, |found| found.len()) == 0 {
+            let size = match self.host().metadata(&file) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+                found => found.map_err(|e| failed(arrival.id, "failed to read its rows", &e))?.len,
+            };
+            if size == 0 {
                 continue;
             }
             let scratch = (self.open_database)(&arrival.dir.join(format!("{table}.db")), &[ROWS])?;
             scratch.import_rows(ROWS, &file)?;
-            let (mut batch, mut bytes, mut failure) = (Batch::default(), 0, None);
-            let mut put = |key: &[u8], value: &[u8]| -> Result<(), StoreError> {
-                if !key.starts_with(&prefix) {
-                    let message =
-                        format!("the archive of container {} has rows of another", arrival.id);
-                    return Err(StoreError::new(Code::ContainerMetadataError, message));
-                }
-                batch.put(table, key.to_vec(), arrival.row_of_copy(table, key, value)?);
-                bytes += key.len() + value.len();
-                if bytes >= BATCH_BYTES {
-                    bytes = 0;
-                    let full = std::mem::take(&mut batch);
-                    arrival.volume.database().write(full, Durability::Logged)?;
-                }
-                Ok(())
-            };
-            scratch.visit(ROWS, Range::ALL, &mut |key, value| match put(key, value) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(error) => {
-                    failure = Some(error);
-                    ControlFlow::Break(())
-                }
-            })?;
-            if let Some(error) = failure {
-                return Err(error);
-            }
-            arrival.volume.database().write(batch, Durability::Logged)?;
+            let visit =
+                |visitor: ozone_db::Visitor<'_>| Ok(scratch.visit(ROWS, Range::ALL, visitor)?);
+            let convert = |key: &[u8], value: &[u8]| arrival.row_of_copy(table, key, value);
+            copy_rows(visit, arrival.volume.database(), table, convert)?;
         }
         let mut last = Batch::default();
         if arrival.pack.is_some() {
@@ -211,43 +193,6 @@ impl ContainerStore {
         // Carries the log of all writes before it to the disk.
         Ok(arrival.volume.database().write(last, Durability::Synced)?)
     }
-
-    /// Every committed chunk is there, and is what its checksums say.
-    fn check_copy(&self, container: &Container) -> Result<(), StoreError> {
-        let mut failure = None;
-        container.rows()?.visit_blocks(None, |local_id, block| {
-            let checked = block.and_then(|block| {
-                block.chunks.into_iter().try_for_each(|info| {
-                    let chunk = ChunkWrite { local_id, info, data: Bytes::new() };
-                    self.read_chunk_verified(container, &chunk).map(drop)
-                })
-            });
-            match checked {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(error) => {
-                    failure = Some(error);
-                    ControlFlow::Break(())
-                }
-            }
-        })?;
-        failure.map_or(Ok(()), Err)
-    }
-
-    /// What arrived is of no use.
-    pub(super) fn discard_copy(&self, container: &Container) {
-        if let Some(own) = container.own_database() {
-            own.discard();
-        }
-        let removed = fs::remove_dir_all(container.dir());
-        if let Err(error) = removed {
-            tracing::warn!(dir = %container.dir().display(), %error, "the next start removes this leftover");
-        }
-        if container.own_database().is_none()
-            && let Err(error) = self.remove_rows(container.volume(), container.id())
-        {
-            tracing::warn!(container = %container.id(), %error, "rows of a copy that was given up are left");
-        }
-    }
 }
 
 impl Arrival<'_> {
@@ -255,12 +200,10 @@ impl Arrival<'_> {
     pub(super) fn unpack(&mut self, archive: impl Read) -> Result<Descriptor, StoreError> {
         let id = self.id;
         let fail = |error: io::Error| failed(id, "its copy does not arrive", &error);
-        match fs::remove_dir_all(&self.dir) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(fail(error)),
-            _ => {}
-        }
+        let host = self.store.host();
+        destroy::scratch(&self.volume, &self.dir).map_err(fail)?;
         for folder in [DATABASE, "container/metadata", "container/chunks"] {
-            fs::create_dir_all(self.dir.join(folder)).map_err(fail)?;
+            host.create_dir_all(&self.dir.join(folder)).map_err(fail)?;
         }
         let mut descriptor = None;
         let mut archive = Archive::new(archive);
@@ -290,7 +233,7 @@ impl Arrival<'_> {
             }
             let path =
                 self.place_of(&name).ok_or_else(|| self.strange(&format!("a file {name:?}")))?;
-            save(&mut entry, &path).map_err(fail)?;
+            self.save(&mut entry, &path).map_err(fail)?;
             if self.volume.usage().is_some_and(|usage| usage.is_full()) {
                 let message = format!("container {}: the disk is full", self.id);
                 return Err(StoreError::new(Code::DiskOutOfSpace, message));
@@ -309,7 +252,8 @@ impl Arrival<'_> {
         if let (Some(layout), Some(schema)) = (layout, schema)
             && self.store.may_pack(layout, schema)
         {
-            self.pack = Some(Pack::open(&self.dir.join("container").join(CHUNKS), 0)?);
+            self.pack =
+                Some(Pack::open(self.store.host(), &self.dir.join("container").join(CHUNKS), 0)?);
         }
         Ok(())
     }
@@ -331,20 +275,37 @@ impl Arrival<'_> {
         Ok(true)
     }
 
-    /// A row as it is to be here: its data may have been packed there, and be packed here.
-    fn row_of_copy(&self, table: &str, key: &[u8], value: &[u8]) -> Result<Vec<u8>, StoreError> {
-        if self.pack.is_none() || table != tables::BLOCK_DATA {
-            return Ok(value.to_vec());
+    /// A row as it is to be here, where its data may be packed or not, whatever they were at the sender.
+    fn row_of_copy(
+        &self,
+        table: &str,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        match key.strip_prefix(&tables::prefix(self.id)) {
+            None => Err(self.strange("rows of another")),
+            Some(suffix) if suffix == tables::PACKED_BYTES.as_bytes() => Ok(None),
+            Some(_) if table != tables::BLOCK_DATA => Ok(Some(value.to_vec())),
+            Some(_) => {
+                let mut row = without_place(value)?;
+                if let Some(place) = tables::number_of(key).and_then(|id| self.packed.get(&id)) {
+                    place.append_to(&mut row);
+                }
+                Ok(Some(row))
+            }
         }
-        let place = tables::number_of(key).and_then(|local_id| self.packed.get(&local_id));
-        let mut row = match Place::of_row(value) {
-            None => value.to_vec(),
-            Some(_) => decode(tables::BLOCK_DATA, value)?.encode_to_vec(),
-        };
-        if let Some(place) = place {
-            place.append_to(&mut row);
+    }
+
+    fn save(&self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
+        let file = self.store.host().open(path, OpenMode::Truncate)?;
+        let (mut buffer, mut saved) =
+            (Vec::with_capacity(entry.size().min(COPY_BYTES) as usize), 0);
+        while entry.by_ref().take(COPY_BYTES).read_to_end(&mut buffer)? > 0 {
+            file.write_all_at(&buffer, saved)?;
+            saved += buffer.len() as u64;
+            buffer.clear();
         }
-        Ok(row)
+        check_length(&path.display().to_string(), saved, entry.size())
     }
 
     /// Where a file of the archive goes; `None` for what does not belong there.
@@ -374,6 +335,14 @@ impl Arrival<'_> {
         if !is_settled {
             return Err(self.strange(&format!("a container that is {}", descriptor.state)));
         }
+        if descriptor.state != ReplicaState::Closed
+            && self.store.get(self.id).is_none()
+            && self.store.has_log(&descriptor.origin_pipeline)
+        {
+            let message =
+                format!("container {}: the raft log of its pipeline is still here", self.id);
+            return Err(StoreError::new(Code::InvalidContainerState, message));
+        }
         Ok(descriptor)
     }
 
@@ -391,8 +360,9 @@ impl Arrival<'_> {
         let schema = Schema::from_version(&sent.schema_version)
             .ok_or_else(|| self.strange(&format!("schemaVersion {}", sent.schema_version)))?;
         let (from, to) = (self.dir.join("container"), self.volume.container_dir(self.id));
+        let host = self.store.host();
         if schema != Schema::Three {
-            fs::rename(self.dir.join(DATABASE), database_path(&from, self.id)).map_err(fail)?;
+            host.rename(&self.dir.join(DATABASE), &database_path(&from, self.id)).map_err(fail)?;
         }
         let descriptor = Descriptor {
             chunks_path: to.join(CHUNKS).display().to_string(),
@@ -403,34 +373,23 @@ impl Arrival<'_> {
             ..sent
         };
         let unfinished = Descriptor { state: ReplicaState::Recovering, ..descriptor.clone() };
-        unfinished.write(&descriptor_path(&from, self.id)).map_err(fail)?;
-        // All files of the copy at once, however many there are.
-        let folder = File::open(&from).map_err(fail)?;
-        rustix::fs::syncfs(&folder).map_err(|error| fail(error.into()))?;
-        if let Some(parent) = to.parent() {
-            fs::create_dir_all(parent).map_err(fail)?;
+        unfinished.write(host, &descriptor_path(&from, self.id)).map_err(fail)?;
+        // All files of the replica at once, however many there are.
+        self.volume.sync_file_system(self.volume.file_system_sync.epoch()).map_err(fail)?;
+        if self.volume.file_system_sync.has_failed_since(self.began) {
+            return Err(fail(io::Error::other("a sync of the volume failed meanwhile")));
         }
-        if to.exists() && is_bare(&to) {
-            fs::remove_dir_all(&to).map_err(fail)?;
-        }
-        if to.exists() {
+        host.create_dir_durably(parent(&to)).map_err(fail)?;
+        if host.exists(&to) && destroy::bare_directory(host, &to).is_err() {
             let message = format!("{} is there already; its data stay", to.display());
             return Err(StoreError::new(Code::ContainerAlreadyExists, message));
         }
-        fs::rename(&from, &to).map_err(fail)?;
-        if let Some(parent) = to.parent() {
-            File::open(parent).and_then(|parent| parent.sync_all()).map_err(fail)?;
-        }
+        host.rename(&from, &to).map_err(fail)?;
+        self.volume.persist(|| host.sync_dir(parent(&to))).map_err(fail)?;
         let form = self.store.form(&self.volume, self.id, &to, layout, schema);
         let volume = self.volume.clone();
         Ok(Arc::new(Container::new(volume, to, descriptor, form, Presence::OnDisk)))
     }
-}
-
-fn save(entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    let bytes = io::copy(entry, &mut file)?;
-    check_length(&path.display().to_string(), bytes, entry.size())
 }
 
 fn check_length(name: &str, bytes: u64, size: u64) -> io::Result<()> {

@@ -15,20 +15,50 @@ mod import;
 mod relocate;
 
 use std::io;
+use std::ops::ControlFlow;
 
 use hdds_types::ContainerId;
+use ozone_db::{Batch, Durability, Store, Visitor};
 
 use crate::{Code, StoreError};
 
 const DESCRIPTOR: &str = "container.yaml";
 const DATABASE: &str = "db";
 const CHUNKS: &str = "chunks";
+/// The table of a scratch database, which converts between rows and a file of them.
+const ROWS: &str = "rows";
+/// Rows that are written at once, in bytes.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// What is in an archive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Archived {
     /// Bytes in chunks.
     pub bytes: u64,
+}
+
+/// Writes the rows that `source` visits into a table, as `convert` returns them; not synced.
+fn copy_rows(
+    source: impl FnOnce(Visitor<'_>) -> Result<(), StoreError>,
+    target: &dyn Store,
+    table: &'static str,
+    convert: impl Fn(&[u8], &[u8]) -> Result<Option<Vec<u8>>, StoreError>,
+) -> Result<(), StoreError> {
+    let (mut batch, mut bytes, mut copied) = (Batch::default(), 0, Ok(()));
+    source(&mut |key, value| {
+        copied = convert(key, value).and_then(|row| {
+            row.into_iter().for_each(|row| batch.put(table, key.to_vec(), row));
+            bytes += key.len() + value.len();
+            if bytes >= BATCH_BYTES {
+                bytes = 0;
+                target.write(std::mem::take(&mut batch), Durability::Logged)?;
+            }
+            Ok(())
+        });
+        if copied.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    copied?;
+    Ok(target.write(batch, Durability::Logged)?)
 }
 
 fn failed(id: ContainerId, doing: &str, error: &io::Error) -> StoreError {

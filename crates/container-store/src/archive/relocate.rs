@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use super::failed;
 use super::import::Arrival;
-use crate::container::Presence;
+
 use crate::{Code, Container, ContainerStore, ReplicaState, StoreError, Volume};
 
 /// Bytes on their way to the new disk; `pace` is told of each piece, and ends the move with `false`.
@@ -54,7 +54,7 @@ impl ContainerStore {
         let switched =
             self.check_arrived(&arrival, &moved).and_then(|()| self.switch(container, &moved));
         if let Err(error) = switched {
-            self.discard_copy(&moved);
+            self.discard_unfinished(&moved);
             return Err(error);
         }
         Ok(moved)
@@ -97,25 +97,11 @@ impl ContainerStore {
         }
         self.enter_copy(new)?;
         of_old.state = ReplicaState::Deleted;
-        if let Err(error) = of_old.write(&old.descriptor_path()) {
+        if let Err(error) = of_old.write(old.host(), &old.descriptor_path()) {
             tracing::warn!(container = %id, dir = %old.dir().display(), %error, "the copy on the old disk may be there again after a start");
         }
         *old.state.write() = ReplicaState::Deleted;
         tracing::info!(container = %id, from = %old.volume().root().display(), to = %new.volume().root().display(), "container moved");
         Ok(())
-    }
-
-    /// Removes what a move has left on the old disk.
-    ///
-    /// # Errors
-    /// The disk's; the next start removes the rest.
-    pub fn remove_moved(&self, old: &Container) -> Result<(), StoreError> {
-        let gone = StoreError::new(
-            Code::ContainerNotFound,
-            format!("container {} is on another disk now", old.id()),
-        );
-        let away = self.take_away(old)?;
-        old.set_presence(Presence::Gone(gone));
-        self.clear_up(old, &away)
     }
 }

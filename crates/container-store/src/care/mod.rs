@@ -6,9 +6,10 @@
 //! ```
 
 mod diff;
+mod recount;
 mod repair;
 mod scan;
 pub(crate) mod tree;
 
 pub use diff::{Lack, Missing};
-pub use scan::Scanned;
+pub use scan::{Scanned, is_corruption};

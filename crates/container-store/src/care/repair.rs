@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use hdds_proto::datanode::{BlockData, ChunkInfo, ContainerMerkleTree};
+use hdds_proto::datanode::{BlockData, ChunkInfo, ContainerMerkleTree, DatanodeBlockId};
 use ozone_db::{Batch, Durability};
 
 use super::tree::{self, Tree};
+use crate::chunk::SyncPoint;
 use crate::pack::Place;
 use crate::packing::read_place;
 use crate::tables;
@@ -20,7 +21,7 @@ impl ContainerStore {
     /// `UNCLOSED_CONTAINER_IO` while it takes writes; the disk's.
     pub fn tree(&self, container: &Arc<Container>) -> Result<ContainerMerkleTree, StoreError> {
         let state = container.state();
-        if state.takes_writes() {
+        if container.accepts_writes() {
             let id = container.id();
             let message =
                 format!("Checksum information is not available for {state} container {id}");
@@ -35,8 +36,13 @@ impl ContainerStore {
     /// The same as other datanodes get it.
     ///
     /// # Errors
-    /// As [`Self::tree`].
+    /// As [`Self::tree`]; the same for a replica in doubt, whose blocks a peer would take for committed.
     pub fn tree_file(&self, container: &Arc<Container>) -> Result<Bytes, StoreError> {
+        if container.tail_bcsid().is_some() {
+            let message =
+                format!("container {} has blocks that may not be committed", container.id());
+            return Err(StoreError::new(Code::UnclosedContainerIo, message));
+        }
         self.tree(container)?;
         tree::read_file(container).map_err(|error| {
             StoreError::io(
@@ -47,7 +53,7 @@ impl ContainerStore {
     }
 
     /// Puts chunks of a sound replica in the place of what is here, and notes them. `block` is its row there. The chunks
-    /// come in the order of their offsets. Blocks on the disk.
+    /// come in the order of their offsets. The BCSID of the replica stays until [`Self::finish_repair`]. Blocks on the disk.
     ///
     /// # Errors
     /// Bytes that do not fit their checksums; a gap before a chunk; a container with a file for each chunk; the disk's.
@@ -74,28 +80,26 @@ impl ContainerStore {
         if let Some(place) = place {
             let data = read_place(container, place).unwrap_or_default();
             let whole = ChunkInfo { len: data.len() as u64, ..ChunkInfo::default() };
-            self.put_bytes(container, local_id, &whole, &data)?;
+            self.put_bytes(container, local_id, &whole, &data, SyncPoint::Now)?;
         }
         for (info, data) in chunks {
             chunk_checksum::verify(&info.checksum_data, 0, data).map_err(|error| {
                 let message = format!("block {local_id} of container {id} from a peer: {error}");
                 StoreError::new(Code::ChecksumMismatch, message)
             })?;
-            self.put_bytes(container, local_id, info, data)?;
+            self.put_bytes(container, local_id, info, data, SyncPoint::Now)?;
         }
         // Its file is there for the length of this only: nobody writes to a closed container.
-        if let Some(file) = volume.open_blocks.close(id, local_id) {
-            let path = container.block_path(local_id);
-            volume
-                .persist(|| file.sync_data())
-                .map_err(|error| self.write_failed(container, &path, &error))?;
-        }
+        volume.open_blocks.close(id, local_id);
         let _commit = volume.commit.lock();
         let rows = container.rows()?;
         let before = rows.block(local_id)?;
         let (is_new, counted) =
             (before.is_none(), before.as_ref().map_or(0, |block| block::sum(&block.chunks)));
-        let mut whole = before.unwrap_or_else(|| BlockData { chunks: Vec::new(), ..block.clone() });
+        let mut whole = before.unwrap_or_else(|| {
+            let block_id = DatanodeBlockId { block_commit_sequence_id: Some(0), ..block.block_id };
+            BlockData { block_id, chunks: Vec::new(), ..block.clone() }
+        });
         for (info, _) in chunks {
             match whole.chunks.iter_mut().find(|known| known.offset == info.offset) {
                 Some(known) => known.clone_from(info),
@@ -104,7 +108,9 @@ impl ContainerStore {
         }
         whole.chunks.sort_by_key(|chunk| chunk.offset);
         whole.size = Some(block::sum(&whole.chunks));
-        let theirs = block.block_id.block_commit_sequence_id;
+        // A reader takes a block with its BCSID for complete.
+        let is_complete = whole.size >= Some(block::sum(&block.chunks));
+        let theirs = block.block_id.block_commit_sequence_id.filter(|_| is_complete);
         let bcsid = whole.block_id.block_commit_sequence_id.max(theirs);
         whole.block_id.block_commit_sequence_id = bcsid;
         // The bytes of what its row had were counted when they came, whether or not they are still there.
@@ -116,7 +122,8 @@ impl ContainerStore {
         if place.is_some() {
             rows.put_counter(&mut batch, tables::PACKED_BYTES, packed);
         }
-        let bcsid = container.bcsid().max(bcsid.unwrap_or(0));
+        let bcsid =
+            container.bcsid().max(bcsid.filter(|_| planted!(RepairRaisesBcsid)).unwrap_or(0));
         let blocks = container.blocks() + i64::from(is_new);
         rows.put_counter(&mut batch, tables::BCSID, bcsid.cast_signed());
         rows.put_counter(&mut batch, tables::BYTES_USED, container.bytes_used().cast_signed());
@@ -125,6 +132,28 @@ impl ContainerStore {
         container.counters.packed_bytes.store(packed, Ordering::Release);
         container.counters.bcsid.store(bcsid, Ordering::Release);
         container.counters.blocks.store(blocks, Ordering::Release);
+        Ok(())
+    }
+
+    /// The replica lacks nothing of a peer's, whose committed BCSID is `bcsid`: it has every block up to there, too.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn finish_repair(&self, container: &Container, bcsid: u64) -> Result<(), StoreError> {
+        let _commit = container.volume().commit.lock();
+        if bcsid <= container.committed_bcsid() {
+            return Ok(());
+        }
+        let (rows, mut batch) = (container.rows()?, Batch::default());
+        rows.put_counter(&mut batch, tables::BCSID, container.bcsid().max(bcsid).cast_signed());
+        let is_in_doubt = container.log_end.lock().committed_bcsid.is_some();
+        if is_in_doubt {
+            rows.put_counter(&mut batch, tables::COMMITTED_BCSID, bcsid.cast_signed());
+        }
+        rows.database.write(batch, Durability::Synced)?;
+        container.counters.bcsid.fetch_max(bcsid, Ordering::AcqRel);
+        container.log_end.lock().committed_bcsid = is_in_doubt.then_some(bcsid);
+        self.changed(container);
         Ok(())
     }
 

@@ -3,7 +3,6 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use chunk_checksum::Algorithm;
@@ -96,7 +95,12 @@ impl ContainerStore {
             let chunk = ChunkWrite { local_id, info: info.clone(), data: Bytes::new() };
             match self.read_chunk_verified(container, &chunk) {
                 Ok(_) => chunks.push(tree::chunk(info, None)),
-                Err(error) if is_damage(&error) => {
+                Err(error) if is_corruption(&error) => {
+                    // A power cut may have come between the removal of its file and that of its row.
+                    if container.rows()?.pending_deletions()?.contains(&local_id) {
+                        chunks = tree::stored(block);
+                        break;
+                    }
                     finds.faults.push(error.message);
                     chunks.extend(self.as_it_is(container, local_id, info));
                 }
@@ -129,6 +133,7 @@ impl ContainerStore {
         self.save_tree(container, tree.finish())?;
         self.note_scan(container)?;
         if faults.is_empty() {
+            self.correct_bytes_used(container)?;
             self.changed(container);
             return Ok(Scanned::Sound);
         }
@@ -139,6 +144,20 @@ impl ContainerStore {
         }
         self.mark_unhealthy(container, &text)?;
         Ok(Scanned::Damaged(text))
+    }
+
+    /// Releases up to data format 2 did not count chunks that a replay found in their files.
+    fn correct_bytes_used(&self, container: &Container) -> Result<(), StoreError> {
+        let _content = container.content.read();
+        let Some(recount) = container.recount()? else { return Ok(()) };
+        if recount.bytes == container.bytes_used() || container.accepts_writes() {
+            return Ok(());
+        }
+        let (rows, mut batch) = (container.rows()?, Batch::default());
+        rows.put_counter(&mut batch, tables::BYTES_USED, recount.bytes.cast_signed());
+        rows.database.write(batch, Durability::Logged)?;
+        container.set_bytes_used(recount.bytes);
+        Ok(())
     }
 
     /// Compares replicas by what is written of them, without a look at the data: right after a container was closed.
@@ -203,12 +222,11 @@ impl ContainerStore {
     }
 
     fn note_scan(&self, container: &Container) -> Result<(), StoreError> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let mut descriptor = container.descriptor.lock();
-        descriptor.data_scan_timestamp = u64::try_from(now).ok();
+        descriptor.data_scan_timestamp = Some(container.host().wall_millis());
         let path = container.descriptor_path();
         descriptor
-            .write(&path)
+            .write(container.host(), &path)
             .map_err(|error| StoreError::io(format!("cannot write {}", path.display()), &error))
     }
 
@@ -223,18 +241,18 @@ impl ContainerStore {
         if !container.is_on_disk() || container.state() == crate::ReplicaState::Deleted {
             return Ok(Scanned::Sound);
         }
-        let is_same = Descriptor::read(&path, self.settings.verify_descriptors)
+        let is_same = Descriptor::read(container.host(), &path, self.settings.verify_descriptors)
             .is_ok_and(|read| read.id == descriptor.id && read.state == descriptor.state);
         if !is_same {
             tracing::warn!(path = %path.display(), "a damaged descriptor is written anew");
-            descriptor.write(&path).map_err(|error| {
+            descriptor.write(container.host(), &path).map_err(|error| {
                 container.volume().check();
                 StoreError::io(format!("cannot write {}", path.display()), &error)
             })?;
         }
         drop(descriptor);
         container.rows()?.counter(tables::BCSID)?;
-        if container.blocks() > 0 && !container.chunks_dir().is_dir() {
+        if container.blocks() > 0 && !container.host().is_dir(&container.chunks_dir()) {
             let text = format!("{} is gone", container.chunks_dir().display());
             self.mark_unhealthy(container, &text)?;
             return Ok(Scanned::Damaged(text));
@@ -243,7 +261,7 @@ impl ContainerStore {
     }
 }
 
-/// Not the disk's refusal, but something that was written and is no longer so.
-fn is_damage(error: &StoreError) -> bool {
+/// Whether a read failed because data are corrupt or missing, and not because of the disk.
+pub fn is_corruption(error: &StoreError) -> bool {
     matches!(error.code, Code::ChecksumMismatch | Code::UnableToFindChunk)
 }

@@ -8,8 +8,7 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -122,13 +121,13 @@ fn path(container: &Container) -> PathBuf {
 
 /// The tree beside a container; `None` where there is none, or none that can be read.
 pub(crate) fn read(container: &Container) -> Option<ContainerMerkleTree> {
-    let file = fs::read(path(container)).ok()?;
+    let file = container.host().read(&path(container)).ok()?;
     ContainerChecksumInfo::decode(&file[..]).ok()?.container_merkle_tree
 }
 
 /// The file as other datanodes get it.
 pub(crate) fn read_file(container: &Container) -> io::Result<Bytes> {
-    fs::read(path(container)).map(Bytes::from)
+    container.host().read(&path(container)).map(Bytes::from)
 }
 
 /// Puts a tree beside a container, whole or not at all.
@@ -139,9 +138,5 @@ pub(crate) fn write(container: &Container, tree: ContainerMerkleTree) -> io::Res
         container_merkle_tree: Some(tree),
     };
     let path = path(container);
-    let draft = path.with_extension("tree.tmp");
-    let mut file = fs::File::create(&draft)?;
-    file.write_all(&info.encode_to_vec())?;
-    file.sync_all()?;
-    fs::rename(draft, path)
+    container.host().replace(&path, &path.with_extension("tree.tmp"), &info.encode_to_vec())
 }

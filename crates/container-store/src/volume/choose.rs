@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use rand::seq::SliceRandom;
-
 use super::Volume;
 use super::space::Usage;
 use crate::{Code, StoreError};
@@ -18,7 +16,7 @@ pub fn choose(volumes: &[Arc<Volume>], bytes: u64) -> Result<Arc<Volume>, StoreE
     let mut disks: Vec<(Usage, &Arc<Volume>)> =
         working.filter_map(|volume| Some((volume.usage()?, volume))).collect();
     let most = disks.iter().map(|(usage, _)| usage.usable()).max().unwrap_or(0);
-    disks.shuffle(&mut rand::rng());
+    disks.sort_by_cached_key(|(_, volume)| volume.host.random());
     best(&disks, bytes).cloned().ok_or_else(|| {
         StoreError::new(
             Code::DiskOutOfSpace,

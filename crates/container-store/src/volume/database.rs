@@ -2,15 +2,20 @@
 //!
 //! After a failed write RocksDB takes no further one until it is opened again. Whoever writes therefore
 //! waits here until the database is open and has the rows, or the disk is given up ([`Health`]).
+//!
+//! The fault may have taken unsynced writes from the database's log, while the counters in memory include them. So these writes are
+//! kept until the next sync, and repeated after the database was opened again.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ozone_db::{
-    Batch, DbError, Durability, MemoryStore, Range, Store, Updates, UpdatesError, Visitor,
+    Batch, DbError, Durability, Edit, MemoryStore, Range, Store, Updates, UpdatesError, Visitor,
 };
-use parking_lot::RwLock;
+use ozone_host::Host;
+use parking_lot::{Mutex, RwLock};
 
 use super::health::{Health, Trouble};
 use crate::settings::OpenDatabase;
@@ -20,8 +25,61 @@ const OPEN_PAUSE: Duration = Duration::from_millis(50);
 /// A file that every RocksDB database has.
 const MARK: &str = "CURRENT";
 
+/// Bytes of unsynced writes after which one is synced.
+const UNSYNCED_BYTES_MAX: usize = 2 << 20;
+
 /// A database that survives passing faults of its disk.
 pub(crate) struct Database {
+    shared: Arc<Shared>,
+    /// Calls wait while the database is closed after a fault.
+    waits: bool,
+}
+
+impl std::ops::Deref for Database {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+/// Writes since the last sync, oldest first.
+#[derive(Default)]
+struct Unsynced {
+    batches: VecDeque<Batch>,
+    bytes: usize,
+    /// Writes so far, including these.
+    count: u64,
+}
+
+impl Unsynced {
+    fn push(&mut self, batch: Batch) {
+        self.bytes += size(&batch);
+        self.count += 1;
+        self.batches.push_back(batch);
+    }
+
+    /// The first `count` writes are durable.
+    fn release(&mut self, count: u64) {
+        while self.batches.len() as u64 > self.count - count
+            && let Some(batch) = self.batches.pop_front()
+        {
+            self.bytes -= size(&batch);
+        }
+    }
+}
+
+fn size(batch: &Batch) -> usize {
+    let bytes = |edit: &Edit| match edit {
+        Edit::Put { key, value, .. } => key.len() + value.len(),
+        _ => 0,
+    };
+    batch.edits.iter().map(|edit| size_of::<Edit>() + bytes(edit)).sum()
+}
+
+/// What the views of a database share.
+pub(crate) struct Shared {
+    unsynced: Mutex<Unsynced>,
     path: PathBuf,
     tables: &'static [&'static str],
     open: OpenDatabase,
@@ -38,8 +96,8 @@ struct Now {
 }
 
 /// Whether there is a database at `path`.
-pub(super) fn exists(path: &Path) -> bool {
-    path.join(MARK).exists()
+pub(super) fn exists(host: &Host, path: &Path) -> bool {
+    host.exists(&path.join(MARK))
 }
 
 impl Database {
@@ -71,9 +129,18 @@ impl Database {
         health: Health,
         store: Arc<dyn Store>,
     ) -> Self {
-        let now = Now { store: Some(store), generation: 0, tried: Instant::now() };
+        let now = Now { store: Some(store), generation: 0, tried: health.host().now() };
         let trouble = Trouble::new(health, "database");
-        Self { path, tables, open: open.clone(), now: RwLock::new(now), trouble }
+        let (open, now, unsynced) = (open.clone(), RwLock::new(now), Mutex::default());
+        Self {
+            shared: Arc::new(Shared { unsynced, path, tables, open, now, trouble }),
+            waits: true,
+        }
+    }
+
+    /// The same database, for callers that prefer an error to waiting for the disk.
+    pub fn without_waiting(&self) -> Self {
+        Self { shared: self.shared.clone(), waits: false }
     }
 
     /// Makes one that was [`Self::absent`].
@@ -107,7 +174,13 @@ impl Database {
             }
             let (generation, done) = {
                 // Not queued behind a writer: a visitor may call in here again.
-                let now = self.now.read_recursive();
+                let now = match self.waits {
+                    true => self.now.read_recursive(),
+                    false => self
+                        .now
+                        .try_read_recursive_for(OPEN_PAUSE)
+                        .ok_or_else(|| self.error("it is being reopened after a fault"))?,
+                };
                 (now.generation, now.store.as_ref().map(|store| call(store.as_ref())))
             };
             let (error, is_open) = match done {
@@ -123,7 +196,7 @@ impl Database {
             let text = error.to_string();
             let is_shortage = is_shortage(&text);
             let wait = !is_open || is_shortage || (again && !is_full(&text));
-            if !wait || !self.trouble.bear(&error, is_shortage) {
+            if !wait || !self.waits || !self.trouble.bear(&error, is_shortage) {
                 return Err(error);
             }
             has_waited = true;
@@ -135,22 +208,27 @@ impl Database {
 
     /// Opens it again, unless somebody has done so since `generation` or tried just now.
     fn reopen(&self, generation: u64) {
-        let mut now = self.now.write();
+        let (mut now, host) = (self.now.write(), self.trouble.health().host());
         if now.generation != generation
-            || (now.store.is_none() && now.tried.elapsed() < OPEN_PAUSE)
+            || (now.store.is_none() && host.now().duration_since(now.tried) < OPEN_PAUSE)
             || self.trouble.health().is_given_up()
         {
             return;
         }
-        now.tried = Instant::now();
+        now.tried = host.now();
         // Where its disk is no longer mounted there is an empty folder, and no database to be made.
-        if !exists(&self.path) {
+        if !exists(host, &self.path) {
             tracing::debug!(path = %self.path.display(), "the database is gone");
             return;
         }
         // Its lock must be free.
         now.store = None;
-        match (self.open)(&self.path, self.tables) {
+        let opened = (self.open)(&self.path, self.tables).and_then(|store| {
+            let unsynced = self.unsynced.lock();
+            let edits = unsynced.batches.iter().flat_map(|batch| batch.edits.clone()).collect();
+            store.write(Batch { edits }, Durability::Logged).map(|()| store)
+        });
+        match opened {
             Ok(store) => {
                 tracing::info!(path = %self.path.display(), "database opened anew after a fault");
                 now.store = Some(store);
@@ -190,7 +268,23 @@ impl Store for Database {
     }
 
     fn write(&self, batch: Batch, durability: Durability) -> Result<(), DbError> {
-        self.run(true, |store| store.write(batch.clone(), durability))
+        let (count, is_due) = {
+            let unsynced = self.unsynced.lock();
+            (unsynced.count, unsynced.bytes >= UNSYNCED_BYTES_MAX)
+        };
+        let durability = if is_due { Durability::Synced } else { durability };
+        self.run(true, |store| {
+            store.write(batch.clone(), durability)?;
+            let mut unsynced = self.unsynced.lock();
+            if durability == Durability::Synced {
+                unsynced.release(count);
+            }
+            // A synced write too while others are kept: repeating those alone would undo it.
+            if durability != Durability::Synced || !unsynced.batches.is_empty() {
+                unsynced.push(batch.clone());
+            }
+            Ok(())
+        })
     }
 
     fn flush(&self) -> Result<(), DbError> {
@@ -322,7 +416,7 @@ mod tests {
             let store = Fragile { rows: data.clone(), faults: coming.clone(), refuses };
             Ok(Arc::new(store) as Arc<dyn Store>)
         });
-        let health = Health::new(dir.path(), patience);
+        let health = Health::new(&Host::default(), dir.path(), patience);
         let path = dir.path().join("container.db");
         let database = Database::open(path, TABLES, &open, health.clone()).unwrap();
         Bench { _dir: dir, faults, opened, rows, health, database }
@@ -381,7 +475,7 @@ mod tests {
             Ok(Arc::new(MemoryStore::default()) as Arc<dyn Store>)
         });
         let path = dir.path().join("container.db");
-        let health = Health::new(dir.path(), Duration::ZERO);
+        let health = Health::new(&Host::default(), dir.path(), Duration::ZERO);
         let database = Database::absent(path.clone(), TABLES, &made, health);
         assert_eq!(database.get("t", b"k").unwrap(), None);
         assert!(!path.exists());

@@ -1,13 +1,12 @@
 //! `VERSION` of a disk: which cluster and datanode it belongs to (`HddsVolume`, `DatanodeVersionFile`).
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ozone_daemon::properties;
 use ozone_db::DbError;
+use ozone_host::{Host, Kind};
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -95,6 +94,7 @@ pub enum FormatError {
 /// Reads `VERSION` of `hdds`, or formats an empty disk. What a crash tore from the file is written anew
 /// where it is known: cluster and datanode from the caller, the storage id from the folder named after it.
 pub fn open_or_format(
+    host: &Host,
     hdds: &Path,
     cluster_id: &str,
     datanode: &str,
@@ -106,7 +106,7 @@ pub fn open_or_format(
         cluster_id: cluster_id.to_owned(),
         datanode: datanode.to_owned(),
     };
-    match fs::read(&path) {
+    match host.read(&path) {
         Ok(bytes) => {
             let text = String::from_utf8_lossy(&bytes);
             let properties = properties::parse(&text);
@@ -130,32 +130,31 @@ pub fn open_or_format(
             }
             let storage_id = match is_known {
                 true => storage_id,
-                false => known_storage_id(hdds, cluster_id)
+                false => known_storage_id(host, hdds, cluster_id)
                     .ok_or_else(|| FormatError::Damaged { path: path.clone() })?,
             };
             tracing::warn!(path = %path.display(), storage_id, "damaged file written anew");
             let version = version(storage_id);
-            write(&path, &version).map_err(io)?;
+            write(host, &path, &version).map_err(io)?;
             return Ok(version);
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(io(error)),
     }
-    fs::create_dir_all(hdds).map_err(io)?;
-    for entry in fs::read_dir(hdds).map_err(io)? {
+    host.create_dir_durably(hdds).map_err(io)?;
+    for entry in host.read_dir(hdds).map_err(io)? {
         // A first start that was interrupted leaves at most the draft of the file.
-        let entry = entry.map_err(io)?.path();
-        if entry != path.with_extension("tmp") || !entry.is_file() {
+        if entry.path != path.with_extension("tmp") || entry.kind != Kind::File {
             return Err(FormatError::Inconsistent { path: hdds.to_owned() });
         }
     }
-    let version = version(new_storage_id());
-    write(&path, &version).map_err(io)?;
+    let version = version(new_storage_id(host));
+    write(host, &path, &version).map_err(io)?;
     Ok(version)
 }
 
-fn write(path: &Path, version: &Version) -> io::Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+fn write(host: &Host, path: &Path, version: &Version) -> io::Result<()> {
+    let now = host.wall_millis();
     let pairs: BTreeMap<String, String> = [
         ("storageID", version.storage_id.clone()),
         ("clusterID", version.cluster_id.clone()),
@@ -166,11 +165,11 @@ fn write(path: &Path, version: &Version) -> io::Result<()> {
     .into_iter()
     .map(|(key, value)| (key.to_owned(), value))
     .collect();
-    properties::write(path, &pairs)
+    host.replace(path, &path.with_extension("tmp"), properties::format(&pairs).as_bytes())
 }
 
-fn new_storage_id() -> String {
-    format!("DS-{}", Uuid::new_v4())
+fn new_storage_id(host: &Host) -> String {
+    format!("DS-{}", uuid::Builder::from_random_bytes(host.random_bytes()).into_uuid())
 }
 
 fn is_storage_id(text: &str) -> bool {
@@ -179,44 +178,45 @@ fn is_storage_id(text: &str) -> bool {
 
 /// The storage id of a disk whose `VERSION` does not say it: the name of the folder with its database, or
 /// a new one where nothing can be named after the old. `None` when it cannot be told.
-fn known_storage_id(hdds: &Path, cluster_id: &str) -> Option<String> {
+fn known_storage_id(host: &Host, hdds: &Path, cluster_id: &str) -> Option<String> {
     let names = |folder: &Path| -> Vec<String> {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+        host.entries(folder).iter().map(|entry| entry.name().to_owned()).collect()
     };
     let cluster_dir = hdds.join(cluster_id);
     let mut ids: Vec<String> =
         names(&cluster_dir).into_iter().filter(|name| is_storage_id(name)).collect();
     if ids.is_empty() {
-        return names(&cluster_dir.join("current")).is_empty().then(new_storage_id);
+        return names(&cluster_dir.join("current")).is_empty().then(|| new_storage_id(host));
     }
     if ids.len() > 1 {
-        ids.retain(|id| super::database::exists(&cluster_dir.join(id).join("container.db")));
+        ids.retain(|id| super::database::exists(host, &cluster_dir.join(id).join("container.db")));
     }
     (ids.len() == 1).then(|| ids.remove(0))
 }
 
 /// The folder of a cluster on a disk. Disks that are older than SCM HA have one named after their SCM
 /// instead: the cluster's becomes a link to it once the layout allows (`VersionedDatanodeFeatures.ScmHA`).
-pub fn cluster_dir(hdds: &Path, cluster_id: &str, layout: u32) -> Result<PathBuf, FormatError> {
+pub fn cluster_dir(
+    host: &Host,
+    hdds: &Path,
+    cluster_id: &str,
+    layout: u32,
+) -> Result<PathBuf, FormatError> {
     let own = hdds.join(cluster_id);
     let io = |source| FormatError::Io { path: own.clone(), source };
-    if own.exists() {
+    if host.exists(&own) {
         return Ok(own);
     }
-    let mut folders = Vec::new();
-    for entry in fs::read_dir(hdds).map_err(io)? {
-        let path = entry.map_err(io)?.path();
-        if path.is_dir() {
-            folders.push(path);
-        }
-    }
+    let entries = host.read_dir(hdds).map_err(io)?.into_iter();
+    let mut folders: Vec<_> = entries.map(|it| it.path).filter(|path| host.is_dir(path)).collect();
     match (folders.pop(), folders.is_empty()) {
         (None, _) => Ok(own),
         (Some(old), true) if layout < LAYOUT_SCM_HA => Ok(old),
         (Some(old), true) => {
             let name = old.file_name().unwrap_or_default();
-            std::os::unix::fs::symlink(name, &own).map_err(io)?;
+            std::os::unix::fs::symlink(name, &own)
+                .and_then(|()| host.sync_dir(hdds))
+                .map_err(io)?;
             tracing::info!(link = %own.display(), to = %old.display(), "disk of an older version taken over");
             Ok(own)
         }
@@ -227,21 +227,22 @@ pub fn cluster_dir(hdds: &Path, cluster_id: &str, layout: u32) -> Result<PathBuf
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn a_new_disk_is_formatted_once_and_refuses_other_owners() {
         let dir = tempfile::tempdir().unwrap();
         let hdds = dir.path().join("hdds");
-        let first = open_or_format(&hdds, "CID-1", "dn").unwrap();
+        let first = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap();
         assert!(first.storage_id.starts_with("DS-"));
-        assert_eq!(open_or_format(&hdds, "CID-1", "dn").unwrap(), first);
+        assert_eq!(open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap(), first);
         for (cluster, datanode) in [("CID-2", "dn"), ("CID-1", "other")] {
-            let error = open_or_format(&hdds, cluster, datanode).unwrap_err();
+            let error = open_or_format(&Host::default(), &hdds, cluster, datanode).unwrap_err();
             assert!(matches!(error, FormatError::Foreign { .. }), "{error}");
         }
         fs::remove_file(hdds.join("VERSION")).unwrap();
         fs::create_dir(hdds.join("CID-1")).unwrap();
-        let error = open_or_format(&hdds, "CID-1", "dn").unwrap_err();
+        let error = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap_err();
         assert!(matches!(error, FormatError::Inconsistent { .. }), "{error}");
     }
 
@@ -252,13 +253,13 @@ mod tests {
         let draft = hdds.join("VERSION.tmp");
         fs::create_dir(&hdds).unwrap();
         fs::write(&draft, "clusterID=CI").unwrap();
-        open_or_format(&hdds, "CID-1", "dn").unwrap();
+        open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap();
         assert!(!draft.exists());
 
         fs::remove_file(hdds.join("VERSION")).unwrap();
         fs::write(&draft, "clusterID=CI").unwrap();
         fs::write(hdds.join("precious"), "").unwrap();
-        let error = open_or_format(&hdds, "CID-1", "dn").unwrap_err();
+        let error = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap_err();
         assert!(matches!(error, FormatError::Inconsistent { .. }), "{error}");
         assert_eq!(fs::read_dir(&hdds).unwrap().count(), 2, "left as it was");
     }
@@ -267,7 +268,7 @@ mod tests {
     fn what_a_crash_tore_from_the_file_is_written_anew_where_it_is_known() {
         let dir = tempfile::tempdir().unwrap();
         let hdds = dir.path().join("hdds");
-        let first = open_or_format(&hdds, "CID-1", "dn").unwrap();
+        let first = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap();
         let whole = fs::read_to_string(hdds.join("VERSION")).unwrap();
         let home = hdds.join("CID-1").join(&first.storage_id);
         fs::create_dir_all(&home).unwrap();
@@ -275,14 +276,18 @@ mod tests {
         let cuts = (0..whole.len()).map(|at| whole[..at].to_owned());
         for torn in cuts.chain(["\0".repeat(whole.len()), "#only a date\n".to_owned()]) {
             fs::write(hdds.join("VERSION"), &torn).unwrap();
-            assert_eq!(open_or_format(&hdds, "CID-1", "dn").unwrap(), first, "{torn:?}");
+            assert_eq!(
+                open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap(),
+                first,
+                "{torn:?}"
+            );
         }
         let again = fs::read_to_string(hdds.join("VERSION")).unwrap();
         assert_eq!(properties::parse(&again).len(), 5);
         // Now nothing tells the name any more.
         fs::remove_dir(home).unwrap();
         fs::write(hdds.join("VERSION"), "").unwrap();
-        let error = open_or_format(&hdds, "CID-1", "dn").unwrap_err();
+        let error = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap_err();
         assert!(matches!(error, FormatError::Damaged { .. }), "{error}");
         assert_eq!(fs::read(hdds.join("VERSION")).unwrap(), b"", "left as it was");
     }
@@ -291,16 +296,19 @@ mod tests {
     fn a_disk_from_before_scm_ha_keeps_its_folder_until_the_layout_allows_a_link() {
         let dir = tempfile::tempdir().unwrap();
         let hdds = dir.path();
-        assert_eq!(cluster_dir(hdds, "CID-1", 10).unwrap(), hdds.join("CID-1"));
+        assert_eq!(cluster_dir(&Host::default(), hdds, "CID-1", 10).unwrap(), hdds.join("CID-1"));
         let old = hdds.join("7c4c1a5e-0000-4000-8000-1c1c1c1c1c1c");
         fs::create_dir_all(old.join("current/containerDir0/1")).unwrap();
-        assert_eq!(cluster_dir(hdds, "CID-1", 1).unwrap(), old);
+        assert_eq!(cluster_dir(&Host::default(), hdds, "CID-1", 1).unwrap(), old);
         assert!(!hdds.join("CID-1").exists());
-        assert_eq!(cluster_dir(hdds, "CID-1", 2).unwrap(), hdds.join("CID-1"));
+        assert_eq!(cluster_dir(&Host::default(), hdds, "CID-1", 2).unwrap(), hdds.join("CID-1"));
         assert!(hdds.join("CID-1/current/containerDir0/1").exists());
         assert_eq!(fs::read_link(hdds.join("CID-1")).unwrap(), Path::new(old.file_name().unwrap()));
         fs::remove_file(hdds.join("CID-1")).unwrap();
         fs::create_dir(hdds.join("another")).unwrap();
-        assert!(matches!(cluster_dir(hdds, "CID-1", 10), Err(FormatError::NoClusterDir { .. })));
+        assert!(matches!(
+            cluster_dir(&Host::default(), hdds, "CID-1", 10),
+            Err(FormatError::NoClusterDir { .. })
+        ));
     }
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use ozone_host::Host;
 use parking_lot::Mutex;
 
 /// Between two tries of a step.
@@ -28,6 +29,7 @@ pub(crate) struct Health {
 }
 
 struct Inner {
+    host: Host,
     root: PathBuf,
     patience: Duration,
     given_up: AtomicBool,
@@ -37,24 +39,34 @@ struct Inner {
 
 impl Health {
     /// A disk that is well.
-    pub fn new(root: &Path, patience: Duration) -> Self {
-        Self::with(root, patience, false)
+    pub fn new(host: &Host, root: &Path, patience: Duration) -> Self {
+        Self::with(host, root, patience, false)
     }
 
     /// Of a disk that the datanode cannot do without: it is never given up.
-    pub fn forgiving(root: &Path, patience: Duration) -> Self {
-        Self::with(root, patience, true)
+    pub fn forgiving(host: &Host, root: &Path, patience: Duration) -> Self {
+        Self::with(host, root, patience, true)
     }
 
-    fn with(root: &Path, patience: Duration, forgives: bool) -> Self {
+    fn with(host: &Host, root: &Path, patience: Duration, forgives: bool) -> Self {
         let (given_up, hurried) = (AtomicBool::new(false), AtomicBool::new(false));
-        let disk = Arc::new(Inner { root: root.to_owned(), patience, given_up, hurried });
+        let disk = Arc::new(Inner {
+            host: host.clone(),
+            root: root.to_owned(),
+            patience,
+            given_up,
+            hurried,
+        });
         Self { disk, forgives }
     }
 
     /// For something on the disk that may fail by itself: it does not take the disk with it.
     pub fn of_part(&self) -> Self {
         Self { disk: self.disk.clone(), forgives: true }
+    }
+
+    pub fn host(&self) -> &Host {
+        &self.disk.host
     }
 
     pub fn is_given_up(&self) -> bool {
@@ -66,7 +78,7 @@ impl Health {
         if !self.disk.given_up.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 volume = %self.disk.root.display(), %reason,
-                "disk given up; its containers count as lost here until it is mended and the datanode restarted"
+                "volume failed; its containers are reported as lost. Repair the disk and restart the datanode"
             );
         }
     }
@@ -104,7 +116,7 @@ impl Trouble {
         }
         {
             let mut since = self.since.lock();
-            let now = Instant::now();
+            let now = inner.host.now();
             match *since {
                 None => {
                     *since = Some(now);
@@ -126,7 +138,7 @@ impl Trouble {
                 Some(_) => {}
             }
         }
-        std::thread::sleep(PAUSE.min(inner.patience));
+        inner.host.sleep(PAUSE.min(inner.patience));
         !self.health.is_given_up()
     }
 
@@ -159,7 +171,8 @@ mod tests {
 
     #[test]
     fn a_lasting_fault_gives_the_disk_up_and_a_shortage_never_does() {
-        let trouble = Trouble::new(Health::new(Path::new("/d"), PATIENCE), "write");
+        let trouble =
+            Trouble::new(Health::new(&Host::default(), Path::new("/d"), PATIENCE), "write");
         let begun = Instant::now();
         while begun.elapsed() < 3 * PATIENCE {
             assert!(trouble.bear(&"too many open files", true));
@@ -171,7 +184,8 @@ mod tests {
 
     #[test]
     fn a_fault_that_is_over_does_not_count_against_the_next() {
-        let trouble = Trouble::new(Health::new(Path::new("/d"), PATIENCE), "write");
+        let trouble =
+            Trouble::new(Health::new(&Host::default(), Path::new("/d"), PATIENCE), "write");
         for _ in 0..5 {
             assert!(trouble.bear(&"input/output error", false));
             trouble.over();
@@ -181,8 +195,10 @@ mod tests {
 
     #[test]
     fn a_stop_waits_for_no_disk_and_lets_nothing_follow_a_failed_step() {
-        let trouble =
-            Trouble::new(Health::new(Path::new("/d"), Duration::from_secs(3600)), "write");
+        let trouble = Trouble::new(
+            Health::new(&Host::default(), Path::new("/d"), Duration::from_secs(3600)),
+            "write",
+        );
         trouble.health().hurry();
         assert!(!trouble.health().is_given_up());
         assert!(!trouble.bear(&"input/output error", false));
@@ -191,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_part_that_fails_leaves_the_disk_in_use_and_is_given_up_with_it() {
-        let disk = Health::new(Path::new("/d"), PATIENCE);
+        let disk = Health::new(&Host::default(), Path::new("/d"), PATIENCE);
         let part = Trouble::new(disk.of_part(), "database");
         while part.bear(&"input/output error", false) {}
         assert!(!disk.is_given_up());
@@ -201,7 +217,8 @@ mod tests {
 
     #[test]
     fn a_disk_that_the_datanode_needs_gets_another_chance() {
-        let trouble = Trouble::new(Health::forgiving(Path::new("/d"), PATIENCE), "write");
+        let trouble =
+            Trouble::new(Health::forgiving(&Host::default(), Path::new("/d"), PATIENCE), "write");
         while trouble.bear(&"input/output error", false) {}
         assert!(!trouble.health().is_given_up());
         assert!(trouble.bear(&"input/output error", false));

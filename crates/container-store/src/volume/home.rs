@@ -8,14 +8,16 @@
 //! One that exists is used wherever it lies (`HddsVolume.loadDbStore`, `DbVolume`). A missing one is only
 //! made where no container can have rows in it: an empty database would make containers look empty.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+
+use ozone_host::{Entry, Host};
 
 use super::database;
 use super::format::{self, FormatError};
 
 /// What the search needs to know of a disk.
 pub(super) struct Disk<'a> {
+    pub host: &'a Host,
     pub root: &'a Path,
     /// Where its containers and, without database disks, its database are.
     pub cluster_dir: &'a Path,
@@ -35,7 +37,7 @@ pub(super) fn find(
     let mut unusable = None;
     for directory in disks {
         let db = directory.join("db");
-        match format::open_or_format(&db, cluster_id, datanode) {
+        match format::open_or_format(disk.host, &db, cluster_id, datanode) {
             Ok(_) => usable.push(db.join(cluster_id)),
             Err(error) => {
                 tracing::error!(disk = %directory.display(), %error, "disk for databases left out");
@@ -46,18 +48,18 @@ pub(super) fn find(
     let at = |folder: &Path| folder.join(disk.storage_id).join("container.db");
     let beside = at(disk.cluster_dir);
     let places = usable.iter().map(|folder| at(folder)).chain([beside.clone()]);
-    let mut found = places.filter(|path| database::exists(path));
+    let mut found = places.filter(|path| database::exists(disk.host, path));
     if let Some(first) = found.next() {
         for other in found {
             tracing::warn!(used = %first.display(), unused = %other.display(), "a disk has two databases");
         }
         return Ok(first);
     }
-    if has_rows(&disk.cluster_dir.join("current")) {
+    if has_rows(disk.host, &disk.cluster_dir.join("current")) {
         let searched = usable.iter().map(|folder| at(folder)).chain([beside]).collect();
         return Err(FormatError::NoDatabase { root: disk.root.to_owned(), searched });
     }
-    match (unusable, usable.iter().min_by_key(|folder| databases_in(folder))) {
+    match (unusable, usable.iter().min_by_key(|folder| databases_in(disk.host, folder))) {
         // It may lie on the disk that does not answer.
         (Some(error), _) if !disk.is_new => Err(error),
         (_, Some(folder)) => Ok(at(folder)),
@@ -66,30 +68,25 @@ pub(super) fn find(
     }
 }
 
-fn databases_in(folder: &Path) -> usize {
-    fs::read_dir(folder).map_or(0, |entries| {
-        let is_storage = |e: &fs::DirEntry| e.file_name().to_string_lossy().starts_with("DS-");
-        entries.flatten().filter(is_storage).count()
-    })
+fn databases_in(host: &Host, folder: &Path) -> usize {
+    host.entries(folder).iter().filter(|entry| entry.name().starts_with("DS-")).count()
 }
 
 /// Whether a container below `current` needs the database of the disk: older ones have their own.
-fn has_rows(current: &Path) -> bool {
-    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let has_own = |container: &fs::DirEntry| {
-        let mut files = entries(&container.path().join("metadata"));
-        files.any(|file| file.file_name().to_string_lossy().ends_with("-dn-container.db"))
+fn has_rows(host: &Host, current: &Path) -> bool {
+    let has_own = |container: &Entry| {
+        let files = host.entries(&container.path.join("metadata"));
+        files.iter().any(|file| file.name().ends_with("-dn-container.db"))
     };
-    let is_container =
-        |entry: &fs::DirEntry| entry.file_name().to_string_lossy().parse::<u64>().is_ok();
-    entries(current)
-        .flat_map(|dir| entries(&dir.path()))
-        .any(|entry| is_container(&entry) && !has_own(&entry))
+    let groups = host.entries(current);
+    let mut containers = groups.iter().flat_map(|group| host.entries(&group.path));
+    containers.any(|entry| entry.name().parse::<u64>().is_ok() && !has_own(&entry))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     struct Disks(tempfile::TempDir);
 
@@ -110,7 +107,9 @@ mod tests {
 
         fn find(&self, storage_id: &str, databases: &[&str]) -> Result<PathBuf, FormatError> {
             let (root, cluster_dir) = (self.path("d1"), self.path("d1/hdds/CID-1"));
-            let disk = Disk { root: &root, cluster_dir: &cluster_dir, storage_id, is_new: false };
+            let host = &Host::default();
+            let disk =
+                Disk { host, root: &root, cluster_dir: &cluster_dir, storage_id, is_new: false };
             let databases: Vec<PathBuf> = databases.iter().map(|name| self.path(name)).collect();
             find(&disk, &databases, "CID-1", "dn")
         }

@@ -15,17 +15,16 @@ mod health;
 mod home;
 mod space;
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bulk_buffers::Buffers;
 use hdds_proto::hdds::{StorageReportProto, StorageTypeProto};
 use hdds_types::ContainerId;
-use ozone_daemon::{durable, limits};
+use ozone_daemon::limits;
 use ozone_db::{Batch, Durability, Store};
+use ozone_host::{File, Host, Kind, OpenMode};
 use ozone_metrics::{Counter, Record, Timer};
 use parking_lot::Mutex;
 
@@ -33,7 +32,7 @@ pub use choose::choose;
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;
-pub use space::{FileSystem, Space, SpaceLimits, Usage, file_system};
+pub use space::{Space, SpaceLimits, Usage};
 
 use health::Trouble;
 
@@ -41,13 +40,13 @@ use crate::block_file::BlockIo;
 use crate::chunk::OpenBlocks;
 use crate::pack::OpenPacks;
 use crate::settings::{OpenDatabase, StoreSettings, VolumeSettings};
-use crate::{DiskThreads, StoreError, tables};
+use crate::sync::{Epoch, SharedSync};
+use crate::{DiskThreads, destroy, tables};
 
 /// Checks in a row that must fail before a disk is given up (`hdds.datanode.disk.check.*`: a window
 /// of three with one failure tolerated).
 const FAILED_CHECKS_MAX: u32 = 2;
-/// Bytes written by a check.
-const CHECK_BYTES: usize = 100;
+
 /// Copies that arrive or are sent; whatever a crash leaves there is of no use.
 const COPIES: &str = "tmp/container-copy";
 /// Containers per directory, as a power of two.
@@ -114,6 +113,7 @@ pub struct IoStats {
 
 /// An open disk.
 pub struct Volume {
+    pub(crate) host: Host,
     root: PathBuf,
     storage_type: StorageType,
     /// `DS-<uuid>`.
@@ -123,6 +123,10 @@ pub struct Volume {
     /// What may be written: `HDDSLayoutFeature`.
     layout: AtomicU32,
     database: Database,
+    database_without_waiting: Database,
+    /// Open from the start, so that a sync through it reports every write-back error of the file system.
+    file_system: Mutex<Option<File>>,
+    pub(crate) file_system_sync: SharedSync,
     /// Held while a batch of edits is put together and written: see `block`.
     pub(crate) commit: Mutex<()>,
     /// Accounting.
@@ -140,6 +144,7 @@ pub struct Volume {
     /// Its loss was told.
     settled: AtomicBool,
     failed_checks: AtomicU32,
+    check_requested: AtomicBool,
 }
 
 impl Volume {
@@ -155,25 +160,31 @@ impl Volume {
         open_database: &OpenDatabase,
         buffers: &Buffers,
     ) -> Result<Self, FormatError> {
-        let hdds = volume.root.join("hdds");
-        let is_new = !hdds.join("VERSION").exists();
-        let version = format::open_or_format(&hdds, cluster_id, datanode)?;
-        let cluster_dir = format::cluster_dir(&hdds, cluster_id, settings.layout)?;
+        let (host, hdds) = (&settings.host, volume.root.join("hdds"));
+        let is_new = !host.exists(&hdds.join("VERSION"));
+        let version = format::open_or_format(host, &hdds, cluster_id, datanode)?;
+        let cluster_dir = format::cluster_dir(host, &hdds, cluster_id, settings.layout)?;
         let io = |source| FormatError::Io { path: cluster_dir.clone(), source };
-        for dir in ["current", "tmp/deleted-containers", "tmp/disk-check", COPIES] {
-            fs::create_dir_all(cluster_dir.join(dir)).map_err(io)?;
+        // Also where they exist: a process may have been killed before it synced them.
+        for dir in [&volume.root, &hdds, &cluster_dir] {
+            host.create_dir_durably(dir).map_err(io)?;
         }
-        clear(&cluster_dir.join("tmp/deleted-containers"));
-        clear(&cluster_dir.join(COPIES));
+        for dir in ["tmp/deleted-containers", "tmp/disk-check", COPIES] {
+            host.create_dir_all(&cluster_dir.join(dir)).map_err(io)?;
+        }
+        host.create_dir_durably(&cluster_dir.join("current")).map_err(io)?;
+        let file_system = host.open(&cluster_dir, OpenMode::Read).map_err(io)?;
         let disk = home::Disk {
+            host,
             root: &volume.root,
             cluster_dir: &cluster_dir,
             storage_id: &version.storage_id,
             is_new,
         };
         let path = home::find(&disk, &settings.database_dirs, cluster_id, datanode)?;
-        let health = Health::new(&volume.root, settings.fault_patience);
-        let database = if settings.layout < LAYOUT_SHARED_DATABASE && !database::exists(&path) {
+        let health = Health::new(host, &volume.root, settings.fault_patience);
+        let database = if settings.layout < LAYOUT_SHARED_DATABASE && !database::exists(host, &path)
+        {
             Database::absent(path, &tables::ALL, open_database, health.clone())
         } else {
             open_at(path, open_database, health.clone())?
@@ -190,23 +201,30 @@ impl Volume {
             storage_type: volume.storage_type,
             storage_id: version.storage_id,
             cluster_dir,
+            host: host.clone(),
+            database_without_waiting: database.without_waiting(),
             database,
+            file_system: Mutex::new(Some(file_system)),
+            file_system_sync: SharedSync::default(),
+            check_requested: AtomicBool::new(false),
             commit: Mutex::new(()),
             space,
             threads: DiskThreads::new(
+                host.clone(),
                 settings.write_threads_per_volume,
                 settings.read_threads_per_volume,
             ),
             io: IoStats::default(),
             open_blocks: OpenBlocks::default(),
             open_packs: OpenPacks::default(),
-            block_io: BlockIo::new(settings.direct_bytes_min, buffers.clone()),
+            block_io: BlockIo::new(host.clone(), settings.direct_bytes_min, buffers.clone()),
             trouble: Trouble::new(health.clone(), "files"),
             health,
             settled: AtomicBool::new(false),
             layout: AtomicU32::new(settings.layout),
             failed_checks: AtomicU32::new(0),
         };
+        destroy::leftovers(&opened);
         opened.space.set_used(opened.saved_used().unwrap_or(0));
         Ok(opened)
     }
@@ -243,6 +261,10 @@ impl Volume {
         &self.database
     }
 
+    pub(crate) fn database_without_waiting(&self) -> &dyn Store {
+        &self.database_without_waiting
+    }
+
     /// `HDDSLayoutFeature` up to which this disk may be written.
     pub fn layout(&self) -> u32 {
         self.layout.load(Ordering::Acquire)
@@ -258,7 +280,7 @@ impl Volume {
         if before >= layout {
             return Ok(());
         }
-        format::cluster_dir(&self.root.join("hdds"), cluster_id, layout)?;
+        format::cluster_dir(&self.host, &self.root.join("hdds"), cluster_id, layout)?;
         if before < LAYOUT_SHARED_DATABASE && layout >= LAYOUT_SHARED_DATABASE {
             self.database
                 .create()
@@ -284,9 +306,14 @@ impl Volume {
         self.cluster_dir.join(COPIES)
     }
 
-    /// Where a container goes before it is removed.
-    pub fn deleted_dir(&self, id: ContainerId) -> PathBuf {
-        self.cluster_dir.join(format!("tmp/deleted-containers/{id}"))
+    /// Where containers go before they are removed.
+    pub fn trash_dir(&self) -> PathBuf {
+        self.cluster_dir.join("tmp/deleted-containers")
+    }
+
+    /// Nothing below it outlives the process.
+    pub(crate) fn scratch_dir(&self) -> PathBuf {
+        self.cluster_dir.join("tmp")
     }
 
     /// Whether the disk was given up.
@@ -312,6 +339,7 @@ impl Volume {
     /// Lets go of what is open on a disk that was given up.
     pub(crate) fn close(&self) {
         self.database.close();
+        *self.file_system.lock() = None;
     }
 
     /// Takes a step on files of this disk, one that may be repeated. While the disk as a whole refuses, or
@@ -367,7 +395,16 @@ impl Volume {
 
     /// The figures of now; a disk that does not answer has none.
     pub fn usage(&self) -> Option<Usage> {
-        self.space.usage(&self.root).ok()
+        self.space.usage(&self.host, &self.root).ok()
+    }
+
+    /// Has the volume checked in the background.
+    pub(crate) fn request_check(&self) {
+        self.check_requested.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn take_check_request(&self) -> bool {
+        self.check_requested.swap(false, Ordering::AcqRel)
     }
 
     /// After an error on a file: waits while the disk as a whole refuses. Returns whether it is still in use.
@@ -411,16 +448,13 @@ impl Volume {
     }
 
     fn probe(&self) -> io::Result<()> {
-        let name = format!("disk-check-{}", uuid::Uuid::new_v4());
-        let path = self.checks_dir().join(name);
-        let written: [u8; CHECK_BYTES] = rand::random();
-        let mut file = OpenOptions::new().write(true).create_new(true).open(&path)?;
-        file.write_all(&written)?;
-        file.sync_all()?;
-        let mut read = Vec::with_capacity(CHECK_BYTES);
-        fs::File::open(&path)?.read_to_end(&mut read)?;
-        fs::remove_file(&path)?;
-        if read == written {
+        let path = self.checks_dir().join(format!("disk-check-{:016x}", self.host.random()));
+        let written = self.host.random_bytes();
+        let file = self.host.open(&path, OpenMode::Truncate)?;
+        let read = file.write_all_at(&written, 0).and_then(|()| file.sync_all());
+        let read = read.and_then(|()| self.host.read(&path));
+        destroy::scratch(self, &path)?;
+        if read? == written {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::InvalidData, "the disk returns other bytes than written"))
@@ -451,7 +485,7 @@ impl Volume {
 
     /// Walks the disk and takes the sum as used; slow.
     pub fn measure_used(&self) {
-        let bytes = tree_bytes(&self.root.join("hdds"));
+        let bytes = tree_bytes(&self.host, &self.root.join("hdds"));
         self.space.set_used(bytes);
         self.space.forget_measurement();
         self.save_used();
@@ -459,37 +493,41 @@ impl Volume {
 
     /// Writes `scmUsed`: bytes and the time in milliseconds since 1970.
     pub fn save_used(&self) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let text = format!("{} {now}", self.space.used());
-        if let Err(error) = durable::replace(&self.root.join("scmUsed"), text.as_bytes()) {
+        let text = format!("{} {}", self.space.used(), self.host.wall_millis());
+        let path = self.root.join("scmUsed");
+        if let Err(error) = self.host.replace(&path, &path.with_extension("tmp"), text.as_bytes()) {
             tracing::warn!(volume = %self.root.display(), %error, "cannot save the used space");
         }
     }
 
     /// `None` where the file was cut: its number would be a part of one.
     fn saved_used(&self) -> Option<u64> {
-        let text = fs::read_to_string(self.root.join("scmUsed")).ok()?;
+        let text = String::from_utf8(self.host.read(&self.root.join("scmUsed")).ok()?).ok()?;
         let (used, time) = text.trim().split_once(' ')?;
         time.trim().parse::<u64>().ok()?;
         used.parse().ok()
     }
 
-    /// Makes all edits so far durable.
-    pub(crate) fn flush(&self) -> Result<(), StoreError> {
-        let synced = self.persist(|| self.open_packs.sync());
-        synced.map_err(|error| {
-            let message = format!("cannot write {}", self.current_dir().display());
-            StoreError::io(message, &error)
-        })?;
-        self.database.flush().map_err(StoreError::from)
+    /// Makes all files durable that were written by `written`. Never retried: see `sync`.
+    pub(crate) fn sync_file_system(&self, written: Epoch) -> io::Result<()> {
+        if planted!(ChunksAreNotSynced) {
+            return Ok(());
+        }
+        self.file_system_sync.sync(written, || match &*self.file_system.lock() {
+            Some(file_system) => file_system.sync_file_system(),
+            None => Err(io::Error::other("the volume has failed")),
+        })
     }
 }
 
 fn open_at(path: PathBuf, open: &OpenDatabase, health: Health) -> Result<Database, FormatError> {
-    let home = path.parent().unwrap_or(&path).to_owned();
-    fs::create_dir_all(&home).map_err(|source| FormatError::Io { path: home.clone(), source })?;
-    Database::open(path, &tables::ALL, open, health)
-        .map_err(|source| FormatError::Database { path: home, source })
+    let (host, home) = (health.host().clone(), ozone_host::parent(&path).to_owned());
+    let io = |source| FormatError::Io { path: home.clone(), source };
+    host.create_dir_durably(&home).map_err(io)?;
+    let database = Database::open(path, &tables::ALL, open, health)
+        .map_err(|source| FormatError::Database { path: home.clone(), source })?;
+    host.sync_dir(&home).map_err(io)?;
+    Ok(database)
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -506,27 +544,16 @@ pub fn failed_report(volume: &VolumeSettings) -> StorageReportProto {
     }
 }
 
-/// Removes leftovers of deletions; what resists is left for the next start.
-fn clear(dir: &Path) {
-    let Ok(entries) = fs::read_dir(dir) else { return };
-    for entry in entries.flatten() {
-        if let Err(error) = fs::remove_dir_all(entry.path()) {
-            tracing::warn!(path = %entry.path().display(), %error, "cannot remove a leftover");
-        }
-    }
-}
-
 /// Bytes of all files below; what vanishes meanwhile does not count.
-fn tree_bytes(root: &Path) -> u64 {
+fn tree_bytes(host: &Host, root: &Path) -> u64 {
     let mut bytes = 0;
     let mut pending = vec![root.to_owned()];
     while let Some(dir) = pending.pop() {
-        let Ok(entries) = fs::read_dir(dir) else { continue };
-        for entry in entries.flatten() {
-            match entry.file_type() {
-                Ok(kind) if kind.is_dir() => pending.push(entry.path()),
-                Ok(kind) if kind.is_file() => bytes += entry.metadata().map_or(0, |m| m.len()),
-                _ => {}
+        for entry in host.entries(&dir) {
+            match entry.kind {
+                Kind::Directory => pending.push(entry.path),
+                Kind::File => bytes += host.metadata(&entry.path).map_or(0, |file| file.len),
+                Kind::Other => {}
             }
         }
     }

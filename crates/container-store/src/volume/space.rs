@@ -6,26 +6,16 @@
 //!                                |<─ committed ─>|          promised to open containers
 //! ```
 
-use std::ffi::CString;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use ozone_host::{Capacity, Host};
 use parking_lot::Mutex;
 
 /// How long a measurement of the file system is used before the next.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-
-/// What the file system says, in bytes.
-#[derive(Clone, Copy, Default, Debug)]
-pub struct FileSystem {
-    /// Size.
-    pub capacity: u64,
-    /// Free for us.
-    pub available: u64,
-}
 
 /// One moment's figures, in bytes. The names are those of `StorageReportProto`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,7 +70,7 @@ pub struct SpaceLimits {
 /// The accounting of one disk.
 pub struct Space {
     limits: SpaceLimits,
-    measured: Mutex<(Option<Instant>, FileSystem)>,
+    measured: Mutex<(Option<Instant>, Capacity)>,
     used: AtomicU64,
     committed: AtomicI64,
 }
@@ -88,7 +78,7 @@ pub struct Space {
 impl Space {
     /// Nothing used, nothing promised.
     pub fn new(limits: SpaceLimits) -> Self {
-        let measured = Mutex::new((None, FileSystem::default()));
+        let measured = Mutex::new((None, Capacity::default()));
         Self { limits, measured, used: AtomicU64::new(0), committed: AtomicI64::new(0) }
     }
 
@@ -96,14 +86,14 @@ impl Space {
     ///
     /// # Errors
     /// The file system does not answer.
-    pub fn usage(&self, root: &Path) -> io::Result<Usage> {
+    pub fn usage(&self, host: &Host, root: &Path) -> io::Result<Usage> {
         let fs = {
             let mut measured = self.measured.lock();
             match *measured {
-                (Some(at), fs) if at.elapsed() < MEASURE_EVERY => fs,
+                (Some(at), fs) if host.now().duration_since(at) < MEASURE_EVERY => fs,
                 _ => {
-                    let fs = file_system(root)?;
-                    *measured = (Some(Instant::now()), fs);
+                    let fs = host.capacity(root)?;
+                    *measured = (Some(host.now()), fs);
                     fs
                 }
             }
@@ -111,7 +101,7 @@ impl Space {
         Ok(self.derive(fs))
     }
 
-    fn derive(&self, fs: FileSystem) -> Usage {
+    fn derive(&self, fs: Capacity) -> Usage {
         let part = |fraction: f64| (fs.capacity as f64 * fraction) as u64;
         let reserved = match self.limits.reserved_bytes {
             Some(bytes) => bytes.min(fs.capacity),
@@ -167,26 +157,6 @@ impl Space {
     }
 }
 
-/// Asks the file system that holds `path`.
-///
-/// # Errors
-/// `statvfs` fails.
-pub fn file_system(path: &Path) -> io::Result<FileSystem> {
-    let name = CString::new(path.as_os_str().as_bytes())
-        .map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-    // SAFETY: an all-zero `statvfs` is a valid value of that plain C struct.
-    let mut stat: libc::statvfs = unsafe { std::mem::zeroed() };
-    // SAFETY: `name` is a C string and `stat` a `statvfs`, both alive during the call.
-    if unsafe { libc::statvfs(name.as_ptr(), &raw mut stat) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let unit = stat.f_frsize;
-    Ok(FileSystem {
-        capacity: unit.saturating_mul(stat.f_blocks),
-        available: unit.saturating_mul(stat.f_bavail),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,10 +168,10 @@ mod tests {
         let limits = SpaceLimits { reserved_bytes: Some(20 * GB), ..SpaceLimits::default() };
         let space = Space::new(limits);
         space.set_used(10 * GB);
-        let usage = space.derive(FileSystem { capacity: 100 * GB, available: 85 * GB });
+        let usage = space.derive(Capacity { capacity: 100 * GB, available: 85 * GB });
         // Others hold 5 of their 20.
         assert_eq!(usage.available, 70 * GB);
-        let usage = space.derive(FileSystem { capacity: 100 * GB, available: 60 * GB });
+        let usage = space.derive(Capacity { capacity: 100 * GB, available: 60 * GB });
         assert_eq!(usage.available, 60 * GB);
         assert_eq!(usage.capacity, 80 * GB);
     }
@@ -215,18 +185,18 @@ mod tests {
         };
         let space = Space::new(limits);
         space.add_committed(50 * GB as i64);
-        let usage = space.derive(FileSystem { capacity: 100 * GB, available: 60 * GB });
+        let usage = space.derive(Capacity { capacity: 100 * GB, available: 60 * GB });
         assert_eq!(usage.usable(), 8 * GB);
         assert!(!usage.is_full());
-        let usage = space.derive(FileSystem { capacity: 100 * GB, available: GB });
+        let usage = space.derive(Capacity { capacity: 100 * GB, available: GB });
         assert!(usage.is_full());
         assert_eq!(usage.usable(), 0);
     }
 
     #[test]
     fn the_file_system_answers() {
-        let fs = file_system(Path::new("/")).unwrap();
+        let fs = Host::default().capacity(Path::new("/")).unwrap();
         assert!(fs.capacity >= fs.available && fs.capacity > 0);
-        assert!(file_system(Path::new("/does/not/exist")).is_err());
+        assert!(Host::default().capacity(Path::new("/does/not/exist")).is_err());
     }
 }

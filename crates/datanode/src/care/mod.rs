@@ -9,8 +9,8 @@ use std::time::Duration;
 use ozone_config::{ConfigError, Configuration, Unit};
 use ozone_metrics::{Counter, Records};
 
-pub use reconcile::reconcile;
-pub use scan::start;
+pub use reconcile::{Peer, reconcile, start_reconciliation};
+pub use scan::{scan, start};
 
 /// What operators set; see `hdds.container.scrub.*`.
 #[derive(Clone, Debug)]

@@ -1,169 +1,238 @@
-//! Compares a container with its replicas, and takes over what it lacks (`reconcileContainer`).
+//! Reconciliation: a replica fetches what it lacks from its peers (`reconcileContainer`).
 //!
 //! ```text
-//!  the trees of checksums, own and the peer's ─► blocks and chunks that differ ─► GetBlock, ReadChunk ─► written here
-//!  all peers done ─► the container is read whole ─► its new tree, reported
+//!  the peer's BCSID ─► both checksum trees ─► blocks and chunks that differ ─► GetBlock, ReadChunk ─► written here
+//!  all peers done ─► the replica is scanned ─► its new tree ─► its BCSID raised to that of the peers it lacks nothing of
 //! ```
+//! A BCSID promises every block up to it, so it rises last: an interrupted reconciliation leaves it where it was.
 
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use container_store::{Container, Lack, Missing};
+use container_store::{Container, ContainerStore, Lack, Missing};
 use hdds_client::command::BlockCommands;
-use hdds_client::{Datanodes, Node as Peer};
+use hdds_client::{Datanodes, Node as PeerAddress};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
 use hdds_proto::datanode::{
-    ChunkInfo, ContainerChecksumInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
-    ContainerMerkleTree, GetContainerChecksumInfoRequestProto, Result as Code, Type,
+    ChunkInfo, ContainerChecksumInfo, ContainerCommandRequestProto as Request,
+    ContainerCommandResponseProto as Response, ContainerMerkleTree,
+    GetContainerChecksumInfoRequestProto, Result as Code, Type,
 };
 use hdds_proto::hdds::ReconcileContainerCommandProto;
 use hdds_types::{BlockId, ContainerId, LocalId};
 use prost::Message;
+use tokio::runtime::Handle;
 
 use super::scan::scan;
 use crate::node::{Node, Services};
 
-/// Carries it out beside all other orders.
-pub fn reconcile(
+/// Another datanode with a replica.
+pub trait Peer {
+    /// Its address, for the log.
+    fn name(&self) -> String;
+
+    /// Builds the commands for a block there.
+    fn commands(&self, block: BlockId) -> BlockCommands;
+
+    /// Sends a command and blocks until the response.
+    ///
+    /// # Errors
+    /// No response came.
+    fn exchange(&self, request: Request) -> anyhow::Result<Response>;
+}
+
+/// A peer over the network.
+struct Remote<'a> {
+    node: &'a Node,
+    datanodes: &'a Datanodes,
+    address: PeerAddress,
+}
+
+impl Peer for Remote<'_> {
+    fn name(&self) -> String {
+        self.datanodes.address(&self.address)
+    }
+
+    fn commands(&self, block: BlockId) -> BlockCommands {
+        let token = self.node.security.as_ref().and_then(|security| security.own_token(block));
+        BlockCommands { block, replica_index: 0, node: self.address.uuid.clone(), token }
+    }
+
+    fn exchange(&self, request: Request) -> anyhow::Result<Response> {
+        let exchange = self.datanodes.exchange(&self.address, request);
+        let response = Handle::current().block_on(self.node.stop.run_until_cancelled(exchange));
+        Ok(response.context("the datanode is stopping")??)
+    }
+}
+
+/// Runs the command beside all others.
+pub fn start_reconciliation(
     node: &Arc<Node>,
     services: &Arc<Services>,
     command: ReconcileContainerCommandProto,
 ) {
     let (node, services) = (node.clone(), services.clone());
-    node.tasks.clone().spawn(async move {
+    node.tasks.clone().spawn_blocking(move || {
         let id = ContainerId(command.container_id.cast_unsigned());
-        let work = with_all(&node, &services, id, &command);
-        match node.stop.clone().run_until_cancelled(work).await {
-            Some(Ok(())) => node.care.reconciled.inc(),
-            Some(Err(error)) => {
-                tracing::warn!(container = %id, error = format!("{error:#}"), "not reconciled");
+        let run = || -> anyhow::Result<()> {
+            let container = services.store.require(id)?;
+            let datanodes = &Datanodes::dialled_by(node.settings.peers.clone(), node.dialer()?);
+            let peers = command.peers.iter().filter_map(PeerAddress::from_wire);
+            let peers = peers.map(|address| Remote { node: &node, datanodes, address });
+            let rate = node.settings.care.asked_bytes_per_second;
+            reconcile(&services.store, &container, peers, || {
+                scan(&node, &services, &container, rate)
+            })
+        };
+        match run() {
+            Ok(()) => node.care.reconciled.inc(),
+            Err(error) => {
+                tracing::warn!(container = %id, "failed to reconcile container: {error:#}")
             }
-            None => {}
         }
     });
 }
 
-async fn with_all(
-    node: &Arc<Node>,
-    services: &Arc<Services>,
-    id: ContainerId,
-    command: &ReconcileContainerCommandProto,
+/// Fetches what each peer has and `container` lacks. `scan` scans the replica, and returns whether it got to the end. Blocks.
+///
+/// # Errors
+/// I/O failed here. The failure of a peer is only logged.
+pub fn reconcile(
+    store: &ContainerStore,
+    container: &Arc<Container>,
+    peers: impl Iterator<Item = impl Peer>,
+    scan: impl FnOnce() -> bool,
 ) -> anyhow::Result<()> {
-    let container = services.store.require(id)?;
-    let datanodes = Datanodes::dialled_by(node.settings.peers.clone(), node.dialer()?);
-    for details in &command.peers {
-        let Some(peer) = Peer::from_wire(details) else { continue };
-        let both =
-            Both { node, services, container: &container, datanodes: &datanodes, peer: &peer };
-        if let Err(error) = both.take_over().await {
-            let peer = datanodes.address(&peer);
-            tracing::warn!(container = %id, peer, error = format!("{error:#}"), "a replica could not be compared");
+    // Fails for a replica that takes writes.
+    store.tree(container)?;
+    let mut reached = None;
+    for peer in peers {
+        match (Repair { store, container, peer: &peer }).run() {
+            Ok(bcsid) => reached = reached.max(Some(bcsid)),
+            Err(error) => {
+                let (container, peer) = (container.id(), peer.name());
+                tracing::warn!(%container, peer, "failed to reconcile with a peer: {error:#}");
+            }
         }
     }
-    let (node, services) = (node.clone(), services.clone());
-    let rate = node.settings.care.asked_bytes_per_second;
-    tokio::task::spawn_blocking(move || scan(&node, &services, &container, rate)).await?;
+    // The tree first: whoever reconciles with this replica takes its BCSID to vouch for the tree.
+    if scan()
+        && let Some(bcsid) = reached
+    {
+        store.finish_repair(container, bcsid)?;
+    }
     Ok(())
 }
 
-/// A container here and there.
-struct Both<'a> {
-    node: &'a Node,
-    services: &'a Arc<Services>,
+/// The repair of a replica from one peer.
+struct Repair<'a> {
+    store: &'a ContainerStore,
     container: &'a Arc<Container>,
-    datanodes: &'a Datanodes,
-    peer: &'a Peer,
+    peer: &'a dyn Peer,
 }
 
-impl Both<'_> {
-    /// Fetches what the peer has and this datanode lacks.
-    async fn take_over(&self) -> anyhow::Result<()> {
-        let theirs = self.their_tree().await?;
-        let (store, own) = (self.services.store.clone(), self.container.clone());
-        let own = tokio::task::spawn_blocking(move || store.tree(&own)).await??;
-        let (mut removed, mut mended) = (Vec::new(), 0);
+impl Repair<'_> {
+    /// Returns the BCSID up to which nothing is missing any more.
+    fn run(&self) -> anyhow::Result<u64> {
+        let bcsid = self.peer_bcsid()?;
+        let (theirs, own) = (self.peer_tree()?, self.store.tree(self.container)?);
+        let (mut removed, mut chunks) = (Vec::new(), 0);
         for Lack { local_id, missing } in Lack::between(&own, &theirs) {
             match missing {
                 Missing::Removal(sum) => removed.push((local_id, sum)),
-                Missing::Block => mended += self.mend(local_id, None).await?,
-                Missing::Chunks(offsets) => mended += self.mend(local_id, Some(&offsets)).await?,
+                Missing::Block => chunks += self.fetch(local_id, None)?,
+                Missing::Chunks(offsets) => chunks += self.fetch(local_id, Some(&offsets))?,
             }
         }
         if !removed.is_empty() {
-            let (store, own) = (self.services.store.clone(), self.container.clone());
-            tokio::task::spawn_blocking(move || store.note_removed_elsewhere(&own, &removed))
-                .await??;
+            self.store.note_removed_elsewhere(self.container, &removed)?;
         }
-        if mended > 0 {
-            let peer = self.datanodes.address(self.peer);
-            tracing::info!(container = %self.container.id(), peer, chunks = mended, "taken over from a replica");
+        if chunks > 0 {
+            let (container, peer) = (self.container.id(), self.peer.name());
+            tracing::info!(%container, peer, chunks, "repaired chunks from a peer");
         }
-        Ok(())
+        // Chunks that are corrupt there were not fetched.
+        let chunks = theirs.block_merkle_tree.iter().flat_map(|block| &block.chunk_merkle_tree);
+        let is_intact = chunks.into_iter().all(|chunk| chunk.checksum_matches());
+        Ok(if is_intact { bcsid } else { 0 })
     }
 
-    async fn their_tree(&self) -> anyhow::Result<ContainerMerkleTree> {
-        let id = self.container.id().0.cast_signed();
-        let ask = GetContainerChecksumInfoRequestProto { container_id: Some(id) };
-        let request = ContainerCommandRequestProto {
-            cmd_type: Type::GetContainerChecksumInfo.into(),
-            container_id: id,
-            datanode_uuid: self.peer.uuid.clone(),
-            get_container_checksum_info: Some(Box::new(ask)),
-            // Any token will do for this one.
-            encoded_token: self.node.security.as_ref().and_then(|security| {
-                let container = self.container.id();
-                security.own_token(BlockId { container, local: LocalId(0), bcsid: 0 })
-            }),
-            ..ContainerCommandRequestProto::default()
+    fn commands(&self, local_id: i64, bcsid: u64) -> BlockCommands {
+        let local = LocalId(local_id.cast_unsigned());
+        self.peer.commands(BlockId { container: self.container.id(), local, bcsid })
+    }
+
+    /// The peer's BCSID; 0 if it is below the own. No command returns it, but `GetBlock` rejects any higher one: a binary search.
+    fn peer_bcsid(&self) -> anyhow::Result<u64> {
+        let has_reached = |bcsid| {
+            let response = self.peer.exchange(self.commands(0, bcsid).get_block())?;
+            match response.result() {
+                Code::UnknownBcsid => Ok(false),
+                Code::NoSuchBlock | Code::BcsidMismatch => Ok(true),
+                _ => successful(response).map(|_| true),
+            }
         };
-        let answer = self.exchange(request).await?.get_container_checksum_info;
-        let file = answer.and_then(|answer| answer.container_checksum_info).unwrap_or_default();
+        let (own, mut step) = (self.container.committed_bcsid(), 1_u64);
+        let mut reached = own;
+        while has_reached(reached.saturating_add(step))? {
+            anyhow::ensure!(step < 1 << 62, "it accepts any BCSID");
+            (reached, step) = (reached + step, step * 2);
+        }
+        while step > 1 {
+            step /= 2;
+            reached += if has_reached(reached + step)? { step } else { 0 };
+        }
+        Ok(if reached > own { reached } else { 0 })
+    }
+
+    fn peer_tree(&self) -> anyhow::Result<ContainerMerkleTree> {
+        let container_id = Some(self.container.id().0.cast_signed());
+        let request = Request {
+            cmd_type: Type::GetContainerChecksumInfo.into(),
+            get_container_checksum_info: Some(Box::new(GetContainerChecksumInfoRequestProto {
+                container_id,
+            })),
+            get_block: None,
+            // The token of any block will do.
+            ..self.commands(0, 0).get_block()
+        };
+        let response = self.exchange(request)?.get_container_checksum_info;
+        let file = response.and_then(|it| it.container_checksum_info).unwrap_or_default();
         let tree = ContainerChecksumInfo::decode(file)?.container_merkle_tree;
         tree.context("it has computed no checksums yet")
     }
 
-    /// Chunks of a block at these offsets, or all. Returns how many came.
-    async fn mend(&self, local_id: i64, offsets: Option<&[i64]>) -> anyhow::Result<usize> {
-        let block = BlockId {
-            container: self.container.id(),
-            local: LocalId(local_id.cast_unsigned()),
-            bcsid: 0,
-        };
-        let security = self.node.security.as_ref();
-        let token = security.and_then(|security| security.own_token(block));
-        let commands =
-            BlockCommands { block, replica_index: 0, node: self.peer.uuid.clone(), token };
-        let answer = self.exchange(commands.get_block()).await?.get_block;
-        let block = answer.context("an answer without a block")?.block_data;
+    /// Fetches the chunks of a block at these offsets, or all. Returns their number.
+    fn fetch(&self, local_id: i64, offsets: Option<&[i64]>) -> anyhow::Result<usize> {
+        let commands = self.commands(local_id, 0);
+        let response = self.exchange(commands.get_block())?.get_block;
+        let block = response.context("a response without a block")?.block_data;
         let is_wanted = |info: &&ChunkInfo| {
             offsets.is_none_or(|offsets| offsets.contains(&info.offset.cast_signed()))
         };
         let mut count = 0;
         for info in block.chunks.iter().filter(is_wanted) {
-            let answer = self.exchange(commands.read_chunk(info.clone())).await?.read_chunk;
-            let answer = answer.context("an answer without a chunk")?;
-            let data = match answer.response_data {
+            let response = self.exchange(commands.read_chunk(info.clone()))?.read_chunk;
+            let data = match response.context("a response without a chunk")?.response_data {
                 Some(ResponseData::Data(data)) => data,
                 Some(ResponseData::DataBuffers(pieces)) => Bytes::from(pieces.buffers.concat()),
                 None => Bytes::new(),
             };
-            let (store, own) = (self.services.store.clone(), self.container.clone());
-            let (block, chunk) = (block.clone(), [(info.clone(), data)]);
-            tokio::task::spawn_blocking(move || store.mend_block(&own, &block, &chunk)).await??;
+            self.store.mend_block(self.container, &block, &[(info.clone(), data)])?;
             count += 1;
         }
         Ok(count)
     }
 
-    async fn exchange(
-        &self,
-        request: ContainerCommandRequestProto,
-    ) -> anyhow::Result<ContainerCommandResponseProto> {
-        let answer = self.datanodes.exchange(self.peer, request).await?;
-        if answer.result() != Code::Success {
-            bail!("{}: {}", answer.result().as_str_name(), answer.message.unwrap_or_default());
-        }
-        Ok(answer)
+    fn exchange(&self, request: Request) -> anyhow::Result<Response> {
+        successful(self.peer.exchange(request)?)
     }
+}
+
+fn successful(response: Response) -> anyhow::Result<Response> {
+    if response.result() != Code::Success {
+        bail!("{}: {}", response.result().as_str_name(), response.message.unwrap_or_default());
+    }
+    Ok(response)
 }

@@ -92,8 +92,8 @@ fn scan_due(node: &Node, services: &Services, volume: &Arc<Volume>) {
     }
 }
 
-/// Reads a container at this rate.
-pub(super) fn scan(node: &Node, services: &Services, container: &Arc<Container>, rate: u64) {
+/// Reads a container at so many bytes a second; 0 is without limit. Returns whether it got to the end.
+pub fn scan(node: &Node, services: &Services, container: &Arc<Container>, rate: u64) -> bool {
     let pace = Pace::new(rate);
     let goes_on = || !node.stop.is_cancelled();
     let scanned = services.store.scan_data(container, &|bytes| pace.wait(bytes, goes_on));
@@ -104,6 +104,7 @@ pub(super) fn scan(node: &Node, services: &Services, container: &Arc<Container>,
         damaged.inc();
     }
     tell(container, &scanned);
+    matches!(scanned, Ok(Scanned::Sound | Scanned::Damaged(_)))
 }
 
 fn tell(container: &Container, scanned: &Result<Scanned, StoreError>) {

@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use rustc_hash::FxHashSet;
 
-use super::transfer::{Pace, pull, push};
+use super::transfer::{Pace, SuspectSource, pull, push};
 use super::{CopySettings, transfer};
+use crate::care;
 use crate::node::{Node, Services};
 
 /// One copy.
@@ -166,7 +167,7 @@ impl Copies {
         }
     }
 
-    async fn carry_out(&self, node: &Node, services: &Services, order: &CopyOrder) {
+    async fn carry_out(&self, node: &Arc<Node>, services: &Arc<Services>, order: &CopyOrder) {
         let id = ContainerId(order.command.container_id.cast_unsigned());
         if !node.leadership.counts(order.term) || !node.is_in_time(id, order.deadline) {
             self.metrics.late.inc();
@@ -187,7 +188,16 @@ impl Copies {
             Ok(None) => self.metrics.skipped.inc(),
             Err(error) => {
                 self.metrics.failed.inc();
-                tracing::warn!(container = %id, "container not copied: {error:#}");
+                tracing::warn!(container = %id, "failed to replicate container: {error:#}");
+                // SCM must not choose this source again. The export has just read it at full speed, too.
+                if let Some(container) =
+                    services.store.get(id).filter(|_| error.is::<SuspectSource>())
+                {
+                    let (node, services) = (node.clone(), services.clone());
+                    let scan = move || care::scan(&node, &services, &container, 0);
+                    // A panic there is logged by the runtime.
+                    let _ = tokio::task::spawn_blocking(scan).await;
+                }
             }
         }
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use container_store::ContainerStore;
+use container_store::{ContainerStore, is_corruption};
 use futures_util::{Stream, StreamExt, stream};
 use hdds_proto::datanode::intra_datanode_protocol_service_server::{
     IntraDatanodeProtocolService, IntraDatanodeProtocolServiceServer,
@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::transfer::{Pace, pack, take_in};
 use super::{Compression, Copies, MESSAGE_BYTES_MAX};
@@ -139,8 +139,9 @@ impl IntraDatanodeProtocolService for Service {
         match take_in(&self.store, id, room, compression, pieces).await {
             Ok(()) => Ok(Response::new(SendContainerResponse {})),
             Err(error) => {
-                tracing::warn!(container = %id, %error, "a copy was not taken in");
-                Err(Status::unknown(error.message))
+                tracing::warn!(container = %id, %error, "failed to import a replica");
+                let code = if is_corruption(&error) { Code::DataLoss } else { Code::Unknown };
+                Err(Status::new(code, error.message))
             }
         }
     }

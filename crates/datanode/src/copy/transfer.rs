@@ -137,7 +137,7 @@ pub(super) async fn push(
     let send = async {
         let mut offset = 0;
         while let Some(piece) = pieces.recv().await {
-            let data = piece.context("it cannot be packed")?;
+            let data = piece.context(SuspectSource)?;
             let length = data.len() as u64;
             pace.take(data.len()).await;
             let message = SendContainerRequest {
@@ -173,8 +173,16 @@ pub(super) async fn push(
     }
 }
 
+/// The cause of a failed transfer lies with the replica that was sent.
+#[derive(Debug, thiserror::Error)]
+#[error("the source replica is corrupt or unreadable")]
+pub(super) struct SuspectSource;
+
 /// Java says only that it failed.
 fn refused(status: tonic::Status) -> anyhow::Error {
+    if status.code() == tonic::Code::DataLoss {
+        return anyhow::anyhow!(status.message().to_owned()).context(SuspectSource);
+    }
     match status.message() {
         "" => anyhow::anyhow!("the other datanode refuses ({}); its log says why", status.code()),
         message => anyhow::anyhow!("the other datanode refuses: {message}"),

@@ -2,7 +2,7 @@
 //! never was, or the block file may be damaged.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use container_store::chunk::ChunkWrite;
 use container_store::{Code, Container, ReplicaState, StoreError};
@@ -48,7 +48,7 @@ impl Dispatcher {
 
     fn may_examine(&self) -> bool {
         let mut last = self.examined.lock();
-        let now = Instant::now();
+        let now = self.store.host().now();
         let may = last.is_none_or(|last| now.duration_since(last) >= GAP_MIN);
         if may {
             *last = Some(now);

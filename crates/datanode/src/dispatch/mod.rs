@@ -12,6 +12,7 @@ mod audit;
 mod examine;
 mod inventory;
 pub mod read;
+pub mod replicas;
 pub mod reply;
 pub mod stream;
 mod tombstones;
@@ -64,7 +65,7 @@ impl Dispatcher {
     pub fn new(store: Arc<ContainerStore>, outbox: Arc<Outbox>, close_threshold: f64) -> Self {
         let metrics = CommandMetrics::default();
         let (audit, security, examined) = (None, None, Mutex::default());
-        let tombstones = Tombstones::default();
+        let tombstones = Tombstones::new(store.host().clone());
         Self { store, metrics, tombstones, outbox, close_threshold, audit, security, examined }
     }
 
@@ -168,10 +169,7 @@ impl Dispatcher {
             }
             return result;
         }
-        if kind == Type::DeleteContainer {
-            self.tombstones.set(container)?;
-        }
-        let result = write::run(&self.store, container, kind, request, origin);
+        let result = write::run(self, container, kind, request, origin);
         self.metrics.done(kind, begun.elapsed(), metrics::bytes_of(request), result.is_err());
         if let Err(error) = &result {
             self.doubt(container, error);
@@ -307,13 +305,15 @@ impl Dispatcher {
         if leaves_container_sound(error.code) || !container.is_on_disk() {
             return;
         }
+        if error.code == Code::DiskOutOfSpace {
+            // It still has every block up to its BCSID.
+            return self.ask_for_close(container, Reason::ContainerFull);
+        }
         if container.volume().is_failed() {
             // All its containers are lost here, and SCM hears so.
             return;
         }
-        if let Err(error) = self.store.mark_unhealthy(container, &error.message) {
-            tracing::warn!(container = %container.id(), %error, "container not marked unhealthy");
-        }
+        self.store.report_corrupt(container, &error.message);
         self.ask_for_close(container, Reason::ContainerUnhealthy);
     }
 }

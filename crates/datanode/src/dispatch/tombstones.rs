@@ -3,23 +3,27 @@
 //! The first write makes a container. So the log, applied again after a start, or a late writer would make a deleted one anew, with a
 //! part of its blocks and the BCSID of the whole. The files go with the pipeline's directory.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use container_store::{Code, Container, StoreError};
 use hdds_types::ContainerId;
-use ozone_daemon::exchange::sync_directory;
+use ozone_host::Host;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
 /// Those of all pipelines of a datanode.
-#[derive(Default)]
 pub struct Tombstones {
+    host: Host,
     directories: RwLock<FxHashMap<String, PathBuf>>,
 }
 
 impl Tombstones {
+    /// No pipelines yet.
+    pub fn new(host: Host) -> Self {
+        Self { host, directories: RwLock::default() }
+    }
+
     /// A pipeline is here, and its state machine has this directory.
     pub fn add_pipeline(&self, pipeline: String, directory: &Path) {
         self.directories.write().insert(pipeline, directory.to_owned());
@@ -35,11 +39,11 @@ impl Tombstones {
     /// # Errors
     /// The disk refuses.
     pub fn set(&self, container: &Container) -> Result<(), StoreError> {
-        let Some(path) = self.path(&container.origin_pipeline(), container.id()) else {
+        let Some(path) = self.path(container.origin_pipeline(), container.id()) else {
             return Ok(());
         };
         let directory = path.parent().unwrap_or(&path);
-        match File::create(&path).and_then(|_| sync_directory(directory)) {
+        match self.host.write(&path, &[]).and_then(|()| self.host.sync_dir(directory)) {
             // The pipeline has just been removed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.map_err(|error| {
@@ -54,7 +58,7 @@ impl Tombstones {
     /// `CLOSED_CONTAINER_IO`, which is what the other replicas answer; the disk's.
     pub fn check(&self, pipeline: &str, id: ContainerId) -> Result<(), StoreError> {
         let Some(path) = self.path(pipeline, id) else { return Ok(()) };
-        match path.try_exists() {
+        match self.host.try_exists(&path) {
             Ok(false) => Ok(()),
             Ok(true) => Err(StoreError::new(
                 Code::ClosedContainerIo,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use container_store::{
-    ChunkWrite, Code, CommittedBlock, Container, ContainerStore, PutBlock, ReplicaState, StoreError,
+    ChunkWrite, Code, CommittedBlock, Container, ContainerStore, PutBlock, ReplicaDeletion,
+    ReplicaState, StoreError,
 };
 use hdds_proto::datanode::{
     ChunkInfo, CloseContainerResponseProto, ContainerCommandRequestProto as Request,
@@ -16,7 +17,7 @@ use hdds_proto::datanode::{
 
 use super::read;
 use super::reply::{self, Handled};
-use super::{need, unsupported};
+use super::{Dispatcher, need, unsupported};
 
 /// Where a command comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,13 +40,13 @@ impl Origin {
 
 /// Runs a write on the thread of the caller.
 pub fn run(
-    store: &ContainerStore,
+    dispatcher: &Dispatcher,
     container: &Arc<Container>,
     kind: Type,
     request: &Request,
     origin: Origin,
 ) -> Handled {
-    let mut response = reply::success(request);
+    let (store, mut response) = (&*dispatcher.store, reply::success(request));
     match kind {
         Type::CreateContainer => {
             store.ensure_on_disk(container)?;
@@ -74,7 +75,11 @@ pub fn run(
         }
         Type::DeleteContainer => {
             let delete = need(&request.delete_container, "DeleteContainer")?;
-            store.delete_container(container, delete.force_delete.unwrap_or(false))?;
+            let reason = match delete.force_delete.unwrap_or(false) {
+                true => ReplicaDeletion::Redundant { kept_bcsid: None },
+                false => ReplicaDeletion::Empty,
+            };
+            dispatcher.delete_replica(container, reason)?;
             response.delete_container = Some(Box::new(DeleteContainerResponseProto {}));
         }
         Type::CloseContainer => {
@@ -132,10 +137,7 @@ fn put_small_file(
         info: small.chunk_info.clone(),
         data: small.data.clone(),
     };
-    // A replay must not touch the file: the block may have gone on since.
-    if put.index == 0 || put.index > container.bcsid() {
-        store.write_small(container, &write)?;
-    }
+    write_small(store, container, &write, origin)?;
     put.data.chunks = vec![small.chunk_info.clone()];
     put.data.size = None;
     store.put_block(container, put)
@@ -152,13 +154,23 @@ pub fn small_block(
     let mut write = write.ok_or_else(|| StoreError::malformed("Malformed WriteChunk request"))?;
     let put = write.block.take().ok_or_else(|| StoreError::malformed("no block to commit"))?;
     container.check_writable()?;
-    let chunk = to_chunk(&write, data)?;
-    if origin.index() > container.bcsid() {
-        store.write_small(container, &chunk)?;
-    } else {
-        store.restore_small(container, &chunk, origin.index())?;
-    }
+    write_small(store, container, &to_chunk(&write, data)?, origin)?;
     Ok(to_put(put, origin, true))
+}
+
+/// Writes a block that is whole in its command; a replay restores what it wrote before.
+fn write_small(
+    store: &ContainerStore,
+    container: &Container,
+    chunk: &ChunkWrite,
+    origin: Origin,
+) -> Result<(), StoreError> {
+    match origin {
+        Origin::Applied(index) if (1..=container.bcsid()).contains(&index) => {
+            store.restore_small(container, chunk, index)
+        }
+        _ => store.write_small(container, chunk),
+    }
 }
 
 /// The chunk of a WriteChunk.

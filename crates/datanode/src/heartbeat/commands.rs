@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use container_store::{Container, DeleteOutcome, ReplicaState};
+use container_store::{Container, StoreError};
 use hdds_proto::convert;
 use hdds_proto::datanode::{
     CloseContainerRequestProto, ContainerCommandRequestProto, Type as ContainerCommand,
 };
 use hdds_proto::hdds::{
-    CloseContainerCommandProto, ClosePipelineCommandProto, CommandQueueReportProto, CommandStatus,
-    ContainerBlocksDeletionAckProto, CreatePipelineCommandProto, DatanodeDetailsProto,
-    DeleteBlocksCommandProto, DeleteContainerCommandProto, DeletedBlocksTransaction,
-    ScmCommandProto, SetNodeOperationalStateCommandProto, close_pipeline_info, command_status,
-    container_blocks_deletion_ack_proto::DeleteBlockTransactionResult, scm_command_proto::Type,
+    CloseContainerCommandProto, ClosePipelineCommandProto, CommandQueueReportProto,
+    CreatePipelineCommandProto, DatanodeDetailsProto, DeleteBlocksCommandProto,
+    DeleteContainerCommandProto, ScmCommandProto, SetNodeOperationalStateCommandProto,
+    close_pipeline_info, scm_command_proto::Type,
 };
 use hdds_types::ContainerId;
 use multiraft::{ClientRequest, GroupId, MultiRaft, RaftError, Role};
@@ -26,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::care;
 use crate::copy::{Copies, CopyOrder};
+use crate::dispatch::replicas::{Closing, deletion_reason};
 use crate::layout;
 use crate::node::{Node, Services};
 use crate::pipeline::message;
@@ -125,7 +125,7 @@ impl Executor {
 
 /// Until when SCM counts on an order, in milliseconds since 1970; later it may have given another datanode
 /// the opposite one. Only orders about single replicas have such an end (`SCMCommand.hasExpired`).
-fn deadline(command: &ScmCommandProto) -> Option<i64> {
+pub fn deadline(command: &ScmCommandProto) -> Option<i64> {
     let of_replica = matches!(
         command.command_type(),
         Type::DeleteContainerCommand
@@ -182,7 +182,7 @@ async fn execute(node: &Arc<Node>, order: Order) {
         }
         Type::ReconcileContainerCommand => {
             if let Some(command) = command.reconcile_container_command_proto {
-                care::reconcile(node, &services, *command);
+                care::start_reconciliation(node, &services, *command);
             }
         }
         Type::DeleteBlocksCommand => {
@@ -294,7 +294,11 @@ async fn hand_over(
 }
 
 /// A member of a pipeline as Raft knows it (`RatisHelper.raftPeerBuilderFor`).
-fn peer(datanode: &DatanodeDetailsProto, priority: i32, by_name: bool) -> Option<RaftPeerProto> {
+pub fn peer(
+    datanode: &DatanodeDetailsProto,
+    priority: i32,
+    by_name: bool,
+) -> Option<RaftPeerProto> {
     let id = convert::datanode_id(datanode)?.to_string();
     let host = if by_name { &datanode.host_name } else { &datanode.ip_address };
     let port = |name: &str| datanode.ports.iter().find(|port| port.name == name).map(|p| p.value);
@@ -346,35 +350,29 @@ async fn close_container(
         tracing::info!(container = %id, "asked to close a container that is not here");
         return;
     };
+    if drain_stopped_log(services, &container).await {
+        return;
+    }
     let force = command.force.unwrap_or(false);
-    match container.state() {
-        ReplicaState::Open | ReplicaState::Closing => {}
-        ReplicaState::QuasiClosed if force => {
-            on_disk(services, &container, |services, container| {
-                services.store.close_container(container)
-            })
-            .await;
-            return;
-        }
-        _ => return,
-    }
-    on_disk(services, &container, |services, container| services.store.mark_closing(container))
-        .await;
     let group = convert::pipeline_id(&command.pipeline_id).map(|id| id.0);
-    match group.filter(|group| services.raft.info(*group).is_some()) {
-        Some(group) => {
-            let (node, services) = (node.clone(), services.clone());
-            // The leader's own order does the work; ours may be told so.
-            tokio::spawn(async move { submit_close(&node, &services, group, id).await });
-        }
-        None => {
-            on_disk(services, &container, move |services, container| match force {
-                true => services.store.close_container(container),
-                false => services.store.quasi_close(container),
-            })
-            .await;
-        }
+    let group = group.filter(|group| services.raft.info(*group).is_some());
+    let closing = on_disk(services, &container, move |services, container| {
+        services.dispatcher.close_replica(container, force, group.is_some())
+    });
+    if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
+        let (node, services) = (node.clone(), services.clone());
+        // The command that the leader got does the work.
+        tokio::spawn(async move { submit_close(&node, &services, group, id).await });
     }
+}
+
+/// Removes the pipeline of a replica if its log is here but does not run. Returns whether there was such a log: SCM has then
+/// decided without knowing what it holds.
+async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
+    let Ok(group) = container.origin_pipeline().parse() else { return false };
+    services.dispatcher.may_need_log(container)
+        && services.raft.info(group).is_none()
+        && !matches!(services.raft.remove_group(group).await, Err(RaftError::GroupMismatch(_)))
 }
 
 async fn submit_close(node: &Node, services: &Services, group: GroupId, id: ContainerId) {
@@ -400,18 +398,17 @@ async fn submit_close(node: &Node, services: &Services, group: GroupId, id: Cont
 }
 
 /// Runs a step on the container's own lane, behind its writes.
-async fn on_disk(
+async fn on_disk<T: Send + 'static>(
     services: &Arc<Services>,
     container: &Arc<Container>,
-    step: impl FnOnce(&Services, &Arc<Container>) -> Result<(), container_store::StoreError>
-    + Send
-    + 'static,
-) {
+    step: impl FnOnce(&Services, &Arc<Container>) -> Result<T, StoreError> + Send + 'static,
+) -> Option<T> {
     let (held, moved) = (services.clone(), container.clone());
     let done = container.volume().threads.write(container.id().0, move || step(&held, &moved));
-    if let Err(error) = done.wait().await {
-        tracing::warn!(container = %container.id(), %error, "state not changed");
-    }
+    let log = |error: &StoreError| {
+        tracing::warn!(container = %container.id(), %error, "failed to execute a command of SCM");
+    };
+    done.wait().await.inspect_err(log).ok()
 }
 
 async fn delete_container(
@@ -426,14 +423,16 @@ async fn delete_container(
         tracing::warn!(container = %id, "asked to delete another replica index; ignored");
         return;
     }
-    let (node, force) = (node.clone(), command.force);
+    if drain_stopped_log(services, &container).await {
+        return;
+    }
+    let (node, reason) = (node.clone(), deletion_reason(command));
     on_disk(services, &container, move |services, container| {
         // Its turn may have come late: the disk was held up, or the machine.
         if !node.is_in_time(id, deadline) || !node.leadership.counts(term) {
             return Ok(());
         }
-        services.dispatcher.tombstones.set(container)?;
-        services.store.delete_container(container, force)
+        services.dispatcher.delete_replica(container, reason)
     })
     .await;
 }
@@ -443,38 +442,12 @@ async fn delete_blocks(
     services: Arc<Services>,
     command: DeleteBlocksCommandProto,
 ) {
-    let cmd_id = command.cmd_id;
-    let noted = tokio::task::spawn_blocking(move || {
-        let note = |transaction: &DeletedBlocksTransaction| match services
-            .store
-            .accept_deletion(transaction)
-        {
-            Ok(DeleteOutcome::Accepted) => true,
-            Ok(DeleteOutcome::NoContainer) => false,
-            Err(error) => {
-                tracing::warn!(container = transaction.container_id, %error, "deletion not noted");
-                false
-            }
-        };
-        let result = |transaction: &DeletedBlocksTransaction| DeleteBlockTransactionResult {
-            tx_id: transaction.tx_id,
-            container_id: transaction.container_id,
-            success: note(transaction),
-        };
-        command.deleted_blocks_transactions.iter().map(result).collect::<Vec<_>>()
-    });
+    let accepted =
+        tokio::task::spawn_blocking(move || services.dispatcher.accept_deletions(&command));
     // A panic there is logged by the runtime; SCM repeats what is not acknowledged.
-    let Ok(results) = noted.await else { return };
-    node.outbox.command_done(&CommandStatus {
-        cmd_id,
-        status: command_status::Status::Executed.into(),
-        r#type: Type::DeleteBlocksCommand.into(),
-        msg: None,
-        block_deletion_ack: Some(ContainerBlocksDeletionAckProto {
-            results,
-            dn_id: node.identity.lock().id.to_string(),
-        }),
-    });
+    if let Ok(status) = accepted.await {
+        node.outbox.command_done(&status);
+    }
 }
 
 async fn set_state(node: &Arc<Node>, command: &SetNodeOperationalStateCommandProto) {

@@ -265,7 +265,7 @@ impl Endpoint {
 }
 
 /// The parts of a heartbeat that were waiting; empty ones are left out.
-fn to_request(mail: &Mail) -> ScmHeartbeatRequestProto {
+pub fn to_request(mail: &Mail) -> ScmHeartbeatRequestProto {
     let mut request = ScmHeartbeatRequestProto::default();
     if !mail.changes.is_empty() {
         let report = mail.changes.iter().cloned().collect();

@@ -69,7 +69,7 @@ pub fn layout(services: &Services) -> LayoutVersionProto {
 pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
     let metadata = node.settings.ratis_storage.iter().map(|path| {
         let work = services.raft.workload_of(path);
-        let fs = container_store::volume::file_system(path).ok();
+        let fs = services.store.host().capacity(path).ok();
         MetadataStorageReportProto {
             storage_location: path.display().to_string(),
             storage_type: Some(StorageTypeProto::Disk.into()),

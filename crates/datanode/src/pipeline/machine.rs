@@ -25,7 +25,7 @@ use multiraft::{
 use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::StateMachineLogEntryProto;
-use rustc_hash::FxHashSet;
+use rustc_hash::FxHashMap;
 
 use super::small::{Outline, is_small_block};
 use super::{io, message, not_open, refused, snapshot};
@@ -43,7 +43,7 @@ pub struct ContainerStateMachine {
     applied: Mutex<Option<TermIndex>>,
     sound: AtomicBool,
     /// Containers of which an entry could not be applied. The next start tries it again, if they have not gone past it.
-    behind: Mutex<FxHashSet<i64>>,
+    behind: Mutex<FxHashMap<i64, StoreError>>,
 }
 
 /// Replies of a batch: those that wait for the database write know where they belong.
@@ -90,6 +90,11 @@ impl ContainerStateMachine {
             sound: AtomicBool::new(true),
             behind: Mutex::default(),
         }
+    }
+
+    /// Why an entry of a container could not be applied; later entries are applied again from now on.
+    pub(super) fn take_failure(&self, container: i64) -> Option<StoreError> {
+        self.behind.lock().remove(&container)
     }
 
     /// On the leader: would this command be refused when it is applied?
@@ -175,7 +180,7 @@ impl ContainerStateMachine {
 
     fn check_not_behind(&self, request: &Request) -> Result<(), StoreError> {
         let id = request.container_id;
-        if self.sound.load(Ordering::Acquire) || !self.behind.lock().contains(&id) {
+        if self.sound.load(Ordering::Acquire) || !self.behind.lock().contains_key(&id) {
             return Ok(());
         }
         let message = format!("container {id} lacks an earlier entry of the log here");
@@ -255,14 +260,17 @@ impl ContainerStateMachine {
         }
     }
 
-    /// A refusal that every replica shares is an answer; any other leaves this replica in doubt.
+    /// A refusal that every replica shares is an answer; after any other, this replica lacks the entry.
     fn judge(&self, request: &Request, response: Response) -> Result<Bytes, StateMachineError> {
         let code = response.result();
         if is_shared(code) {
             return Ok(Bytes::from(response.encode_to_vec()));
         }
-        self.behind.lock().insert(request.container_id);
         let text = response.message.unwrap_or_default();
+        self.behind
+            .lock()
+            .entry(request.container_id)
+            .or_insert_with(|| StoreError::new(code, &text));
         self.fail(format!(
             "container {} command {}: {}: {text}",
             request.container_id,
@@ -274,7 +282,7 @@ impl ContainerStateMachine {
 
     fn fail(&self, message: String) {
         if self.sound.swap(false, Ordering::AcqRel) {
-            tracing::error!(pipeline = %self.group, message, "pipeline in doubt");
+            tracing::error!(pipeline = %self.group, message, "the state machine of the pipeline failed");
             let reason = Reason::StatemachineTransactionFailed;
             self.outbox.close_pipeline(PipelineId(self.group), reason, message);
         }
@@ -442,7 +450,7 @@ impl StateMachine for ContainerStateMachine {
 
     fn take_snapshot(&self) -> Result<Option<TermIndex>, StateMachineError> {
         if !self.sound.load(Ordering::Acquire) {
-            return Err(io(format!("pipeline {} is in doubt: no snapshot is taken", self.group)));
+            return Err(io(format!("pipeline {} has failed: no snapshot is taken", self.group)));
         }
         let Some(at) = *self.applied.lock() else { return Ok(None) };
         if *self.durable.lock() == Some(at) {
@@ -450,10 +458,15 @@ impl StateMachine for ContainerStateMachine {
         }
         let store = &self.dispatcher.store;
         // Entries are applied meanwhile: no container may be named further than what is flushed.
-        let map = store.bcsids_of(&self.group.to_string()).into_iter().collect();
-        store.flush().map_err(|error| refused(&error))?;
+        let pipeline = self.group.to_string();
+        let map = store.bcsids_of(&pipeline).into_iter().collect();
+        store.sync_pipeline(&pipeline).map_err(|error| {
+            // Only a replay of the log brings the data back.
+            self.fail(error.message.clone());
+            refused(&error)
+        })?;
         let map = Container2BcsidMapProto { container2_bcsid: map };
-        snapshot::write(&self.directory, at, &map).map_err(io)?;
+        snapshot::write(store.host(), &self.directory, at, &map).map_err(io)?;
         *self.durable.lock() = Some(at);
         Ok(Some(at))
     }

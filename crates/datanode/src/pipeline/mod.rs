@@ -4,26 +4,30 @@
 //!  prepare     leader: command checked, bulk split off            ─► log entry + bulk
 //!  write_bulk  everyone, when the entry is appended: chunk bytes into the block file, disk threads
 //!  apply       everyone, in order: PutBlocks of the batch in one database write; BCSID = log index
-//!  snapshot    databases flushed, then `snapshot.<term>_<index>`
+//!  snapshot    data and rows synced, then `snapshot.<term>_<index>`
+//!  drain       the pipeline has ended: the rest of the log is applied, the containers are quasi-closed
 //! ```
 //! Applying again after a restart changes nothing: the block table knows the newest index of every
-//! container. An entry that cannot be applied leaves this replica in doubt: the container is marked
-//! unhealthy and takes no later entry, no further snapshot is taken and SCM is asked to close the pipeline
+//! container. After an entry that cannot be applied, its container takes no later one (and is marked
+//! unhealthy, unless the disk is only full), no further snapshot is taken and SCM is asked to close the pipeline
 //! (`ContainerStateMachine`). So a replica has every block up to its BCSID, which is all that SCM compares.
 
+mod drain;
 mod machine;
 pub mod message;
 mod small;
 pub mod snapshot;
 pub mod stream;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use container_store::{ReplicaState, StoreError};
 use hdds_types::{ContainerId, DatanodeId};
-use multiraft::{GroupId, StateMachine, StateMachineError, StateMachines};
+use multiraft::{FinalLog, GroupId, StateMachine, StateMachineError, StateMachines};
+use ozone_host::Host;
+use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::{LogEntryProto, log_entry_proto::LogEntryBody};
 
@@ -43,12 +47,25 @@ pub struct Pipelines {
     own: DatanodeId,
     dispatcher: Arc<Dispatcher>,
     outbox: Arc<Outbox>,
+    /// Pipelines that this process has removed.
+    removed: Mutex<HashSet<GroupId>>,
 }
 
 impl Pipelines {
     /// Those of datanode `own`. Their commands go to `dispatcher`, what SCM should know to `outbox`.
     pub fn new(own: DatanodeId, dispatcher: Arc<Dispatcher>, outbox: Arc<Outbox>) -> Self {
-        Self { own, dispatcher, outbox }
+        Self { own, dispatcher, outbox, removed: Mutex::default() }
+    }
+
+    fn machine(&self, group: GroupId, directory: &Path) -> ContainerStateMachine {
+        self.found(group, directory);
+        let newest = snapshot::newest(self.dispatcher.store.host(), directory);
+        if let Some((_, map)) = &newest {
+            self.validate(&map.container2_bcsid);
+        }
+        let (dispatcher, outbox) = (self.dispatcher.clone(), self.outbox.clone());
+        let durable = newest.map(|(at, _)| at);
+        ContainerStateMachine::new(group, directory.to_owned(), durable, dispatcher, outbox)
     }
 
     /// Holds the containers against a pipeline's snapshot: what it names was on this disk then
@@ -60,22 +77,23 @@ impl Pipelines {
         for (id, expected) in named {
             let Some(container) = store.get(id) else { continue };
             let found = container.bcsid().cast_signed();
-            if found >= expected || container.state() == ReplicaState::Unhealthy {
+            // An imported replica has replaced the one that the snapshot names.
+            let is_named =
+                container.state() != ReplicaState::Unhealthy && self.dispatcher.is_own(&container);
+            if found >= expected || !is_named {
                 continue;
             }
             let reason = format!(
                 "it ends at BCSID {found}, but the pipeline's snapshot has it at {expected}: blocks were lost"
             );
-            if let Err(error) = store.mark_unhealthy(&container, &reason) {
-                tracing::error!(container = %id, %error, "container not marked unhealthy");
-            }
+            store.report_corrupt(&container, &reason);
         }
     }
 }
 
 /// Whether a group's configuration, as kept beside its log, has a member; `None` if it cannot be told.
-fn has_member(directory: &Path, id: DatanodeId) -> Option<bool> {
-    let bytes = std::fs::read(directory.join("current/raft-meta.conf")).ok()?;
+fn has_member(host: &Host, directory: &Path, id: DatanodeId) -> Option<bool> {
+    let bytes = host.read(&directory.join("current/raft-meta.conf")).ok()?;
     let entry = LogEntryProto::decode(bytes.as_slice()).ok()?;
     let Some(LogEntryBody::ConfigurationEntry(conf)) = entry.log_entry_body else { return None };
     let id = id.to_string();
@@ -85,7 +103,12 @@ fn has_member(directory: &Path, id: DatanodeId) -> Option<bool> {
 impl StateMachines for Pipelines {
     /// Before Ozone 2.1 all daemons of a machine could have their logs in one folder.
     fn owns(&self, _: GroupId, directory: &Path) -> bool {
-        has_member(directory, self.own).unwrap_or(true)
+        has_member(self.dispatcher.store.host(), directory, self.own).unwrap_or(true)
+    }
+
+    fn found(&self, group: GroupId, directory: &Path) {
+        self.dispatcher.tombstones.add_pipeline(group.to_string(), directory);
+        self.dispatcher.store.set_has_log(&group.to_string(), true);
     }
 
     fn open(
@@ -93,18 +116,7 @@ impl StateMachines for Pipelines {
         group: GroupId,
         directory: &Path,
     ) -> Result<Arc<dyn StateMachine>, StateMachineError> {
-        self.dispatcher.tombstones.add_pipeline(group.to_string(), directory);
-        let newest = snapshot::newest(directory);
-        if let Some((_, map)) = &newest {
-            self.validate(&map.container2_bcsid);
-        }
-        Ok(Arc::new(ContainerStateMachine::new(
-            group,
-            directory.to_owned(),
-            newest.map(|(at, _)| at),
-            self.dispatcher.clone(),
-            self.outbox.clone(),
-        )))
+        Ok(Arc::new(self.machine(group, directory)))
     }
 
     fn added(&self, group: GroupId) {
@@ -112,24 +124,27 @@ impl StateMachines for Pipelines {
         self.outbox.report_pipelines_now();
     }
 
-    /// What the pipeline left open is closed without its word.
-    fn removed(&self, group: GroupId) {
-        tracing::info!(pipeline = %group, "pipeline gone");
+    fn may_create(&self, group: GroupId) -> bool {
+        !self.removed.lock().contains(&group)
+            && self.dispatcher.store.containers_of(&group.to_string()).is_empty()
+    }
+
+    fn drain(
+        &self,
+        group: GroupId,
+        directory: &Path,
+        log: Option<&FinalLog>,
+    ) -> Result<(), StateMachineError> {
         self.outbox.report_pipelines_now();
+        let machine = self.machine(group, directory);
+        drain::drain(&self.dispatcher, &group.to_string(), &machine, log).map_err(|e| refused(&e))
+    }
+
+    fn removed(&self, group: GroupId) {
+        tracing::info!(pipeline = %group, "pipeline removed");
+        self.removed.lock().insert(group);
         self.dispatcher.tombstones.remove_pipeline(&group.to_string());
-        let store = self.dispatcher.store.clone();
-        for container in store.open_containers_of(&group.to_string()) {
-            let store = store.clone();
-            let volume = container.volume().clone();
-            // Behind whatever the container still has in its lane; nobody waits.
-            drop(volume.threads.write(container.id().0, move || {
-                let closed = store.mark_closing(&container);
-                closed.and_then(|()| store.quasi_close(&container)).inspect_err(|error| {
-                    // SCM asks again when the copy is reported.
-                    tracing::warn!(container = %container.id(), %error, "not quasi-closed");
-                })
-            }));
-        }
+        self.dispatcher.store.set_has_log(&group.to_string(), false);
     }
 }
 
@@ -156,7 +171,7 @@ mod tests {
     fn a_group_without_this_datanode_is_another_daemons() {
         let dir = tempfile::tempdir().unwrap();
         let own = DatanodeId::random();
-        assert_eq!(has_member(dir.path(), own), None);
+        assert_eq!(has_member(&Host::default(), dir.path(), own), None);
         let peer = |id: String| RaftPeerProto { id: id.into_bytes().into(), ..Default::default() };
         let write = |peers: Vec<RaftPeerProto>| {
             let conf = RaftConfigurationProto { peers, ..Default::default() };
@@ -169,8 +184,8 @@ mod tests {
                 .unwrap();
         };
         write(vec![peer("om1".to_owned())]);
-        assert_eq!(has_member(dir.path(), own), Some(false));
+        assert_eq!(has_member(&Host::default(), dir.path(), own), Some(false));
         write(vec![peer(DatanodeId::random().to_string()), peer(own.to_string())]);
-        assert_eq!(has_member(dir.path(), own), Some(true));
+        assert_eq!(has_member(&Host::default(), dir.path(), own), Some(true));
     }
 }

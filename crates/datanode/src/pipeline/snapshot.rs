@@ -3,13 +3,12 @@
 //! The containers themselves are the state and are always on disk; the file only says up to where
 //! the log is contained in them, and which containers must be there.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use hdds_proto::datanode::Container2BcsidMapProto;
 use multiraft::TermIndex;
-use ozone_daemon::durable;
+use ozone_host::Host;
 use prost::Message;
 
 /// `hdds.ratis.server.num.snapshots.retained`.
@@ -18,8 +17,8 @@ const SNAPSHOTS_RETAINED: usize = 5;
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The newest readable snapshot.
-pub fn newest(directory: &Path) -> Option<(TermIndex, Container2BcsidMapProto)> {
-    list(directory).into_iter().rev().find_map(|(at, path)| match read(&path) {
+pub fn newest(host: &Host, directory: &Path) -> Option<(TermIndex, Container2BcsidMapProto)> {
+    list(host, directory).into_iter().rev().find_map(|(at, path)| match read(host, &path) {
         Ok(map) => Some((at, map)),
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "snapshot not readable, trying an older");
@@ -28,11 +27,11 @@ pub fn newest(directory: &Path) -> Option<(TermIndex, Container2BcsidMapProto)> 
     })
 }
 
-fn read(path: &Path) -> io::Result<Container2BcsidMapProto> {
-    if fs::metadata(path)?.len() > SNAPSHOT_BYTES_MAX {
+fn read(host: &Host, path: &Path) -> io::Result<Container2BcsidMapProto> {
+    if host.metadata(path)?.len > SNAPSHOT_BYTES_MAX {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is too large"));
     }
-    let bytes = fs::read(path)?;
+    let bytes = host.read(path)?;
     Container2BcsidMapProto::decode(bytes.as_slice())
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
@@ -41,14 +40,19 @@ fn read(path: &Path) -> io::Result<Container2BcsidMapProto> {
 ///
 /// # Errors
 /// The disk refuses.
-pub fn write(directory: &Path, at: TermIndex, map: &Container2BcsidMapProto) -> io::Result<()> {
+pub fn write(
+    host: &Host,
+    directory: &Path,
+    at: TermIndex,
+    map: &Container2BcsidMapProto,
+) -> io::Result<()> {
     let path = directory.join(format!("snapshot.{}_{}", at.term, at.index));
-    durable::replace(&path, &map.encode_to_vec())?;
-    let all = list(directory);
+    host.replace(&path, &path.with_extension("tmp"), &map.encode_to_vec())?;
+    let all = list(host, directory);
     for (_, old) in all.iter().take(all.len().saturating_sub(SNAPSHOTS_RETAINED)) {
         // An old snapshot that stays does no harm.
-        let _ = fs::remove_file(old);
-        let _ = fs::remove_file(old.with_extension(format!("{}.md5", extension(old))));
+        let _ = host.remove_file(old);
+        let _ = host.remove_file(&old.with_extension(format!("{}.md5", extension(old))));
     }
     Ok(())
 }
@@ -58,15 +62,14 @@ fn extension(path: &Path) -> String {
 }
 
 /// Oldest first.
-fn list(directory: &Path) -> Vec<(TermIndex, PathBuf)> {
-    let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
-    let mut found: Vec<_> = entries
-        .flatten()
+fn list(host: &Host, directory: &Path) -> Vec<(TermIndex, PathBuf)> {
+    let mut found: Vec<_> = host
+        .entries(directory)
+        .into_iter()
         .filter_map(|entry| {
-            let name = entry.file_name();
-            let (term, index) = name.to_str()?.strip_prefix("snapshot.")?.split_once('_')?;
+            let (term, index) = entry.name().strip_prefix("snapshot.")?.split_once('_')?;
             let at = TermIndex { term: term.parse().ok()?, index: index.parse().ok()? };
-            Some((at, entry.path()))
+            Some((at, entry.path))
         })
         .collect();
     found.sort_by_key(|(at, _)| *at);
@@ -76,20 +79,21 @@ fn list(directory: &Path) -> Vec<(TermIndex, PathBuf)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn the_newest_readable_snapshot_counts_and_old_ones_go() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(newest(dir.path()).is_none());
+        assert!(newest(&Host::default(), dir.path()).is_none());
         for index in 1..=9 {
             let map = Container2BcsidMapProto { container2_bcsid: [(1, index)].into() };
             let at = TermIndex { term: 2, index: index.cast_unsigned() };
-            write(dir.path(), at, &map).unwrap();
+            write(&Host::default(), dir.path(), at, &map).unwrap();
         }
-        assert_eq!(list(dir.path()).len(), SNAPSHOTS_RETAINED);
-        let (at, map) = newest(dir.path()).unwrap();
+        assert_eq!(list(&Host::default(), dir.path()).len(), SNAPSHOTS_RETAINED);
+        let (at, map) = newest(&Host::default(), dir.path()).unwrap();
         assert_eq!((at.index, map.container2_bcsid[&1]), (9, 9));
         fs::write(dir.path().join("snapshot.3_10"), [0xff; 9]).unwrap();
-        assert_eq!(newest(dir.path()).unwrap().0.index, 9);
+        assert_eq!(newest(&Host::default(), dir.path()).unwrap().0.index, 9);
     }
 }

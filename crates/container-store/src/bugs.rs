@@ -1,0 +1,23 @@
+//! Bugs that are planted on purpose, to show that the simulation finds them. Only with the feature `planted-bugs`.
+
+use std::cell::Cell;
+
+/// One bug.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Bug {
+    /// A Raft log is deleted without being replayed.
+    LogIsNotDrained,
+    /// Pack offsets travel with a replica, and the sweep trusts them.
+    PackOffsetsTravel,
+    /// Block files are never synced.
+    ChunksAreNotSynced,
+    /// A failed sync is retried.
+    FailedSyncIsRetried,
+    /// Each repaired chunk raises the BCSID of the replica.
+    RepairRaisesBcsid,
+}
+
+thread_local! {
+    /// The bug of the simulation that runs on this thread.
+    pub static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+}

@@ -1,0 +1,361 @@
+//! The only code that removes anything from a volume. Each function takes the reason and checks it; where the check fails, the
+//! data stay and an error is logged.
+//!
+//! | what | why it may go | checked |
+//! |---|---|---|
+//! | replica | it is empty | closed, no row, no file |
+//! | replica | SCM keeps others | its committed BCSID is not above theirs |
+//! | replica | it moved to another volume | the one that is served there is as recent |
+//! | replica | its creation or import failed | it is not served |
+//! | replica | a crash interrupted one of these | its descriptor or its place says so |
+//! | block file | SCM deleted the block | the replica takes no writes |
+//! | block file | it is in a pack | read back from there |
+//! | pack | it was rewritten | no row names it |
+//! | scratch | | it lies below the volume's `tmp` |
+
+use std::io;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use hdds_types::ContainerId;
+use ozone_db::{Batch, Durability};
+use ozone_host::{Host, parent};
+
+use crate::container::Presence;
+use crate::create::is_bare;
+use crate::descriptor::Descriptor;
+use crate::pack::{self, Place};
+use crate::packing::verify_record;
+use crate::rows::Rows;
+use crate::{
+    Code, Container, ContainerStore, ReplicaEvent, ReplicaState, Schema, StoreError, Volume, tables,
+};
+
+/// Why SCM or a client wants a replica deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplicaDeletion {
+    /// It holds nothing.
+    Empty,
+    /// Other replicas hold its blocks.
+    Redundant {
+        /// The highest committed BCSID among the replicas that stay. Java's SCM does not send it.
+        kept_bcsid: Option<u64>,
+    },
+}
+
+/// Why a block file may go.
+#[derive(Clone, Copy)]
+pub(crate) enum BlockFileRemoval<'a> {
+    /// A deletion transaction names the block.
+    Deleted,
+    /// The durable row of this block points into a pack.
+    Packed(&'a Rows<'a>, i64),
+}
+
+impl ContainerStore {
+    /// Deletes a replica (`DeleteContainer`). Blocks on the disk.
+    ///
+    /// # Errors
+    /// Those of [`Self::check_deletion`]; I/O failed.
+    pub fn delete_container(
+        &self,
+        container: &Arc<Container>,
+        reason: ReplicaDeletion,
+    ) -> Result<(), StoreError> {
+        // A sweep must write no rows behind this.
+        let _content = container.content.read_recursive();
+        self.check_deletion(container, reason)?;
+        let id = container.id();
+        self.step(container, ReplicaEvent::Delete)?;
+        let trash = move_to_trash(container)?;
+        self.containers.write().remove(&id);
+        container.set_presence(gone(format!("ContainerID {id} does not exist")));
+        self.changed(container);
+        self.witness.removed(id)?;
+        empty_trash_of(container, &trash)
+    }
+
+    /// Whether the reason for a deletion holds, as far as this datanode can see.
+    ///
+    /// # Errors
+    /// `DELETE_ON_OPEN_CONTAINER`, `DELETE_ON_NON_EMPTY_CONTAINER`: it does not. `CONTAINER_INTERNAL_ERROR`: the directory
+    /// holds something that no datanode put there.
+    pub fn check_deletion(
+        &self,
+        container: &Container,
+        reason: ReplicaDeletion,
+    ) -> Result<(), StoreError> {
+        let (id, state) = (container.id(), container.state());
+        let non_empty = |message| Err(StoreError::new(Code::DeleteOnNonEmptyContainer, message));
+        match reason {
+            ReplicaDeletion::Empty if state.takes_writes() || state == ReplicaState::Invalid => {
+                let message = "Deletion of Open Container is not allowed.";
+                return Err(StoreError::new(Code::DeleteOnOpenContainer, message));
+            }
+            ReplicaDeletion::Empty if container.has_files() || has_blocks(container)? => {
+                return non_empty(
+                    "Non-force deletion of non-empty container is not allowed.".into(),
+                );
+            }
+            ReplicaDeletion::Empty => {}
+            ReplicaDeletion::Redundant { kept_bcsid } => {
+                if let Some(objection) = objection(container, kept_bcsid) {
+                    tracing::error!(container = %id, objection, "rejected the deletion of a replica");
+                    return non_empty(format!("container {id} is not deleted: {objection}"));
+                }
+            }
+        }
+        let Some(path) = foreign_file(container.host(), container.dir(), id) else { return Ok(()) };
+        let message = format!(
+            "container {id} is not deleted because of {}, which is none of its files: move it away",
+            path.display()
+        );
+        Err(StoreError::new(Code::ContainerInternalError, message))
+    }
+
+    /// Removes what a move has left on the old volume.
+    ///
+    /// # Errors
+    /// The replica has not moved; I/O failed, and the next start removes the rest.
+    pub fn remove_moved(&self, old: &Container) -> Result<(), StoreError> {
+        let id = old.id();
+        let served = self.get(id);
+        let is_superseded = match &served {
+            Some(new) => !Arc::ptr_eq(new.volume(), old.volume()) && new.bcsid() >= old.bcsid(),
+            // Deleted since, or lost with its new volume.
+            None => !self.is_missing(id),
+        };
+        ensure(is_superseded && old.state() == ReplicaState::Deleted, id, "it has not moved")?;
+        let trash = move_to_trash(old)?;
+        old.set_presence(gone(format!("container {id} is on another disk now")));
+        empty_trash_of(old, &trash)
+    }
+
+    /// Removes a replica whose creation or import failed.
+    pub(crate) fn discard_unfinished(&self, container: &Container) {
+        let id = container.id();
+        let is_served = container.is_on_disk()
+            && self.get(id).is_some_and(|served| std::ptr::eq(&*served, container));
+        let discarded = ensure(!is_served, id, "it is in use")
+            .and_then(|()| move_to_trash(container))
+            .and_then(|trash| {
+                empty_trash(container.volume(), id, container.schema() == Schema::Three, &trash)
+            });
+        if let Err(error) = discarded {
+            tracing::warn!(container = %id, %error, "failed to remove an unfinished replica");
+        }
+    }
+
+    /// At the start: removes a replica whose deletion or import a crash interrupted.
+    pub(crate) fn remove_interrupted(
+        &self,
+        volume: &Volume,
+        dir: &Path,
+        descriptor: &Descriptor,
+        schema: Schema,
+    ) -> Result<(), StoreError> {
+        let id = descriptor.id;
+        ensure(descriptor.is_leftover(), id, "its descriptor does not mark it as a leftover")?;
+        if let Some(path) = foreign_file(&volume.host, dir, id) {
+            let message = format!("its deletion waits for {}: move it away", path.display());
+            return Err(StoreError::new(Code::ContainerInternalError, message));
+        }
+        let trash = rename_to_trash(volume, id, dir)?;
+        self.witness.removed(id)?;
+        empty_trash(volume, id, schema == Schema::Three, &trash)
+    }
+}
+
+/// What speaks against SCM's claim that other replicas hold everything.
+fn objection(container: &Container, kept_bcsid: Option<u64>) -> Option<String> {
+    if container.blocks() == 0 {
+        return None;
+    }
+    let own = container.committed_bcsid();
+    match kept_bcsid {
+        Some(kept) => {
+            (own > kept).then(|| format!("its BCSID is {own}, that of the others {kept}"))
+        }
+        None => container
+            .tail_bcsid()
+            .map(|tail| format!("it holds blocks up to BCSID {tail} of which SCM knows nothing")),
+    }
+}
+
+/// Removes a block file or a chunk file. It need not exist.
+pub(crate) fn block_file(
+    container: &Container,
+    path: &Path,
+    reason: BlockFileRemoval<'_>,
+) -> Result<(), StoreError> {
+    let id = container.id();
+    match reason {
+        // Schema 1 keeps no transactions, and removes what has no row when the transaction arrives.
+        BlockFileRemoval::Deleted if container.schema() == Schema::One => {}
+        BlockFileRemoval::Deleted => ensure(!container.accepts_writes(), id, "it takes writes")?,
+        BlockFileRemoval::Packed(rows, local_id) => {
+            let is_packed =
+                planted!(PackOffsetsTravel) || verify_record(container, rows, local_id)?;
+            ensure(is_packed, id, &format!("block {local_id} is not in its pack"))?;
+        }
+    }
+    ignore_missing(container.host().remove_file(path)).map_err(|error| failed(path, &error))
+}
+
+/// Removes packs whose blocks are elsewhere by durable rows.
+pub(crate) fn packs(
+    container: &Container,
+    rows: &Rows<'_>,
+    numbers: &[u32],
+) -> Result<(), StoreError> {
+    let mut named = None;
+    rows.visit_rows(None, |local_id, row| {
+        named = Place::of_row(row).filter(|it| numbers.contains(&it.pack)).map(|_| local_id);
+        if named.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    let local_id = named.unwrap_or_default();
+    ensure(named.is_none(), container.id(), &format!("block {local_id} is still in the pack"))?;
+    for number in numbers {
+        let path = pack::path(&container.chunks_dir(), *number);
+        container.host().remove_file(&path).map_err(|error| failed(&path, &error))?;
+    }
+    container.sync_chunks_dir()
+}
+
+/// Removes the directory of a container whose creation was interrupted before its descriptor was written.
+pub(crate) fn bare_directory(host: &Host, dir: &Path) -> io::Result<()> {
+    if !is_bare(host, dir) {
+        return Err(io::ErrorKind::DirectoryNotEmpty.into());
+    }
+    host.remove_dir_all(dir)
+}
+
+/// Removes a file or directory below the `tmp` of a volume. It need not exist.
+pub(crate) fn scratch(volume: &Volume, path: &Path) -> io::Result<()> {
+    if !path.starts_with(volume.scratch_dir()) {
+        return Err(io::Error::other(format!("{} is no scratch file", path.display())));
+    }
+    let host = &volume.host;
+    let removed =
+        if host.is_dir(path) { host.remove_dir_all(path) } else { host.remove_file(path) };
+    ignore_missing(removed)
+}
+
+/// At the start: finishes deletions, and removes archives that were in transit.
+pub(crate) fn leftovers(volume: &Volume) {
+    let warn = |path: &Path, error: &dyn std::fmt::Display| {
+        tracing::warn!(path = %path.display(), %error, "failed to remove a leftover");
+    };
+    for entry in volume.host.entries(&volume.trash_dir()) {
+        let Ok(id) = entry.name().parse().map(ContainerId) else { continue };
+        // Rows of that id belong to a newer replica if there is one.
+        let has_rows = volume.host.try_exists(&volume.container_dir(id)).is_ok_and(|found| !found);
+        if let Err(error) = empty_trash(volume, id, has_rows, &entry.path) {
+            warn(&entry.path, &error);
+        }
+    }
+    for entry in
+        [volume.copies_dir(), volume.checks_dir()].iter().flat_map(|d| volume.host.entries(d))
+    {
+        if let Err(error) = scratch(volume, &entry.path) {
+            warn(&entry.path, &error);
+        }
+    }
+}
+
+/// Removes the rows of a container that has no directory on this volume, or whose import has not finished.
+pub(crate) fn rows(volume: &Volume, id: ContainerId) -> Result<(), StoreError> {
+    let mut batch = Batch::default();
+    for table in tables::ALL {
+        batch.delete_range(table, tables::prefix(id).to_vec(), tables::prefix_end(id).to_vec());
+    }
+    Ok(volume.database().write(batch, Durability::Synced)?)
+}
+
+fn move_to_trash(container: &Container) -> Result<PathBuf, StoreError> {
+    if let Some(own) = container.own_database() {
+        own.discard();
+    }
+    container.volume().open_blocks.close_all(container.id());
+    container.volume().open_packs.forget(container.id());
+    rename_to_trash(container.volume(), container.id(), container.dir())
+}
+
+/// The atomic step of every removal of a replica; durable before its rows go.
+fn rename_to_trash(volume: &Volume, id: ContainerId, dir: &Path) -> Result<PathBuf, StoreError> {
+    let (host, trash) = (&volume.host, volume.trash_dir().join(id.to_string()));
+    let rename = || {
+        if host.try_exists(dir)? {
+            // An earlier replica of this container may not have been removed to the end.
+            scratch(volume, &trash)?;
+            host.rename(dir, &trash)?;
+        }
+        ignore_missing(host.sync_dir(parent(dir)))
+    };
+    volume.persist(rename).map_err(|error| failed(dir, &error))?;
+    Ok(trash)
+}
+
+fn empty_trash_of(container: &Container, trash: &Path) -> Result<(), StoreError> {
+    container.volume().space.add_used(-container.bytes_used().cast_signed());
+    empty_trash(container.volume(), container.id(), container.schema() == Schema::Three, trash)
+}
+
+/// Rows first: the directory is what reminds the next start of them. Data go before them only where the disk is too full for that.
+fn empty_trash(
+    volume: &Volume,
+    id: ContainerId,
+    has_rows: bool,
+    trash: &Path,
+) -> Result<(), StoreError> {
+    if has_rows {
+        rows(volume, id).inspect_err(|_| drop(scratch(volume, &trash.join("chunks"))))?;
+    }
+    scratch(volume, trash).map_err(|error| failed(trash, &error))
+}
+
+/// Whether the block table has blocks, whatever the counters say.
+fn has_blocks(container: &Container) -> Result<bool, StoreError> {
+    let mut any = container.blocks() > 0;
+    container.rows()?.visit_rows(None, |_, _| {
+        any = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(any)
+}
+
+/// Something beside or between the files of a container that neither Java Ozone nor Ozonide creates.
+fn foreign_file(host: &Host, dir: &Path, id: ContainerId) -> Option<PathBuf> {
+    let beside = host.entries(dir).into_iter();
+    let beside = beside.filter(|entry| !matches!(entry.name(), "metadata" | "chunks"));
+    // Descriptor, checksum tree, database, their temporary forms, and what Java puts beside a database.
+    let own = [format!("{id}."), format!("{id}-"), "db".to_owned()];
+    let between = host.entries(&dir.join("metadata")).into_iter().filter(|entry| {
+        !entry.name().ends_with(".tmp") && !own.iter().any(|own| entry.name().starts_with(own))
+    });
+    beside.chain(between).map(|entry| entry.path).next()
+}
+
+/// Stops a removal whose reason does not hold.
+fn ensure(holds: bool, id: ContainerId, otherwise: &str) -> Result<(), StoreError> {
+    if holds {
+        return Ok(());
+    }
+    tracing::error!(container = %id, reason = otherwise, "a removal failed its safety check; the data are kept");
+    let message = format!("nothing of container {id} is removed: {otherwise}");
+    Err(StoreError::new(Code::ContainerInternalError, message))
+}
+
+fn gone(message: String) -> Presence {
+    Presence::Gone(StoreError::new(Code::ContainerNotFound, message))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+fn failed(path: &Path, error: &io::Error) -> StoreError {
+    StoreError::io(format!("failed to remove {}", path.display()), error)
+}

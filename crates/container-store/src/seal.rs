@@ -1,0 +1,149 @@
+//! Replicas whose pipeline ends before they were closed through it.
+//!
+//! Before a Raft log is deleted, all of it is applied, including a tail that is not known to be committed. Such a tail may hold
+//! acknowledged blocks, or entries of a deposed leader in place of acknowledged ones. A replica therefore records:
+//!
+//! ```text
+//!  #COMMITTEDBCSID   its BCSID before the first uncommitted entry; while present, the replica is *in doubt*
+//!  #LASTLOGTERM      the term of the log's last entry, once the whole log is applied and synced; the replica is *sealed*
+//! ```
+//! SCM orders sealed replicas as Raft orders logs in an election, and closes the most recent of a majority. That ends the doubt.
+
+use std::sync::atomic::Ordering;
+
+use ozone_db::{Batch, Durability};
+
+use crate::rows::Rows;
+use crate::tables::{self, METADATA};
+use crate::{Container, ContainerStore, ReplicaEvent, ReplicaState, StoreError};
+
+/// What a replica records of the end of its Raft log.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct LogEnd {
+    pub committed_bcsid: Option<u64>,
+    last_term: Option<u64>,
+}
+
+impl Container {
+    /// The highest BCSID that is known to be committed.
+    pub fn committed_bcsid(&self) -> u64 {
+        let bcsid = self.bcsid();
+        self.log_end.lock().committed_bcsid.map_or(bcsid, |committed| committed.min(bcsid))
+    }
+
+    /// The highest BCSID, if the replica is in doubt.
+    pub fn tail_bcsid(&self) -> Option<u64> {
+        Some(self.bcsid()).filter(|bcsid| *bcsid > self.committed_bcsid())
+    }
+
+    /// The term of the last entry of its Raft log, if the replica is sealed.
+    pub fn last_log_term(&self) -> Option<u64> {
+        self.log_end.lock().last_term
+    }
+
+    pub(crate) fn load_log_end(&self, rows: &Rows<'_>) -> Result<(), StoreError> {
+        if self.state() != ReplicaState::Closed {
+            let read = |name| Ok::<_, StoreError>(rows.counter(name)?.map(i64::cast_unsigned));
+            let committed_bcsid = read(tables::COMMITTED_BCSID)?;
+            *self.log_end.lock() =
+                LogEnd { committed_bcsid, last_term: read(tables::LAST_LOG_TERM)? };
+        }
+        Ok(())
+    }
+
+    /// The replica is CLOSED. Rows that outlive this are ignored in that state.
+    pub(crate) fn clear_log_end(&self) {
+        let LogEnd { committed_bcsid, last_term } = std::mem::take(&mut *self.log_end.lock());
+        if committed_bcsid.or(last_term).is_some()
+            && let Err(error) =
+                self.delete_counters(&[tables::COMMITTED_BCSID, tables::LAST_LOG_TERM])
+        {
+            tracing::warn!(container = %self.id(), %error, "failed to clear the end of the raft log");
+        }
+    }
+
+    fn delete_counters(&self, names: &[&'static str]) -> Result<(), StoreError> {
+        let (rows, mut batch) = (self.rows()?, Batch::default());
+        if let Some(table) = rows.keys.table(METADATA) {
+            names.iter().for_each(|name| batch.delete(table, rows.keys.counter(name)));
+        }
+        rows.database.write(batch, Durability::Logged)
+    }
+
+    fn put_counter(&self, name: &'static str, value: u64) -> Result<(), StoreError> {
+        let (rows, mut batch) = (self.rows()?, Batch::default());
+        rows.put_counter(&mut batch, name, value.cast_signed());
+        rows.database.write(batch, Durability::Logged)
+    }
+}
+
+impl ContainerStore {
+    /// Lets a replica take the entries of its Raft log until [`Self::end_replay`]: also one that was quasi-closed while the
+    /// log could not be read, and one that became UNHEALTHY while it was open, whose blocks may be the last that are left.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn begin_replay(&self, container: &Container) -> Result<(), StoreError> {
+        let is_sealed = container.last_log_term().is_some();
+        match container.state() {
+            ReplicaState::QuasiClosed if !is_sealed => {
+                // An export or a deletion of blocks ends first.
+                let _content = container.content.write();
+                container.delete_counters(&[tables::DATA_CHECKSUM])?;
+                container.clear_data_checksum();
+                self.step(container, ReplicaEvent::Reopen)
+            }
+            ReplicaState::Unhealthy
+                if !is_sealed
+                    && container.data_checksum().is_none()
+                    && container.doubt().is_none() =>
+            {
+                let _content = container.content.write();
+                container.forget_failed_sync();
+                container.salvaging.store(true, Ordering::Release);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Comes before an entry is applied that is not known to be committed.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn mark_in_doubt(&self, container: &Container) -> Result<(), StoreError> {
+        if container.accepts_writes() && container.log_end.lock().committed_bcsid.is_none() {
+            self.ensure_on_disk(container)?;
+            // The database's log keeps the order of writes.
+            container.put_counter(tables::COMMITTED_BCSID, container.bcsid())?;
+            container.log_end.lock().committed_bcsid = Some(container.bcsid());
+        }
+        Ok(())
+    }
+
+    /// Makes a replica durable and quasi-closes it. `last_term` is given if it has taken every entry of the log.
+    ///
+    /// # Errors
+    /// I/O failed; the log must be kept.
+    pub fn end_replay(
+        &self,
+        container: &Container,
+        last_term: Option<u64>,
+    ) -> Result<(), StoreError> {
+        if container.salvaging.swap(false, Ordering::AcqRel) {
+            self.sync_data(container)?;
+            return self.sync_rows(container);
+        }
+        if !container.state().takes_writes() || !container.is_on_disk() {
+            return Ok(());
+        }
+        self.mark_closing(container)?;
+        if let Some(term) = last_term {
+            // The seal must not reach the disk before the data.
+            self.sync_data(container)?;
+            container.put_counter(tables::LAST_LOG_TERM, term)?;
+            container.log_end.lock().last_term = Some(term);
+        }
+        self.quasi_close(container)
+    }
+}

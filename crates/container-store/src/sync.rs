@@ -1,0 +1,215 @@
+//! When the data of a container become durable.
+//!
+//! ```text
+//!  chunk        block file and its name synced before the write returns: the Raft log has only the entry
+//!  small block  in the Raft log with its data; pack or file synced at the next snapshot, or when the container closes
+//!  rows         repeated from the Raft log; synced after the data, at the same two points
+//! ```
+//! With `hdds.container.chunk.write.sync=false`, chunks wait for these points too.
+//!
+//! Linux reports a failed write-back once and marks the pages clean, so a second sync succeeds without the data. A sync is
+//! therefore never retried: the replica becomes UNHEALTHY and no snapshot is taken, which keeps the log that has the data.
+
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ozone_db::{Batch, Durability};
+use parking_lot::Mutex;
+
+use crate::{Code, Container, ContainerStore, ReplicaState, StoreError};
+
+/// A sync that serves all writers that wait for it.
+#[derive(Default)]
+pub(crate) struct SharedSync {
+    started: AtomicU64,
+    outcomes: Mutex<Outcomes>,
+}
+
+/// Numbers of the last syncs of each outcome.
+#[derive(Default)]
+struct Outcomes {
+    succeeded: u64,
+    failed: Option<u64>,
+}
+
+/// A point in time: the number of syncs that had started by then.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Epoch(u64);
+
+impl SharedSync {
+    pub fn epoch(&self) -> Epoch {
+        Epoch(self.started.load(Ordering::SeqCst))
+    }
+
+    /// Makes what was written by `written` durable; calls `sync` unless one that started later has succeeded.
+    pub fn sync(&self, written: Epoch, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let mut outcomes = self.outcomes.lock();
+        if outcomes.succeeded > written.0 {
+            return Ok(());
+        }
+        let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
+        let synced = sync();
+        if synced.is_ok() {
+            outcomes.succeeded = number;
+        } else {
+            outcomes.failed = Some(number);
+            // Writes from here on are not concerned.
+            self.started.fetch_add(1, Ordering::SeqCst);
+        }
+        synced
+    }
+
+    /// Whether a sync failed that may have included writes since `epoch`.
+    pub fn has_failed_since(&self, epoch: Epoch) -> bool {
+        self.outcomes.lock().failed.is_some_and(|failed| failed >= epoch.0)
+    }
+}
+
+/// What of a container is not durable yet.
+#[derive(Default)]
+pub(crate) struct Unsynced {
+    /// Block files were written without a sync between these epochs of the volume.
+    files: Mutex<Option<(Epoch, Epoch)>>,
+    /// A sync has failed. Held during a sync, since only one caller gets the error.
+    failed: Mutex<bool>,
+    /// Syncs of the directory with the block files.
+    pub directory: SharedSync,
+}
+
+impl Container {
+    /// Runs a write to block files that is not synced before the next snapshot or close.
+    pub(crate) fn write_unsynced<T>(&self, write: impl FnOnce() -> T) -> T {
+        let sync = &self.volume().file_system_sync;
+        let (before, written) = (sync.epoch(), write());
+        let mut files = self.unsynced.files.lock();
+        *files = Some((files.map_or(before, |(first, _)| first.min(before)), sync.epoch()));
+        written
+    }
+
+    /// All that a failed sync concerned is about to be written again from the Raft log.
+    pub(crate) fn forget_failed_sync(&self) {
+        *self.unsynced.failed.lock() = false;
+        *self.unsynced.files.lock() = None;
+    }
+
+    fn sync_files(&self) -> io::Result<()> {
+        let mut failed = self.unsynced.failed.lock();
+        let files = self.unsynced.files.lock().take();
+        let volume = self.volume();
+        let earlier = || Err(io::Error::other("an earlier sync failed"));
+        if *failed && !planted!(FailedSyncIsRetried) {
+            return earlier();
+        }
+        let synced = volume.open_packs.sync(self.id()).and_then(|()| {
+            let Some((first, last)) = files else { return Ok(()) };
+            volume.sync_file_system(last)?;
+            if volume.file_system_sync.has_failed_since(first) { earlier() } else { Ok(()) }
+        });
+        *failed = synced.is_err();
+        synced
+    }
+}
+
+impl ContainerStore {
+    /// Makes the data of a container durable. The caller does not hold its descriptor.
+    ///
+    /// # Errors
+    /// This sync or an earlier one failed; the replica is UNHEALTHY then.
+    pub(crate) fn sync_data(&self, container: &Container) -> Result<(), StoreError> {
+        let mut synced = container.sync_files();
+        if planted!(FailedSyncIsRetried) {
+            synced = synced.or_else(|_| container.sync_files());
+        }
+        let Err(error) = synced else { return Ok(()) };
+        let message = format!("failed to sync {}: {error}", container.chunks_dir().display());
+        if container.state() != ReplicaState::Unhealthy {
+            self.report_corrupt(container, &message);
+        }
+        Err(StoreError::new(Code::IoException, message))
+    }
+
+    /// Makes the rows of a container durable.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn sync_rows(&self, container: &Container) -> Result<(), StoreError> {
+        container.rows()?.database.write(Batch::default(), Durability::Synced)
+    }
+
+    /// Makes everything durable that a pipeline has written so far. Blocks on the disks.
+    ///
+    /// # Errors
+    /// I/O failed, now or earlier, or a volume with one of its open containers has failed: the Raft log must be kept.
+    pub fn sync_pipeline(&self, pipeline: &str) -> Result<(), StoreError> {
+        let mut containers = self.containers_of(pipeline);
+        containers.retain(|it| it.is_on_disk() && !it.state().is_closed() && it.doubt().is_none());
+        // After the listing: a lost container is recorded before it leaves the map.
+        self.check_pipeline_volumes(pipeline)?;
+        containers.iter().try_for_each(|container| self.sync_data(container))?;
+        for (at, container) in containers.iter().enumerate() {
+            if !containers[..at].iter().any(|synced| synced.shares_rows_with(container)) {
+                self.sync_rows(container)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a volume has failed with open containers of a pipeline: they need its log if the volume comes back.
+    ///
+    /// # Errors
+    /// `IO_EXCEPTION`.
+    pub fn check_pipeline_volumes(&self, pipeline: &str) -> Result<(), StoreError> {
+        if !self.interrupted_pipelines.lock().contains(pipeline) {
+            return Ok(());
+        }
+        let message = format!("pipeline {pipeline} has open containers on a failed volume");
+        Err(StoreError::new(Code::IoException, message))
+    }
+
+    /// Makes everything durable. Blocks on the disks.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn flush(&self) -> Result<(), StoreError> {
+        let mut open = self.containers();
+        open.retain(|container| container.state().takes_writes());
+        open.iter().try_for_each(|container| self.sync_data(container))?;
+        self.witness.flush()?;
+        self.databases.flush()?;
+        let mut usable = self.volumes().iter().filter(|volume| !volume.is_failed());
+        usable.try_for_each(|volume| Ok(volume.database().flush()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writers_that_finished_before_a_sync_started_share_it() {
+        let (shared, mut calls) = (SharedSync::default(), 0);
+        let (first, second) = (shared.epoch(), shared.epoch());
+        let mut sync = |written| {
+            let count = || {
+                calls += 1;
+                Ok(())
+            };
+            shared.sync(written, count).unwrap();
+        };
+        sync(first);
+        sync(second);
+        sync(shared.epoch());
+        assert_eq!(calls, 2);
+    }
+
+    #[test]
+    fn a_failed_sync_concerns_earlier_writes_even_after_a_later_success() {
+        let shared = SharedSync::default();
+        let earlier = shared.epoch();
+        shared.sync(earlier, || Err(io::Error::other("EIO"))).unwrap_err();
+        let later = shared.epoch();
+        shared.sync(later, || Ok(())).unwrap();
+        assert!(shared.has_failed_since(earlier));
+        assert!(!shared.has_failed_since(later));
+    }
+}

@@ -1,0 +1,154 @@
+//! The end of a pipeline: its whole log goes into its containers, which are then synced and quasi-closed.
+//!
+//! Entries behind the last snapshot may be the only durable form of acknowledged blocks, and after an outage no leader may be left
+//! to say which of them are committed. So all are applied. Those that are not known to be committed leave their replicas in doubt,
+//! and never close or delete one. `container_store::seal` has what SCM makes of that.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use container_store::{Code, Container, ReplicaState, StoreError, planted};
+use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
+use multiraft::{Committed, FinalLog, StateMachine};
+use prost::Message;
+use rustc_hash::FxHashSet;
+
+use super::ContainerStateMachine;
+use super::small::is_small_block;
+use crate::dispatch::{self, Dispatcher};
+
+/// A replay in progress.
+struct Drain<'a> {
+    dispatcher: &'a Dispatcher,
+    machine: &'a ContainerStateMachine,
+    committed: Option<u64>,
+    /// Containers that an uncommitted entry closes or deletes: nothing behind it was acknowledged either way.
+    ended: FxHashSet<i64>,
+    /// Containers that lack an entry, and why.
+    incomplete: BTreeMap<i64, StoreError>,
+}
+
+/// Applies what follows the snapshot of `machine`, and quasi-closes the replicas of `pipeline`. Blocks on the disks.
+///
+/// # Errors
+/// The log holds something that a replica here lacks, and must be kept.
+pub(super) fn drain(
+    dispatcher: &Dispatcher,
+    pipeline: &str,
+    machine: &ContainerStateMachine,
+    log: Option<&FinalLog>,
+) -> Result<(), StoreError> {
+    let (store, snapshot) = (&dispatcher.store, machine.durable().map(|at| at.index));
+    let log = log.filter(|_| !planted!(LogIsNotDrained));
+    let committed = log.and_then(FinalLog::committed).max(snapshot);
+    let (ended, incomplete) = Default::default();
+    let mut drain = Drain { dispatcher, machine, committed, ended, incomplete };
+    let (mut outcome, mut last_term) = (Ok(()), None);
+    if let Some(log) = log {
+        for container in dispatcher.own_replicas(pipeline) {
+            if let Err(error) = store.begin_replay(&container) {
+                drain.incomplete.insert(container.id().0.cast_signed(), error);
+            }
+        }
+        let apply = |entries: Vec<_>| entries.into_iter().for_each(|entry| drain.apply(entry));
+        match log.replay(snapshot.map_or(0, |index| index + 1), apply) {
+            Ok(()) => {
+                last_term = Some(log.last_term().max(machine.durable().map_or(0, |at| at.term)))
+            }
+            Err(error) => outcome = Err(StoreError::new(Code::IoException, error.to_string())),
+        }
+    }
+    for container in dispatcher.own_replicas(pipeline) {
+        let is_complete = !drain.incomplete.contains_key(&container.id().0.cast_signed());
+        outcome = outcome.and(store.end_replay(&container, last_term.filter(|_| is_complete)));
+    }
+    outcome = outcome.and(store.check_pipeline_volumes(pipeline));
+    // A missing replica needs the log only if it may come back with its volume.
+    let may_return = store.has_failed_volume();
+    let mut failures = drain.incomplete.into_values();
+    let failure = failures.find(|error| error.code != Code::ContainerMissing || may_return);
+    outcome.and(failure.map_or(Ok(()), Err))
+}
+
+impl Drain<'_> {
+    fn apply(&mut self, entry: Committed) {
+        // What no member can decode has changed none of them.
+        let Ok(request) = Request::decode(entry.entry.log_data.clone()) else { return };
+        let id = request.container_id;
+        if self.ended.contains(&id) || self.incomplete.contains_key(&id) {
+            return;
+        }
+        let is_committed = self.committed.is_some_and(|committed| entry.at.index <= committed);
+        if !is_committed
+            && matches!(request.cmd_type(), Type::CloseContainer | Type::DeleteContainer)
+        {
+            self.ended.insert(id);
+            return;
+        }
+        let applied = self.prepare(&request, &entry, is_committed).and_then(|()| {
+            self.machine.apply(vec![entry]);
+            self.machine.take_failure(id).map_or(Ok(()), Err)
+        });
+        match applied {
+            // The log cannot restore a chunk. The replica is UNHEALTHY, and still takes the other blocks.
+            Err(error) if error.code == Code::UnableToFindChunk => self.salvage(&request),
+            Err(error) => drop(self.incomplete.insert(id, error)),
+            Ok(()) => {}
+        }
+    }
+
+    /// Before an entry that commits a block.
+    fn prepare(
+        &self,
+        request: &Request,
+        entry: &Committed,
+        is_committed: bool,
+    ) -> Result<(), StoreError> {
+        let Some(container) = self.target(request, entry) else { return Ok(()) };
+        let is_behind = container.state() == ReplicaState::QuasiClosed
+            && !self.dispatcher.is_own(&container)
+            && container.bcsid() < entry.at.index
+            && container.last_log_term().is_none_or(|term| term <= entry.at.term);
+        if is_behind {
+            let message = format!(
+                "container {} is from another origin and lacks entry {}",
+                container.id(),
+                entry.at
+            );
+            return Err(StoreError::new(Code::ClosedContainerIo, message));
+        }
+        // An UNHEALTHY replica may pass over blocks, so its BCSID promises nothing from here on.
+        if is_committed && container.state() != ReplicaState::Unhealthy {
+            return Ok(());
+        }
+        self.dispatcher.store.mark_in_doubt(&container)
+    }
+
+    /// The container in which an entry commits a block; reserved where the entry would create it.
+    fn target(&self, request: &Request, entry: &Committed) -> Option<Arc<Container>> {
+        let bulk = entry.entry.state_machine_entry.as_ref();
+        let is_small =
+            is_small_block(request, bulk.map_or(0, |bulk| bulk.state_machine_data.len()));
+        // Applying the entry reports what fails here.
+        match request.cmd_type() {
+            kind @ (Type::PutBlock | Type::PutSmallFile) => {
+                self.dispatcher.locate(kind, request).ok()
+            }
+            Type::WriteChunk if is_small => self.dispatcher.locate(Type::WriteChunk, request).ok(),
+            Type::WriteChunk if request.write_chunk.as_ref()?.block.is_some() => {
+                self.dispatcher.locate_for_written(request).ok()
+            }
+            _ => None,
+        }
+    }
+
+    fn salvage(&mut self, request: &Request) {
+        let store = &self.dispatcher.store;
+        let container = dispatch::container_id(request).and_then(|id| store.require(id));
+        let salvaging = container.and_then(|container| match container.accepts_writes() {
+            true => Ok(()),
+            false => store.begin_replay(&container),
+        });
+        self.incomplete.extend(salvaging.err().map(|error| (request.container_id, error)));
+    }
+}
