@@ -94,14 +94,16 @@ def all_keys_replicated(place: Place, pause: Pause) -> str | None:
     return until_none(lambda: fsck(place, unreferenced=False), FSCK_SECONDS_MAX, pause)
 
 
-def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[dict[str, Any], str | None]:
+def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[dict[str, Any] | None, str | None]:
     """Deletes the volume, and waits until the space is free and `fsck` finds nothing. Returns the figures, and the problem."""
     began, before = time.monotonic(), held_bytes(place)
     for name in place.oms:
         place.terminate(name)
         place.configure(name, EXPIRY)
         place.start_daemon(name)
-    place.admin.run("sh", "volume", "delete", "-r", "-y", "/torture")
+    deleted = place.admin.attempt("sh", "volume", "delete", "-r", "-y", "/torture", seconds=RECLAIM_SECONDS_MAX)
+    if deleted.returncode:
+        return None, f"failed to delete the volume: {deleted.stderr.strip()[-500:]}"
 
     def left() -> str | None:
         place.admin.close_containers()
@@ -111,5 +113,7 @@ def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[d
         )
 
     problem = until_none(left, RECLAIM_SECONDS_MAX, pause)
+    if problem and "fsck" not in problem:
+        problem += f"; {fsck(place, unreferenced=True) or 'fsck finds nothing'}"
     figures = {"written_bytes": written_bytes, "before_bytes": before, "after_bytes": held_bytes(place), "seconds": round(time.monotonic() - began)}
     return figures, problem and f"everything is deleted, and {problem}"
