@@ -23,8 +23,8 @@ pub mod security;
 mod settings;
 
 pub use block::{
-    BlockLocation, BlockReader, BlockWriter, Chunk, Exclude, ExcludeList, Node, Pipeline,
-    block_chunks, finalize_block,
+    BlockLength, BlockLocation, BlockReader, BlockWriter, Chunk, Exclude, ExcludeList, Node,
+    Pipeline, Replicas, block_chunks, finalize_block, finalize_in_pipeline, longest_replica,
 };
 pub use datanode::{Datanodes, command};
 pub use error::BlockError;

@@ -1,32 +1,41 @@
 //! Ends the writing of a block whose writer may be gone.
 
-use hdds_proto::datanode::{ChunkInfo, ContainerCommandResponseProto, Result as Code};
+use hdds_proto::datanode::{ContainerCommandResponseProto, Result as Code};
 use prost::Message;
 
-use super::{BlockLocation, block_chunks};
+use super::{BlockLength, BlockLocation, Replicas, longest_replica};
 use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::{BlockError, Datanodes};
 
 /// Has the datanodes take nothing more for a block, and says how long it is. Where its pipeline is closed, or does
-/// not answer, nothing more can come either, and any replica tells.
+/// not answer, that is the length of the longest replica.
 ///
 /// # Errors
-/// No datanode has the block.
+/// No datanode has the block, or neither the pipeline nor all replicas answer.
 pub async fn finalize_block(
     datanodes: &Datanodes,
     location: &BlockLocation,
 ) -> Result<u64, BlockError> {
-    match finalize(datanodes, location).await {
-        Ok(length) => Ok(length),
+    let length = match finalize_in_pipeline(datanodes, location).await {
+        Ok(length) => length,
         Err(error) => {
-            tracing::debug!(%error, block = %location.block, "a replica is asked for the length");
-            let chunks = block_chunks(datanodes, location).await?;
-            Ok(end_of(&chunks))
+            tracing::debug!(%error, block = %location.block, "failed to finalize a block");
+            longest_replica(datanodes, location, Replicas::All).await?
         }
-    }
+    };
+    let missing = BlockError::Location { block: location.block, message: "no datanode has it" };
+    length.map(|length| length.bytes).ok_or(missing)
 }
 
-async fn finalize(datanodes: &Datanodes, location: &BlockLocation) -> Result<u64, BlockError> {
+/// Finalizes a block through the Raft log of its pipeline, behind every write that was acknowledged. `None` if
+/// nothing was committed to it.
+///
+/// # Errors
+/// The pipeline or the container is closed, or the pipeline does not answer.
+pub async fn finalize_in_pipeline(
+    datanodes: &Datanodes,
+    location: &BlockLocation,
+) -> Result<Option<BlockLength>, BlockError> {
     let wrong = |message| BlockError::Location { block: location.block, message };
     let pipeline = location.pipeline.as_ref().ok_or_else(|| wrong("no pipeline"))?;
     let failed =
@@ -47,15 +56,14 @@ async fn finalize(datanodes: &Datanodes, location: &BlockLocation) -> Result<u64
     let answer = ContainerCommandResponseProto::decode(reply.message)
         .map_err(|error| failed(format!("an answer cannot be read: {error}")))?;
     let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
+    if matches!(code, Code::NoSuchBlock | Code::ContainerNotFound) {
+        return Ok(None);
+    }
     if code != Code::Success {
         let message = answer.message.unwrap_or_default();
         return Err(BlockError::Refused { node: pipeline.id.to_string(), code, message });
     }
     let block = answer.finalize_block.map(|found| found.block_data);
     let block = block.ok_or_else(|| failed("no block in the answer".to_owned()))?;
-    Ok(end_of(&block.chunks))
-}
-
-fn end_of(chunks: &[ChunkInfo]) -> u64 {
-    chunks.iter().map(|chunk| chunk.offset + chunk.len).max().unwrap_or(0)
+    Ok(Some(BlockLength::of(&block)))
 }

@@ -3,6 +3,7 @@
 mod chunk;
 pub mod exclude;
 mod finalize;
+mod length;
 pub mod location;
 mod reader;
 pub mod token;
@@ -11,7 +12,8 @@ mod writer;
 pub(crate) use chunk::BUFFERS;
 pub use chunk::Chunk;
 pub use exclude::{Exclude, ExcludeList};
-pub use finalize::finalize_block;
+pub use finalize::{finalize_block, finalize_in_pipeline};
+pub use length::{BlockLength, Replicas, longest_replica};
 pub use location::{BlockLocation, Node, Pipeline};
 pub use reader::{BlockReader, block_chunks};
 pub use writer::{BlockWriter, Written};

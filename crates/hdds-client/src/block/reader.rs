@@ -22,7 +22,8 @@ use crate::datanode::command::BlockCommands;
 use crate::{BlockError, Datanodes};
 
 /// Said of a block that no datanode has reported.
-const NO_REPLICA: &str = "no replica is known: is a datanode down that holds this container?";
+pub(super) const NO_REPLICA: &str =
+    "no replica is known: is a datanode down that holds this container?";
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;

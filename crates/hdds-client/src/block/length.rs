@@ -1,0 +1,118 @@
+//! The length of a block that is still being written, which only datanodes know.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use hdds_proto::datanode::{BlockData, Result as Code};
+use tokio::time::{Instant, timeout_at};
+
+use super::reader::NO_REPLICA;
+use super::{BlockLocation, Node};
+use crate::datanode::command::BlockCommands;
+use crate::{BlockError, Datanodes};
+
+/// How long [`Replicas::Reachable`] waits for the others once a majority has answered.
+const MINORITY_WAIT: Duration = Duration::from_secs(1);
+
+/// How much of a block is committed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub struct BlockLength {
+    /// Bytes.
+    pub bytes: u64,
+    /// The BCSID at this length. A replica that lags rejects a read that names it.
+    pub bcsid: u64,
+}
+
+impl BlockLength {
+    pub(super) fn of(block: &BlockData) -> Self {
+        let ends = block.chunks.iter().map(|chunk| chunk.offset.saturating_add(chunk.len));
+        let bcsid = block.block_id.block_commit_sequence_id.unwrap_or(0);
+        Self { bytes: ends.max().unwrap_or(0), bcsid }
+    }
+
+    /// Extends a block in a key's list to this length. It never becomes shorter.
+    pub fn extend(self, length: &mut u64, id: &mut hdds_proto::hdds::BlockId) {
+        if self.bytes > *length {
+            (*length, id.block_commit_sequence_id) = (self.bytes, Some(self.bcsid));
+        }
+    }
+}
+
+/// Which replicas must answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Replicas {
+    /// All that the location lists: for a length that becomes final.
+    All,
+    /// At least one that has the block: for a reader.
+    Reachable,
+}
+
+/// The length of the longest replica of a block; `None` if every replica says that it has no such block.
+///
+/// # Errors
+/// A replica that is needed does not answer.
+pub async fn longest_replica(
+    datanodes: &Datanodes,
+    location: &BlockLocation,
+    needed: Replicas,
+) -> Result<Option<BlockLength>, BlockError> {
+    let block = location.block;
+    let nodes = location.pipeline.as_ref().map(|pipeline| &pipeline.nodes[..]).unwrap_or_default();
+    if nodes.is_empty() {
+        return Err(BlockError::Location { block, message: NO_REPLICA });
+    }
+    let mut asked: FuturesUnordered<_> =
+        nodes.iter().map(|node| length_at(datanodes, location, node)).collect();
+    let (mut longest, mut failure, mut answers, mut deadline) = (None, None, 0, None);
+    loop {
+        let answer = match deadline {
+            Some(deadline) => timeout_at(deadline, asked.next()).await.ok().flatten(),
+            None => asked.next().await,
+        };
+        match answer {
+            Some(Ok(length)) => (longest, answers) = (longest.max(length), answers + 1),
+            Some(Err(error)) => failure = Some(error),
+            None => break,
+        }
+        if needed == Replicas::Reachable && longest.is_some() && answers > nodes.len() / 2 {
+            deadline.get_or_insert_with(|| Instant::now() + MINORITY_WAIT);
+        }
+    }
+    match failure {
+        Some(error) if needed == Replicas::All => Err(error),
+        Some(last) if longest.is_none() => {
+            Err(BlockError::NoReplica { block, last: Box::new(last) })
+        }
+        _ => Ok(longest),
+    }
+}
+
+async fn length_at(
+    datanodes: &Datanodes,
+    location: &BlockLocation,
+    node: &Node,
+) -> Result<Option<BlockLength>, BlockError> {
+    let commands = BlockCommands {
+        // A replica that lags answers with what it has.
+        block: hdds_types::BlockId { bcsid: 0, ..location.block },
+        replica_index: 0,
+        node: node.uuid.clone(),
+        token: location.token.clone(),
+    };
+    match datanodes.send(node, commands.get_block()).await {
+        Ok(answer) => match answer.get_block {
+            Some(found) => Ok(Some(BlockLength::of(&found.block_data))),
+            None => Err(BlockError::Malformed {
+                node: datanodes.address(node),
+                message: "GetBlock was answered without a block".to_owned(),
+            }),
+        },
+        Err(BlockError::Refused { code: Code::NoSuchBlock | Code::ContainerNotFound, .. }) => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
