@@ -22,6 +22,7 @@ use ozone_db::{Batch, DbError, Range, Store};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 
+use crate::reserved::Tracking;
 use crate::tables;
 
 mod resident;
@@ -191,6 +192,7 @@ pub struct TableCache {
     prefixes: AtomicBool,
     /// Whether there may be Ozone snapshots, which nobody makes here.
     snapshots: bool,
+    pub(crate) tracking: Tracking,
 }
 
 impl TableCache {
@@ -212,6 +214,7 @@ impl TableCache {
             digests: Mutex::new(Digests::restore(counted.as_deref(), flushed.index)),
             prefixes: AtomicBool::new(has_rows(tables::PREFIX.slot)),
             snapshots: has_rows(tables::SNAPSHOT.slot),
+            tracking: Tracking::restore(&*store, flushed.index),
             store,
             generations: RwLock::default(),
             volumes: Resident::default(),
@@ -438,6 +441,7 @@ impl TableCache {
         if let Some(digests) = generation.digests.get() {
             batch.put(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY, digests.clone());
         }
+        self.tracking.store(applied.index, &mut batch);
         batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, applied.to_row());
         Some(Flush { batch, applied })
     }

@@ -35,6 +35,7 @@ use crate::cache::Change;
 use crate::error::{Failure, OmError};
 use crate::limits;
 use crate::namespace::{At, Namespace};
+use crate::reserved::ReservationChange;
 use crate::rights;
 use crate::rules::Rules;
 
@@ -398,7 +399,10 @@ pub fn apply(
     let applied = apply_to(&mut request, &mut tx);
     let effect = tx.effect;
     match applied {
-        Ok(()) => Ok(Outcome { reply, changes: ns.into_edits(), effect }),
+        Ok(()) => {
+            ReservationChange::of(&request).apply(&mut ns, at);
+            Ok(Outcome { reply, changes: ns.into_edits(), effect })
+        }
         Err(Failure::Refused(error)) => {
             refuse(&mut reply, error);
             Ok(Outcome { reply, changes: Vec::new(), effect: None })

@@ -7,15 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use om_proto::{
-    BucketLayoutProto, BucketNameInfo, CommitKeyRequest, DeleteOpenKeysRequest,
-    ExpiredMultipartUploadInfo, ExpiredMultipartUploadsBucket, KeyArgs, KeyInfo, MultipartKeyInfo,
-    MultipartUploadsExpiredAbortRequest, OpenKey, OpenKeyBucket, PurgeDirectoriesRequest,
-    PurgePathRequest,
+    BucketLayoutProto, BucketNameInfo, DeleteOpenKeysRequest, ExpiredMultipartUploadInfo,
+    ExpiredMultipartUploadsBucket, KeyInfo, MultipartKeyInfo, MultipartUploadsExpiredAbortRequest,
+    OpenKey, OpenKeyBucket, PurgeDirectoriesRequest, PurgePathRequest,
 };
 use ozone_db::DbError;
 
-use crate::key;
 use crate::layout::folder_as_key;
+use crate::lease;
 use crate::namespace::Namespace;
 use crate::snapshots::Needed;
 use crate::tables::{self, Table};
@@ -181,7 +180,7 @@ fn take<V: prost::Message + Default>(
     Ok(())
 }
 
-/// Open keys untouched since `before` (ms since 1970), at most `limit` of each kind: one request for
+/// Open keys untouched since `before` (ms since 1970) or without a bucket, at most `limit` of each kind: one request for
 /// flat layouts, one for trees, where there are any.
 ///
 /// # Errors
@@ -197,21 +196,22 @@ pub fn expired_open_keys(
         (&tables::OPEN_FILE, BucketLayoutProto::FileSystemOptimized),
     ] {
         let mut expired: BTreeMap<(String, String), Vec<OpenKey>> = BTreeMap::new();
-        let mut count = 0;
+        let is_tree = layout == BucketLayoutProto::FileSystemOptimized;
+        let (mut count, mut failed, mut snapshots) = (0, Ok(()), Needed::default());
         each_row(ns, table, b"/", b"", |row, key: KeyInfo| {
-            // Overwriting keeps the creation time of the old key; opening and every new block set
-            // the modification time.
-            // What an hsync made visible must be committed, not given up.
-            let is_visible = key::hsync_client(&key).is_some();
-            let is_old =
-                if is_visible { key::is_dead(&key) } else { key.modification_time < before };
-            if is_old && !is_upload(&key) {
-                count += 1;
-                let open = OpenKey { name: row, ..OpenKey::default() };
-                expired.entry((key.volume_name, key.bucket_name)).or_default().push(open);
+            match is_expired(ns, is_tree, (&row, &key), before, &mut snapshots) {
+                Ok(false) => {}
+                Ok(true) => {
+                    count += 1;
+                    let open = OpenKey { name: row, ..OpenKey::default() };
+                    expired.entry((key.volume_name, key.bucket_name)).or_default().push(open);
+                }
+                Err(error) => failed = Err(error),
             }
-            if count >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            let is_done = failed.is_err() || count >= limit;
+            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
+        failed?;
         if !expired.is_empty() {
             requests.push(DeleteOpenKeysRequest {
                 open_keys_per_bucket: expired
@@ -229,56 +229,24 @@ pub fn expired_open_keys(
     Ok(requests)
 }
 
-/// Open files that were made visible by an hsync, whose writer has been silent since `before` (ms since
-/// 1970): each is committed as far as it is visible. At most `limit`.
-///
-/// # Errors
-/// The store failed.
-pub fn abandoned_files(
+/// Whether an open key will never be committed, or has waited too long for that.
+fn is_expired(
     ns: &Namespace<'_>,
+    is_tree: bool,
+    (row, open): (&str, &KeyInfo),
     before: u64,
-    limit: usize,
-) -> Result<Vec<CommitKeyRequest>, DbError> {
-    let mut abandoned = Vec::new();
-    for (open_keys, keys) in
-        [(&tables::OPEN_KEY, &tables::KEY), (&tables::OPEN_FILE, &tables::FILE)]
-    {
-        let mut rows = Vec::new();
-        each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
-            let recovering = key::metadata(&open, key::mark::LEASE_RECOVERY).is_some();
-            if let Some(client) = key::hsync_client(&open)
-                && !key::is_dead(&open)
-                && !recovering
-                && open.modification_time <= before
-            {
-                rows.push((row, client, open));
-            }
-            if rows.len() >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-        for (row, client_id, open) in rows {
-            let Some((row, _)) = row.rsplit_once('/') else { continue };
-            let Some(visible) = ns.get(keys, row.as_bytes())? else { continue };
-            let key_args = KeyArgs {
-                volume_name: visible.volume_name,
-                bucket_name: visible.bucket_name,
-                key_name: open.key_name,
-                data_size: Some(visible.data_size),
-                r#type: Some(visible.r#type),
-                factor: visible.factor,
-                ec_replication_config: visible.ec_replication_config,
-                modification_time: Some(visible.modification_time),
-                key_locations: visible
-                    .key_location_list
-                    .into_iter()
-                    .next_back()
-                    .map(|list| list.key_locations)
-                    .unwrap_or_default(),
-                ..KeyArgs::default()
-            };
-            abandoned.push(CommitKeyRequest { key_args, client_id, ..Default::default() });
-        }
+    snapshots: &mut Needed,
+) -> Result<bool, DbError> {
+    if is_upload(open) || lease::is_visible(ns, is_tree, row, open)? {
+        return Ok(false);
     }
-    Ok(abandoned)
+    if lease::is_hsynced(row, open) {
+        // Its visible half is gone, but a snapshot may have it.
+        return Ok(!snapshots.has(ns, open)?);
+    }
+    // Overwriting keeps the creation time of the old key; opening and every new block set the modification time.
+    let bucket = tables::bucket_key(&open.volume_name, &open.bucket_name);
+    Ok(open.modification_time < before || !ns.has(&tables::BUCKET, &bucket)?)
 }
 
 /// The open key of a multipart upload, which expires with its upload.
@@ -340,7 +308,7 @@ fn ids_of(row: &str) -> Option<(u64, u64)> {
 }
 
 /// Shows the rows that begin with `prefix`, behind `after` unless that is empty.
-fn each_row<V: prost::Message + Default>(
+pub(crate) fn each_row<V: prost::Message + Default>(
     ns: &Namespace<'_>,
     table: &Table<V>,
     prefix: &[u8],

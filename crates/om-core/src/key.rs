@@ -1,16 +1,13 @@
 //! What is done with the blocks of a key.
 
 use hdds_proto::hdds::KeyValue;
-use om_proto::{KeyArgs, KeyInfo, KeyLocation, KeyLocationList, RepeatedKeyInfo};
+use om_proto::{KeyArgs, KeyInfo, KeyLocation, KeyLocationList};
 use ozone_db::DbError;
 
 use crate::layout::Bucket;
 use crate::namespace::{At, Namespace};
 use crate::replication;
 use crate::tables;
-
-/// Metadata of buckets under GDPR; dropped with the key so that its data can no longer be read.
-const GDPR_METADATA: [&str; 3] = ["gdprEnabled", "algorithm", "secret"];
 
 /// Object id of pseudo keys that only carry blocks to reclaim (`OBJECT_ID_RECLAIM_BLOCKS`); they
 /// count in no bucket.
@@ -90,6 +87,8 @@ pub mod mark {
     pub const DELETED: &str = "deletedHsyncKey";
     /// On an open key: another writer replaced its visible half.
     pub const OVERWRITTEN: &str = "overwrittenHsyncKey";
+    /// All of the above.
+    pub const OF_LEASES: [&str; 4] = [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN];
     /// A deleted key that had been committed.
     pub const COUNTED: &str = "CKDEL";
 }
@@ -130,81 +129,4 @@ pub fn mark_writer(
         ns.put(bucket.layout.open_keys(), row, &open);
     }
     Ok(())
-}
-
-/// Says in the row of a deleted key whether the bucket's account has it until it is purged: Java Ozone
-/// releases nothing else.
-fn mark_for_deletion(key: &mut KeyInfo) {
-    if key.object_id == Some(RECLAIM_BLOCKS) {
-        key.metadata.retain(|pair| pair.key != mark::COUNTED);
-    } else {
-        set_metadata(key, mark::COUNTED, "true");
-    }
-}
-
-/// Hands the blocks of a key, which must have its full name, to the key deleting service.
-/// `id` is the end of the row's key: the object id, or one of this transaction.
-///
-/// # Errors
-/// The store failed.
-pub fn retire(
-    ns: &mut Namespace<'_>,
-    bucket: &Bucket,
-    full_name: &str,
-    id: u64,
-    keys: Vec<KeyInfo>,
-    at: At,
-) -> Result<(), DbError> {
-    retire_as(ns, &bucket.flat_row(full_name), bucket.id(), id, keys, at)
-}
-
-/// As [`retire`], also of a bucket that is gone; `name` is the beginning of the row's key.
-///
-/// # Errors
-/// The store failed.
-pub fn retire_as(
-    ns: &mut Namespace<'_>,
-    name: &[u8],
-    bucket_id: u64,
-    id: u64,
-    keys: Vec<KeyInfo>,
-    at: At,
-) -> Result<(), DbError> {
-    let keys: Vec<KeyInfo> = keys
-        .into_iter()
-        .map(|mut key| {
-            if metadata(&key, GDPR_METADATA[0]) == Some("true") {
-                key.metadata.retain(|pair| !GDPR_METADATA.contains(&pair.key.as_str()));
-                key.file_encryption_info = None;
-            }
-            key.update_id = Some(at.index);
-            mark_for_deletion(&mut key);
-            key
-        })
-        .collect();
-    let row = free_row(ns, name, id, at)?;
-    let deleted = RepeatedKeyInfo { key_info: keys, bucket_id: Some(bucket_id) };
-    ns.put(&tables::DELETED, row, &deleted);
-    Ok(())
-}
-
-/// A row of the deleted table that nobody uses: `<name>/<id>`, as a rule. A writer that opened a key
-/// over another has its object id; if that is deleted, and again what the writer commits, the row of
-/// the first is still there, and replacing it would leave its blocks on the datanodes for ever.
-///
-/// # Errors
-/// The store failed.
-fn free_row(ns: &Namespace<'_>, name: &[u8], id: u64, at: At) -> Result<Vec<u8>, DbError> {
-    let row = tables::with_id(name, id);
-    if id == at.object_id(0) || !ns.has(&tables::DELETED, &row)? {
-        return Ok(row);
-    }
-    let mut n = 0;
-    loop {
-        let row = tables::with_id(name, at.object_id(n));
-        if !ns.has(&tables::DELETED, &row)? {
-            return Ok(row);
-        }
-        n += 1;
-    }
 }

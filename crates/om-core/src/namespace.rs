@@ -70,6 +70,11 @@ impl<'a> Namespace<'a> {
         Self { ahead: true, ..Self::new(self.cache, self.agreed) }
     }
 
+    /// Since when this member tracks reserved blocks.
+    pub(crate) fn tracking(&self) -> crate::reserved::Tracking {
+        self.cache.tracking
+    }
+
     /// The edits, for [`TableCache::apply`].
     pub fn into_edits(self) -> Vec<Change> {
         self.edits

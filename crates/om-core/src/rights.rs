@@ -19,6 +19,7 @@ mod guards;
 mod needs;
 mod policies;
 
+use om_proto::abort::Abort;
 use om_proto::{DeleteKeyArgs, OmRequest, RenameKeysArgs, Status, Type, VolumeInfo};
 
 use crate::command::Caller;
@@ -134,7 +135,9 @@ pub fn confine_to_tenant(
         r.create_bucket_request.as_ref().and_then(|body| body.bucket_info.source_volume.as_ref()),
     ];
     let kind = r.cmd_type();
-    let is_inside = (matches!(guard(kind), Guard::Acls | Guard::Open)
+    let aborts_inside = Abort::from_request(r).is_some_and(|abort| abort.volume() == home);
+    let is_inside = (aborts_inside
+        || matches!(guard(kind), Guard::Acls | Guard::Open)
         || matches!(kind, Type::DeleteKeys | Type::DeleteVersions))
         && named.into_iter().flatten().all(|volume| *volume == home)
         && needs(r).iter().all(|need| need.object.volume == home);

@@ -12,6 +12,8 @@ use om_proto::{
 use ozone_db::{DbError, TableDef, codec};
 use prost::Message;
 
+use crate::reserved::Reservation;
+
 /// A table with its place in the cache.
 pub struct Table<V> {
     /// Name, key and value.
@@ -39,7 +41,7 @@ impl<V: Message + Default> Table<V> {
 }
 
 /// Every column family: those that a Java OM creates, and ours.
-pub const ALL: [&str; 25] = [
+pub const ALL: [&str; 26] = [
     "userTable",
     "volumeTable",
     "bucketTable",
@@ -65,6 +67,7 @@ pub const ALL: [&str; 25] = [
     "compactionLogTable",
     "s3VersionTable",
     "s3UserPolicyTable",
+    "reservedBlockTable",
 ];
 
 /// `<user>`: the volumes of an owner.
@@ -135,6 +138,9 @@ pub static VERSION: Table<KeyInfo> = Table::new(23);
 pub static USER_POLICY: Table<UserPolicies> = Table::new(24);
 /// What the rows of groups begin with there, before their names.
 pub const GROUP_PREFIX: &str = "\0group/";
+
+/// `/<local id>`: blocks that clients hold for small keys, see [`crate::reserved`]. Ours, too.
+pub static RESERVED_BLOCK: Table<Reservation> = Table::new(25);
 
 /// Tables in which new names are looked for before they are made.
 pub(crate) fn is_often_absent(slot: usize) -> bool {

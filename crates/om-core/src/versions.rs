@@ -19,6 +19,7 @@ use om_proto::s3::{
 use om_proto::{BucketInfo, KeyInfo, KeyVersion, Status};
 
 use crate::command::key::delete::give_up;
+use crate::deletion::each_row;
 use crate::error::{Failure, OmError};
 use crate::key;
 use crate::layout::{Bucket, Layout, Leaf};
@@ -326,6 +327,27 @@ pub fn put_back(
         keep(ns, bucket, &version.key_name, &version);
     }
     Ok(())
+}
+
+/// The noncurrent versions of a key that an hsync of this client made visible.
+///
+/// # Errors
+/// The store failed.
+pub(crate) fn hsynced_by(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    name: &str,
+    client: u64,
+) -> Result<Vec<KeyInfo>, Failure> {
+    let mut found = Vec::new();
+    if bucket.versioning != Versioning::Off {
+        each_row(ns, &tables::VERSION, &rows_of(bucket, name), b"", |_, version| {
+            found
+                .extend(Some(version).filter(|version| key::hsync_client(version) == Some(client)));
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(found)
 }
 
 /// The newest of the older versions, with its row.

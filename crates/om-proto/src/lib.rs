@@ -1,6 +1,7 @@
 //! Messages of the Ozone Manager and the records of `om.db`, generated from `proto/` at build time.
 #![allow(clippy::all, clippy::pedantic, missing_docs, non_camel_case_types)]
 
+pub mod abort;
 pub mod fsck;
 pub mod limits;
 pub mod s3;

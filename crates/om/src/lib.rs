@@ -13,6 +13,7 @@
 //! Apply reads no clock and asks nobody. Several Ozone Managers are one ring (`ring/`): a follower that the
 //! log does not reach any more takes over the state of the leader. Start reading at `server.rs`.
 
+mod abort;
 mod admin;
 mod audit;
 mod blocks;
@@ -31,6 +32,7 @@ mod metrics;
 mod outstanding;
 mod quota_repair;
 mod reference_scan;
+mod reserved_blocks;
 mod ring;
 mod rpc;
 mod security;

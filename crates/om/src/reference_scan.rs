@@ -138,7 +138,13 @@ fn spawn(
         open_key_expiry_ms: settings.open_key_expiry.as_millis().try_into().unwrap_or(u64::MAX),
     };
     // Before the checkpoint: a reserved block moves on into the tables, never back.
-    let reserved = Referrer { blocks: service.reserved.references(), ..Referrer::default() };
+    let reserved = service.look(|ns| om_core::reserved::abandoned(ns, |_| false, usize::MAX))?;
+    let blocks = reserved.into_iter().map(|reserved| om_proto::fsck::BlockReference {
+        container: reserved.block.container_id,
+        local_id: reserved.block.local_id,
+        ..Default::default()
+    });
+    let reserved = Referrer { blocks: blocks.collect(), ..Referrer::default() };
     let checkpoint = service.copy()?;
     let (sender, pages) = crossbeam_channel::bounded(1);
     let mut pager = Pager {

@@ -15,6 +15,7 @@ use hadoop_rpc::server::{Protocol, RpcServer, ServerSettings};
 use hdds_client::addresses::{self, HostPort, ScmPort};
 use hdds_client::scm::{ScmBlockClient, ScmClient};
 use hdds_client::security::{SecuritySettings, Service as Daemon};
+use hdds_client::{BlockSettings, Datanodes};
 use hdds_types::network::{DEFAULT_RACK, Schema};
 use multiraft::{GroupId, Leadership, MultiRaft, PeerId, RaftSettings, Role, TermIndex};
 use om_core::{TableCache, command, tables};
@@ -23,13 +24,14 @@ use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::{ClientRacks, Racks};
 use ozone_daemon::{durable, outvoted};
 use ozone_http::{HttpServer, PageClient, Ports, digests};
-use ozone_transport::{Credentials, Peers};
+use ozone_transport::{Credentials, Dialer, Peers};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::abort::Writers;
 use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol, ReconfigureProtocol};
 use crate::blocks::BlockPool;
 use crate::current::CurrentTables;
@@ -44,6 +46,7 @@ use crate::init;
 use crate::locations::Locations;
 use crate::metrics::OmMetrics;
 use crate::quota_repair::Repair;
+use crate::reserved_blocks::ReservedBlocks;
 use crate::ring::change::Newcomer;
 use crate::ring::install::Installer;
 use crate::ring::{Member, agreement};
@@ -51,7 +54,6 @@ use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security, Tokens};
 use crate::service;
 use crate::settings::Settings;
-use crate::small_keys::ReservedBlocks;
 use crate::snapshots::Snapshots;
 use crate::state_machine::{OmStateMachine, OneGroup};
 use crate::takeover;
@@ -91,6 +93,9 @@ pub(crate) struct Service {
     pub blocks: BlockPool,
     /// Handed out before their keys.
     pub reserved: ReservedBlocks,
+    pub writers: Writers,
+    /// For the length of an hsynced file.
+    pub datanodes: Datanodes,
     pub locations: Locations,
     /// Where clients are, seen from datanodes.
     pub racks: ClientRacks,
@@ -138,6 +143,11 @@ impl Service {
     /// The port of clients.
     pub(crate) fn rpc_port(&self) -> u16 {
         self.rpc_port.get().copied().unwrap_or(self.settings.rpc.port)
+    }
+
+    /// The current Raft term.
+    pub(crate) fn term(&self) -> u64 {
+        self.leadership.borrow().term
     }
 
     /// RPC address of a peer, for "not the leader" messages.
@@ -226,7 +236,8 @@ impl Om {
         ));
         let tls = security.as_ref().filter(|security| security.settings.tls);
         let tls = tls.map(|security| security.credentials.clone());
-        let raft = start_raft(&settings, address, tls, machine.clone(), group, start).await?;
+        let raft =
+            start_raft(&settings, address, tls.clone(), machine.clone(), group, start).await?;
         let leadership = raft.leadership(group).context("the OM's Raft group is not open")?;
         if start == Start::Member && settings.members.len() == 1 {
             await_leader(leadership.clone()).await?;
@@ -242,7 +253,7 @@ impl Om {
                 Some(Secured { security, tokens })
             }
         };
-        let service = service(conf, settings, state, raft, group, leadership)?;
+        let service = service(conf, settings, state, raft, group, leadership, tls.as_ref())?;
         let service = Arc::new(Service { http_port, https_port, security: secured, ..service });
         let tokens = service.security.as_ref().map(|secured| secured.tokens.clone());
         let tokens = tokens.map(|tokens| tokens as Arc<dyn TokenPasswords>);
@@ -275,7 +286,7 @@ impl Om {
             tokio::spawn(service::key_deleting::run(service.clone(), stop.clone())),
             tokio::spawn(service::directory_deleting::run(service.clone(), stop.clone())),
             tokio::spawn(service::open_key_cleanup::run(service.clone(), stop.clone())),
-            tokio::spawn(service.clone().give_up_reserved(stop.clone())),
+            tokio::spawn(service::reserved_block_cleanup::run(service.clone(), stop.clone())),
             tokio::spawn(service::upload_cleanup::run(service.clone(), stop.clone())),
             tokio::spawn(service::lifecycle::run(service.clone(), stop.clone())),
             tokio::spawn(service::token_removal::run(service.clone(), stop.clone())),
@@ -410,6 +421,7 @@ fn service(
     raft: MultiRaft,
     group: GroupId,
     leadership: watch::Receiver<Leadership>,
+    tls: Option<&Credentials>,
 ) -> anyhow::Result<Service> {
     let user = users::process_user();
     let scm_blocks = ScmBlockClient::from_conf(conf, &user)?;
@@ -418,10 +430,14 @@ fn service(
         .iter()
         .map(|node| node.require(ScmPort::Client))
         .collect::<Result<_, _>>()?;
+    let tls = tls.map(|credentials| credentials.client(Peers::Daemons)).transpose()?;
+    let dialer = tls.map(Dialer::secure).unwrap_or_default();
     let snapshots = Snapshots::new(&settings.directory);
     let own_client = *Uuid::new_v4().as_bytes();
     Ok(Service {
         reserved: ReservedBlocks::default(),
+        writers: Writers::default(),
+        datanodes: Datanodes::dialled_by(BlockSettings::load(conf)?, dialer),
         blocks: BlockPool::new(
             scm_blocks.clone(),
             &settings.service,

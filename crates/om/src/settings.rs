@@ -75,7 +75,7 @@ pub struct Settings {
     pub open_key_expiry: Duration,
     /// `ozone.om.open.key.cleanup.limit.per.task`, 1,000 keys.
     pub open_key_cleanup_limit: usize,
-    /// `ozone.om.lease.hard.limit`, 7 d: after that an open file with an hsync is closed as it is.
+    /// `ozone.om.lease.hard.limit`, 7 d: after that an open file with an hsync is closed with all that was synced.
     pub lease_hard_limit: Duration,
     /// `ozone.om.open.mpu.cleanup.service.interval`, 24 h.
     pub upload_cleanup_interval: Duration,

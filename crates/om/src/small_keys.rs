@@ -4,11 +4,10 @@
 //!  CommitKey(reserve) ─► reply with a block for the client's next small key ─► data written there
 //!  CommitKey(create, reserve) ─► CreateKey with that block, CommitKey ─► in the log one after the other, one sync
 //! ```
-//! The log has the two requests of Java, so that any member applies them. Which blocks are out is known to the leader alone:
-//! whoever comes with another is told that the key is not open, and writes it in the usual way. Blocks that nobody came
-//! back with become an open key, which is cleaned up like those of any client that went away.
+//! The log has the two requests of Java, so that any member applies them. Only the leader that reserved a block accepts
+//! it: a client that comes with another is told that the key is not open, and writes it in the usual way. The
+//! reservation rides in the entry of the commit (`om_core::reserved`), so any later leader can delete an unused block.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -16,87 +15,26 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_proto::convert;
+use hdds_proto::hdds::ContainerBlockId;
 use hdds_types::ReplicationConfig;
+use om_core::command::key::abort;
+use om_core::reserved::ReservationChange;
 use om_core::{OmError, key};
-use om_proto::{
-    CommitKeyRequest, CreateKeyRequest, KeyArgs, KeyLocation, OmRequest, OmResponse, Status, Type,
-};
-use parking_lot::Mutex;
+use om_proto::abort::OpenKeyId;
+use om_proto::{CommitKeyRequest, CreateKeyRequest, OmRequest, OmResponse, Status, Type};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use tokio_util::sync::CancellationToken;
 
+use crate::reserved_blocks::{Reserved, Taken};
 use crate::server::Service;
 use crate::submit::{encode, is_refusal, refusal};
 
-/// A client may take so long until it commits a block that it got ahead.
-const PATIENCE: Duration = Duration::from_secs(600);
-/// How often it is looked for blocks that nobody came back with.
-const INTERVAL: Duration = Duration::from_secs(60);
-/// Blocks that are out at most.
-const BLOCKS_MAX: usize = 100_000;
+/// How long a client may take to commit a reserved block, unless open keys expire sooner. Ours begin none after 60 s.
+const RESERVATION_LIFETIME: Duration = Duration::from_secs(120);
 /// The fields of the reply that a reserved block is in, and that of its pipeline.
 const COMMIT_KEY_RESPONSE: u32 = 36;
 const RESERVED_BLOCK: u32 = 1001;
 const PIPELINE: u32 = 7;
-
-/// A block that a client got before its key.
-#[derive(Clone)]
-pub(crate) struct Reserved {
-    pub location: KeyLocation,
-    pub replication: ReplicationConfig,
-    user: Arc<str>,
-    volume: String,
-    bucket: String,
-    /// Until then his client may come back with it.
-    until: Instant,
-}
-
-/// The blocks that clients have, by local id.
-#[derive(Clone, Default)]
-pub(crate) struct ReservedBlocks(Arc<Mutex<HashMap<i64, Reserved>>>);
-
-impl ReservedBlocks {
-    /// The blocks that clients may still commit.
-    pub(crate) fn references(&self) -> Vec<om_proto::fsck::BlockReference> {
-        let blocks = self.0.lock();
-        let ids = blocks.values().map(|block| key::block_of(&block.location));
-        ids.map(|(container, local_id)| om_proto::fsck::BlockReference {
-            container,
-            local_id,
-            ..Default::default()
-        })
-        .collect()
-    }
-
-    fn add(&self, reserved: Reserved) {
-        let local_id = reserved.location.block_id.container_block_id.local_id;
-        self.0.lock().insert(local_id, reserved);
-    }
-
-    /// The one block that a commit names, if it was reserved for this user.
-    fn take(&self, user: &str, args: &KeyArgs) -> Option<Reserved> {
-        let [block] = args.key_locations.as_slice() else { return None };
-        let id = &block.block_id.container_block_id;
-        let mut blocks = self.0.lock();
-        let known = blocks.get(&id.local_id)?;
-        let is_his = *known.user == *user
-            && known.location.block_id.container_block_id.container_id == id.container_id
-            && block.length <= known.location.length;
-        if is_his { blocks.remove(&id.local_id) } else { None }
-    }
-
-    /// It is used up, though there is no key: the data may be there.
-    fn give_back(&self, reserved: Reserved) {
-        self.add(Reserved { until: Instant::now(), ..reserved });
-    }
-
-    fn expired(&self, now: Instant) -> Vec<Reserved> {
-        let mut blocks = self.0.lock();
-        let is_old = |_: &i64, block: &mut Reserved| block.until <= now;
-        blocks.extract_if(is_old).map(|(_, block)| block).collect()
-    }
-}
 
 /// Whether a commit is more than that.
 pub(crate) fn is_more(request: &OmRequest) -> bool {
@@ -119,47 +57,46 @@ impl Service {
         let creates = commit.create_key.take().unwrap_or(false);
         let reserves = commit.reserve_block.take().unwrap_or(false);
         let args = &commit.key_args;
-        let take = || self.reserved.take(&context.user, args);
-        let reserved = if creates { take() } else { None };
-        if creates && reserved.is_none() {
+        let take = || self.reserved.take(&context.user, self.term(), args);
+        let taken = if creates { take() } else { None };
+        if creates && taken.is_none() {
             return Ok(refusal(&request, not_open()));
         }
-        let (volume, bucket) = (args.volume_name.clone(), args.bucket_name.clone());
         let replication = args.r#type.and_then(|kind| {
             convert::replication(kind, args.factor, args.ec_replication_config.as_ref())
         });
-        let replication = reserved.as_ref().map(|block| block.replication).or(replication);
-        let next = async {
-            match replication {
-                Some(replication) if reserves => {
-                    self.reserve(&context.user, volume, bucket, replication).await
+        let next = match taken.as_ref().map(|taken| taken.block.replication).or(replication) {
+            Some(replication) if reserves => self.reserve(&context.user, replication).await,
+            _ => None,
+        };
+        if let Some((id, _)) = &next {
+            let change = ReservationChange { reserve: Some(*id), release: Vec::new() };
+            request.agreed = Some(change.behind(&self.agreed));
+        }
+        let reply = match taken {
+            Some(taken) => self.create_and_commit(context, client, call, request, taken).await,
+            None => self.prepare_and_propose(context, client, call, request).await,
+        };
+        match (reply, next) {
+            (Ok(reply), Some((_, block))) if !is_refusal(&reply) => {
+                Ok(with_reserved(&reply, &block))
+            }
+            (reply, next) => {
+                if let Some((id, _)) = next {
+                    self.reserved.remove(id.local_id);
                 }
-                _ => None,
+                reply
             }
-        };
-        let write = async {
-            match reserved {
-                Some(block) => self.create_and_commit(context, client, call, request, block).await,
-                None => self.prepare_and_propose(context, client, call, request).await,
-            }
-        };
-        let (reply, next) = tokio::join!(write, next);
-        let reply = reply?;
-        match next {
-            Some(block) if !is_refusal(&reply) => Ok(with_reserved(&reply, &block)),
-            _ => Ok(reply),
         }
     }
 
-    /// A block for the client's next key, encoded.
+    /// A block for the client's next key: its id, and its encoded location.
     async fn reserve(
         &self,
-        user: &str,
-        volume: String,
-        bucket: String,
+        user: &Arc<str>,
         replication: ReplicationConfig,
-    ) -> Option<Vec<u8>> {
-        if self.reserved.0.lock().len() >= BLOCKS_MAX {
+    ) -> Option<(ContainerBlockId, Vec<u8>)> {
+        if self.reserved.is_full() {
             return None;
         }
         // Without one the client goes on as ever.
@@ -169,9 +106,10 @@ impl Service {
         }
         let block = with_field(&location.encode_to_vec(), PIPELINE, &pipeline.encoded);
         key::compact(&mut location);
-        let (user, until) = (Arc::from(user), Instant::now() + PATIENCE);
-        self.reserved.add(Reserved { location, replication, user, volume, bucket, until });
-        Some(block)
+        let (id, user, term) = (location.block_id.container_block_id, user.clone(), self.term());
+        let until = Instant::now() + RESERVATION_LIFETIME.min(self.settings.open_key_expiry);
+        self.reserved.add(Reserved { location, replication, user, term, until });
+        Some((id, block))
     }
 
     async fn create_and_commit(
@@ -180,16 +118,19 @@ impl Service {
         client: [u8; 16],
         call: u64,
         mut request: Box<OmRequest>,
-        reserved: Reserved,
+        taken: Taken<'_>,
     ) -> Result<Bytes, RpcError> {
         let (user, principal, begun) = (&context.user, &context.principal, Instant::now());
-        let create = match self.open_with(user, principal, &mut request, &reserved).await {
+        let mut create = match self.open_with(user, principal, &mut request, &taken.block).await {
             Ok(create) => create,
-            Err(error) => {
-                self.reserved.give_back(reserved);
-                return Ok(refusal(&request, error));
-            }
+            Err(error) => return Ok(refusal(&request, error)),
         };
+        // Nothing is awaited from here until the entry has its place in the log.
+        if self.term() != taken.block.term {
+            return Ok(refusal(&request, not_open()));
+        }
+        let change = ReservationChange { reserve: None, release: vec![taken.block.local_id()] };
+        create.agreed = Some(change.behind(&self.agreed));
         if let (Some(commit), Some(created)) =
             (request.commit_key_request.as_mut(), &create.create_key_request)
         {
@@ -208,9 +149,11 @@ impl Service {
         self.metrics.submit.took(proposed.elapsed());
         let created = created?;
         if !is_refusal(&created) {
+            if committed.as_ref().is_ok_and(is_refusal) {
+                Box::pin(self.abort_created(user, created)).await;
+            }
             return committed;
         }
-        self.reserved.give_back(reserved);
         let refused =
             OmResponse::decode(created).map_err(|error| RpcError::io(error.to_string()))?;
         Ok(encode(&OmResponse { cmd_type: Type::CommitKey.into(), ..refused }))
@@ -242,39 +185,16 @@ impl Service {
         Ok(create)
     }
 
-    /// Lets blocks that nobody came back with be cleaned up, as open keys.
-    pub(crate) async fn give_up_reserved(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
-            for reserved in self.reserved.expired(Instant::now()) {
-                if let Err(error) = self.give_up(&reserved).await {
-                    tracing::debug!(%error, "a block that nobody used stays with its container");
-                }
-            }
+    /// Aborts the open key of a commit that was rejected: the client does not know its id. It expires if this fails.
+    async fn abort_created(&self, user: &str, created: Bytes) {
+        let created = OmResponse::decode(created).ok().and_then(|reply| reply.create_key_response);
+        let id = created.and_then(|open| Some(OpenKeyId::new(open.key_info.as_ref()?, open.id?)));
+        let Some(id) = id else { return };
+        if let Ok(Some(plan)) = self.look(|ns| abort::plan(ns, &id, user, Some(user)))
+            && let Err(error) = self.delete_open_key(&id, plan).await
+        {
+            tracing::debug!(%error, key = id.key, "failed to abort a small key");
         }
-    }
-
-    async fn give_up(&self, reserved: &Reserved) -> Result<(), OmError> {
-        let id = reserved.location.block_id.container_block_id.local_id;
-        let mut key_args = KeyArgs {
-            volume_name: reserved.volume.clone(),
-            bucket_name: reserved.bucket.clone(),
-            key_name: format!(".unused-block-{id}"),
-            data_size: Some(1),
-            ..KeyArgs::default()
-        };
-        let (kind, factor, ec) = convert::replication_proto(reserved.replication);
-        key_args.r#type = Some(kind.into());
-        (key_args.factor, key_args.ec_replication_config) = (factor, ec);
-        let commit = CommitKeyRequest { key_args, ..CommitKeyRequest::default() };
-        let mut request = OmRequest {
-            cmd_type: Type::CommitKey.into(),
-            commit_key_request: Some(Box::new(commit)),
-            ..OmRequest::default()
-        };
-        let create = self.open_with(&reserved.user, &reserved.user, &mut request, reserved).await?;
-        let written = self.write_own(*create).await;
-        let refused = |error: RpcError| OmError::new(Status::InternalError, error.to_string());
-        written.map(drop).map_err(refused)
     }
 }
 
@@ -317,7 +237,7 @@ fn with_field(message: &[u8], tag: u32, inner: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use om_proto::CommitKeyResponse;
+    use om_proto::{CommitKeyResponse, KeyLocation};
 
     use super::*;
 
@@ -340,33 +260,5 @@ mod tests {
             assert_eq!(found.reserved_block, Some(location(7)));
             assert_eq!(found.version_id, reply.commit_key_response.and_then(|r| r.version_id));
         }
-    }
-
-    #[test]
-    fn a_block_is_used_once_and_by_him_who_got_it() {
-        let blocks = ReservedBlocks::default();
-        let now = Instant::now();
-        let reserved = Reserved {
-            location: location(7),
-            replication: ReplicationConfig::parse("RATIS", "THREE").unwrap(),
-            user: "ann".into(),
-            volume: String::new(),
-            bucket: String::new(),
-            until: now + PATIENCE,
-        };
-        blocks.add(reserved.clone());
-        let named = |local_id, length| KeyArgs {
-            key_locations: vec![KeyLocation { length, ..location(local_id) }],
-            ..KeyArgs::default()
-        };
-        assert!(blocks.take("bob", &named(7, 5)).is_none());
-        assert!(blocks.take("ann", &named(8, 5)).is_none());
-        assert!(blocks.take("ann", &named(7, 101)).is_none());
-        assert!(blocks.take("ann", &KeyArgs::default()).is_none());
-        assert!(blocks.take("ann", &named(7, 5)).is_some());
-        assert!(blocks.take("ann", &named(7, 5)).is_none());
-        blocks.add(reserved);
-        assert!(blocks.expired(now).is_empty());
-        assert_eq!(blocks.expired(now + PATIENCE).len(), 1);
     }
 }

@@ -12,12 +12,14 @@ use multiraft::{ClientRequest, RaftError, Role};
 use om_core::OmError;
 use om_core::command::server::delegation_token;
 use om_core::command::{self, BlocksWanted, Caller};
+use om_proto::abort::Abort;
 use om_proto::{LayoutVersion, OmRequest, OmResponse, Status, Type, UserInfo};
 use prost::Message;
 
+use crate::reserved_blocks::Reserved;
 use crate::ring::agreement;
 use crate::server::Service;
-use crate::small_keys::{self, Reserved};
+use crate::small_keys;
 
 /// Layout that the leader works with; every replica dispatches by it.
 const LAYOUT_VERSION: u64 = crate::init::LAYOUT_VERSION as u64;
@@ -61,6 +63,11 @@ impl Service {
         if let Err(reason) = self.buffer.check() {
             return Ok(refusal(&request, OmError::new(Status::InternalError, reason)));
         }
+        if let Some(abort) = Abort::from_request(&request) {
+            return Box::pin(self.abort(&context.user, &request, abort)).await;
+        }
+        // Only the leader writes this field.
+        request.agreed = None;
         request.user_info = Some(Box::new(UserInfo {
             user_name: Some(context.user.to_string()),
             remote_address: Some(context.remote_ip.to_string()),
@@ -101,12 +108,13 @@ impl Service {
             return Ok(refusal(&request, error));
         }
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
-        let opening = session_that_opens(&request);
+        let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let reply = self.propose(client, call, request).await;
-        if let Some(session) = opening
-            && reply.as_ref().is_ok_and(is_refusal)
-        {
-            self.blocks.ended(session);
+        match (opening, closing, reply.as_ref().map(is_refusal)) {
+            (Some(session), _, Ok(true)) => self.blocks.ended(session),
+            (Some(session), _, _) => self.writers.opened(session, &context.user),
+            (_, Some(session), Ok(false)) => self.writers.closed(session),
+            _ => {}
         }
         self.metrics.submit.took(proposed.elapsed());
         match reply {
@@ -223,7 +231,7 @@ impl Service {
         call: u64,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
-        request.agreed = Some(self.agreed.clone());
+        request.agreed.get_or_insert_with(|| self.agreed.clone());
         let message = Bytes::from(request.encode_to_vec());
         let kind = kind_of(&request);
         let context: multiraft::Context = request;

@@ -4,6 +4,7 @@ mod encrypted;
 mod ring;
 mod scm;
 mod taken_over;
+mod unused_blocks;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -507,5 +508,31 @@ async fn a_prepared_manager_takes_no_writes_until_that_is_cancelled_also_over_a_
 
     let (om, client) = start(directory.path(), &scm).await;
     client.put("third", 3).await;
+    om.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_whose_datanodes_do_not_answer_stays_open_beyond_the_hard_limit() {
+    let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
+    let mut conf = conf(directory.path(), &scm);
+    conf.set("ozone.fs.hsync.enabled", "true");
+    conf.set("ozone.hbase.enhancements.allowed", "true");
+    conf.set("ozone.om.lease.hard.limit", "1ms");
+    om::init(&conf).await.unwrap();
+    let om = Om::start(&conf).await.unwrap();
+    let client = Client::new(om.rpc_address());
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::FileSystemOptimized)).await;
+    let mut hsync = unused_blocks::reserving_commit("log", client.ok(create_key("log", 5)).await);
+    let commit = hsync.commit_key_request.as_mut().unwrap();
+    (commit.hsync, commit.reserve_block) = (Some(true), None);
+    client.ok(hsync).await;
+    // Each expiry shows a round of the service.
+    for round in 1..=2 {
+        client.ok(create_key("abandoned", 5)).await;
+        wait_until("an expiry", || scm.deleted_blocks().len() == round).await;
+    }
+    let file = client.info("log").await.get_key_info_response.unwrap().key_info.unwrap();
+    assert!(om_core::key::hsync_client(&file).is_some());
     om.shutdown().await.unwrap();
 }

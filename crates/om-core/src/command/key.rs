@@ -1,5 +1,6 @@
 //! Keys. What creates and commits files is shared with [`super::file`].
 
+pub mod abort;
 pub mod allocate_block;
 pub mod commit;
 pub mod create;

@@ -26,6 +26,7 @@ use crate::layout::Bucket;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota;
+use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
 
 /// Metadata that holds the digest of a part, or of a completed key.
@@ -117,8 +118,8 @@ fn give_up(
 ) -> Result<(), Failure> {
     let id = part.object_id.unwrap_or(0);
     let part = KeyInfo { object_id: Some(key::RECLAIM_BLOCKS), ..part };
-    key::retire(ns, bucket, &format!("{name}/{upload_id}"), id, vec![part], at)?;
-    Ok(())
+    let row = DeletedRow::new(bucket, &format!("{name}/{upload_id}"), id);
+    reclaim::retire(ns, &row, vec![part], Unwanted::PartDiscarded, at)
 }
 
 /// Removes an upload; its parts go to the deleted table. The caller writes the bucket back.

@@ -14,6 +14,8 @@ mod model;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 mod multipart;
 mod old_rows;
+mod open_keys;
+mod reserved;
 mod rights;
 mod server;
 mod snapshots;

@@ -131,13 +131,8 @@ async fn reclaim(service: &Service, mut rows: Vec<Deleted>) -> Result<u64, Stopp
     let keys: Vec<KeyBlocks> = rows.iter().map(key_blocks).collect();
     let with_blocks: Vec<KeyBlocks> =
         keys.into_iter().filter(|key| !key.blocks.is_empty()).collect();
-    let mut refusal = None;
-    if !with_blocks.is_empty() {
-        let mut asked: HashSet<String> = with_blocks.iter().map(|key| key.key.clone()).collect();
-        let results = service.scm_blocks.delete_key_blocks(with_blocks).await?;
-        refusal = refused(&mut asked, &results);
-        rows.retain(|deleted| !asked.contains(&deleted.row));
-    }
+    let rejected = delete_blocks(service, with_blocks, Unwanted::InDeletedTable).await?;
+    rows.retain(|deleted| !rejected.keys.contains(&deleted.row));
     let mut bytes = 0;
     if !rows.is_empty() {
         let count = rows.len() as u64;
@@ -152,7 +147,39 @@ async fn reclaim(service: &Service, mut rows: Vec<Deleted>) -> Result<u64, Stopp
         service.must_write(request).await?;
         service.metrics.deleting.keys_gone(count);
     }
-    refusal.map_or(Ok(bytes), Err)
+    rejected.error.map_or(Ok(bytes), Err)
+}
+
+/// Why blocks may be deleted.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Unwanted {
+    /// `om_core` has put them into the deleted table, and no snapshot needs them.
+    InDeletedTable,
+    /// They were reserved for small keys, and no request can commit them any more.
+    Unused,
+}
+
+/// The keys whose blocks SCM did not accept, and why.
+#[derive(Default)]
+pub(super) struct Rejected {
+    keys: HashSet<String>,
+    pub error: Option<Stopped>,
+}
+
+/// The one place where this Ozone Manager has SCM delete blocks.
+pub(super) async fn delete_blocks(
+    service: &Service,
+    blocks: Vec<KeyBlocks>,
+    why: Unwanted,
+) -> Result<Rejected, Stopped> {
+    if blocks.is_empty() {
+        return Ok(Rejected::default());
+    }
+    tracing::debug!(keys = blocks.len(), ?why, "deleting blocks");
+    let mut keys: HashSet<String> = blocks.iter().map(|key| key.key.clone()).collect();
+    let results = service.scm_blocks.delete_key_blocks(blocks).await?;
+    let error = refused(&mut keys, &results);
+    Ok(Rejected { keys, error })
 }
 
 /// Leaves in `asked` the keys that SCM did not take with all their blocks: nobody would ever free them if

@@ -2,9 +2,11 @@
 
 pub(crate) mod deleting_metrics;
 pub mod directory_deleting;
+mod expired_leases;
 pub mod key_deleting;
 pub mod lifecycle;
 pub mod open_key_cleanup;
+pub mod reserved_block_cleanup;
 pub mod token_removal;
 pub mod trash;
 pub mod upload_cleanup;

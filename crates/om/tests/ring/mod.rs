@@ -409,3 +409,26 @@ async fn a_lone_one_is_the_only_node_of_its_configuration() {
     assert_eq!(answer.nodes_in_new_conf, answer.nodes_in_memory);
     om.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_deletes_the_reserved_blocks_that_no_key_has() {
+    use unused_blocks::{deleted, local_id, reserved, reserving_commit, small_commit};
+
+    let expiry = ("ozone.om.open.key.expire.threshold", "1d");
+    let mut ring = Ring::of(3, &[expiry, ("ozone.om.ratis.minimum.timeout", "2s")]).await;
+    for node in 0..3 {
+        ring.start(node).await;
+    }
+    ring.ok(create_volume("vol")).await;
+    ring.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
+    let (_, opened) = ring.ok(create_key("first", 5)).await;
+    let used = reserved(ring.ok(reserving_commit("first", opened)).await.1);
+    let (leader, reply) = ring.ok(small_commit("second", None, &used)).await;
+    let unused = local_id(&reserved(reply));
+    ring.stop(leader).await;
+    wait_until("the deletion of a block", || !deleted(&ring.scm).is_empty()).await;
+    assert_eq!(deleted(&ring.scm), [unused].into());
+    for node in (0..3).filter(|node| *node != leader) {
+        ring.stop(node).await;
+    }
+}

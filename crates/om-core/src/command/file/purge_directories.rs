@@ -12,6 +12,7 @@ use crate::layout::Bucket;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota;
+use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::snapshots;
 use crate::tables;
 
@@ -86,8 +87,9 @@ fn delete_sub_file(
         quota::release(bucket.info_mut(), key::replicated_blocks(&file), 1, has_blocks);
     }
     if has_blocks {
-        let row = tables::flat_key(&file.volume_name, &file.bucket_name, &file.key_name);
-        key::retire_as(ns, &row, bucket_id, file.object_id.unwrap_or(0), vec![file], at)?;
+        let name = tables::flat_key(&file.volume_name, &file.bucket_name, &file.key_name);
+        let row = DeletedRow { name, bucket_id, id: file.object_id.unwrap_or(0) };
+        reclaim::retire(ns, &row, vec![file], Unwanted::Deleted, at)?;
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota::{self, Amount};
+use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::replication;
 use crate::tables;
 use crate::versions::{self, Versioning};
@@ -33,6 +34,8 @@ impl Write for CommitKeyRequest {
         }
         super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         key::forget_places(&mut self.key_args);
+        // A client states what it expects when it opens the key.
+        self.key_args.expected_data_generation = None;
         Ok(None)
     }
 
@@ -71,7 +74,11 @@ impl Write for CommitKeyRequest {
         let open_row = tables::with_id(&row, writer);
         let open = tx.ns.get(bucket.layout.open_keys(), &open_row)?;
         let mut open = lease.check(open, &open_row, &args)?;
-        check_generation(&open, existing.as_ref())?;
+        check_generation(open.expected_data_generation, existing.as_ref())?;
+        if key::hsync_client(&open) == Some(writer) {
+            // The leader closes an expired lease only if the file is still as it saw it.
+            check_generation(args.expected_data_generation, existing.as_ref())?;
+        }
         let full_name = args.key_name.clone();
         let now = args.modification_time;
         let first_hsync = lease.is_hsync && key::hsync_client(&open) != Some(writer);
@@ -102,13 +109,14 @@ impl Write for CommitKeyRequest {
         if let Some(existing) = &overwritten {
             key::mark_writer(tx.ns, &bucket, &row, existing, mark::OVERWRITTEN, tx.at)?;
         }
-        let mut reclaim: Vec<KeyInfo> = Vec::new();
-        reclaim.extend(retired);
+        let mut unwanted: Vec<KeyInfo> = Vec::new();
+        unwanted.extend(retired);
         if !lease.is_hsync {
-            reclaim.extend(pseudo_key(unused, &committed));
+            unwanted.extend(pseudo_key(unused, &committed));
         }
-        if !reclaim.is_empty() {
-            key::retire(tx.ns, &bucket, &full_name, tx.at.object_id(0), reclaim, tx.at)?;
+        if !unwanted.is_empty() {
+            let row = DeletedRow::new(&bucket, &full_name, tx.at.object_id(0));
+            reclaim::retire(tx.ns, &row, unwanted, Unwanted::SupersededBy(&committed), tx.at)?;
         }
         if bucket.layout.is_tree() {
             committed.key_name = names::leaf(&full_name).to_owned();
@@ -294,8 +302,8 @@ pub(crate) fn pseudo_key(unused: Vec<KeyLocation>, committed: &KeyInfo) -> Optio
 }
 
 /// The expectation of an atomic write still holds.
-fn check_generation(open: &KeyInfo, existing: Option<&KeyInfo>) -> Result<(), OmError> {
-    let Some(expected) = open.expected_data_generation else { return Ok(()) };
+fn check_generation(expected: Option<u64>, existing: Option<&KeyInfo>) -> Result<(), OmError> {
+    let Some(expected) = expected else { return Ok(()) };
     let conflict = |message: String| Err(OmError::new(Status::AtomicWriteConflict, message));
     match (expected, existing) {
         (0, None) => Ok(()),

@@ -10,6 +10,7 @@ use crate::layout::{Bucket, Leaf};
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota;
+use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
 use crate::versions::{self, Versioning};
 
@@ -140,8 +141,8 @@ pub(crate) fn give_up(
     let has_blocks = !key::is_empty(&file);
     quota::release(bucket.info_mut(), key::replicated_blocks(&file), 1, has_blocks);
     if has_blocks {
-        let (name, id) = (file.key_name.clone(), file.object_id.unwrap_or(0));
-        key::retire(ns, bucket, &name, id, vec![file], at)?;
+        let row = DeletedRow::new(bucket, &file.key_name, file.object_id.unwrap_or(0));
+        reclaim::retire(ns, &row, vec![file], Unwanted::Deleted, at)?;
     }
     Ok(())
 }

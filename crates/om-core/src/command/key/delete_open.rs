@@ -1,14 +1,17 @@
-//! `DeleteOpenKeys`: keys that were begun long ago and never committed.
+//! `DeleteOpenKeys`: keys that expired or were aborted. Committing one of them afterwards fails, and one that was
+//! committed before is not found: the order in the log decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
-use om_proto::{BucketLayoutProto, DeleteOpenKeysRequest, KeyInfo};
+use om_proto::{BucketLayoutProto, DeleteOpenKeysRequest, KeyInfo, OpenKeyBucket};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key;
+use crate::key::{self, block_of};
+use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::{lease, tables, versions};
 
 impl Write for DeleteOpenKeysRequest {
     fn prepare(
@@ -21,26 +24,87 @@ impl Write for DeleteOpenKeysRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let is_tree = self.bucket_layout == Some(BucketLayoutProto::FileSystemOptimized.into());
-        let open_keys = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
-        for group in self.open_keys_per_bucket {
-            let bucket = tx.ns.bucket(&group.volume_name, &group.bucket_name);
-            // Several writers of one name share a row of the deleted table.
-            let mut given_up: BTreeMap<String, Vec<KeyInfo>> = BTreeMap::new();
-            for open in group.keys {
-                let row = open.name.into_bytes();
-                let Some(open) = tx.ns.get(open_keys, &row)? else { continue };
-                tx.ns.remove(open_keys, row);
-                if !key::is_empty(&open) {
-                    // No bucket was charged for these blocks, so none gets anything back.
-                    let open = KeyInfo { object_id: Some(key::RECLAIM_BLOCKS), ..open };
-                    given_up.entry(open.key_name.clone()).or_default().push(open);
-                }
-            }
-            let Ok(bucket) = &bucket else { continue };
-            for (name, keys) in given_up {
-                key::retire(tx.ns, bucket, &name, tx.at.object_id(0), keys, tx.at)?;
-            }
-        }
-        Ok(())
+        self.open_keys_per_bucket.into_iter().try_for_each(|group| delete(tx, is_tree, group))
     }
+}
+
+/// The open keys of one name, which share a row of the deleted table.
+#[derive(Default)]
+struct Writers {
+    uncommitted: Vec<KeyInfo>,
+    visible: Vec<KeyInfo>,
+}
+
+fn delete(
+    tx: &mut Transaction<'_, '_>,
+    is_tree: bool,
+    group: OpenKeyBucket,
+) -> Result<(), Failure> {
+    let open_keys = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
+    let bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
+        Ok(bucket) => Some(bucket),
+        Err(Failure::Refused(_)) => None,
+        Err(failure) => return Err(failure),
+    };
+    let mut by_name: BTreeMap<String, Writers> = BTreeMap::new();
+    for row in group.keys.into_iter().map(|open| open.name) {
+        let Some(open) = tx.ns.get(open_keys, row.as_bytes())? else { continue };
+        // Its first hsync may have come after the leader chose it.
+        if lease::is_visible(tx.ns, is_tree, &row, &open)? {
+            continue;
+        }
+        let visible = match &bucket {
+            Some(bucket) => sharing_blocks(tx.ns, bucket, &row, &open)?,
+            None => Vec::new(),
+        };
+        tx.ns.remove(open_keys, row.into_bytes());
+        let open = uncommitted(open, &visible);
+        if !key::is_empty(&open) {
+            let writers = by_name.entry(open.key_name.clone()).or_default();
+            writers.uncommitted.push(open);
+            writers.visible.extend(visible);
+        }
+    }
+    for (name, Writers { uncommitted, visible }) in by_name {
+        let id = tx.at.object_id(0);
+        let row = match &bucket {
+            Some(bucket) => DeletedRow::new(bucket, &name, id),
+            None => {
+                let name = tables::flat_key(&group.volume_name, &group.bucket_name, &name);
+                DeletedRow { name, bucket_id: 0, id }
+            }
+        };
+        let why = Unwanted::Uncommitted { visible: &visible };
+        reclaim::retire(tx.ns, &row, uncommitted, why, tx.at)?;
+    }
+    Ok(())
+}
+
+/// The keys and versions that may have got blocks from an open key by an hsync.
+fn sharing_blocks(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    open_row: &str,
+    open: &KeyInfo,
+) -> Result<Vec<KeyInfo>, Failure> {
+    let Some((row, client)) = lease::split_row(open_row) else { return Ok(Vec::new()) };
+    if !lease::is_hsynced(open_row, open) {
+        return Ok(Vec::new());
+    }
+    let mut visible = versions::hsynced_by(ns, bucket, &open.key_name, client)?;
+    visible.extend(ns.get(bucket.layout.keys(), row.as_bytes())?);
+    Ok(visible)
+}
+
+/// An open key with only the blocks that are its own. In a bucket with `isVersionEnabled`, all lists but the last
+/// are those of the key that it was to replace.
+fn uncommitted(mut open: KeyInfo, visible: &[KeyInfo]) -> KeyInfo {
+    let earlier = open.key_location_list.len().saturating_sub(1);
+    open.key_location_list.drain(..earlier);
+    let shared: HashSet<_> = visible.iter().flat_map(key::blocks).map(block_of).collect();
+    for list in &mut open.key_location_list {
+        list.key_locations.retain(|block| !shared.contains(&block_of(block)));
+    }
+    // No bucket was charged for these blocks, so none gets anything back.
+    KeyInfo { object_id: Some(key::RECLAIM_BLOCKS), ..open }
 }

@@ -41,6 +41,11 @@ pub(crate) fn prepare(
     versions::check_name(&bucket, &args.key_name)?;
     super::stamp(args, &bucket, caller);
     super::stamp_new(args, caller);
+    // A copy of an open file brings its metadata along.
+    args.metadata.retain(|pair| !key::mark::OF_LEASES.contains(&pair.key.as_str()));
+    if caller.rules.hsync && args.expected_data_generation.is_some_and(|of| of != MUST_BE_ABSENT) {
+        check_rewritable(ns, &bucket, &args.key_name)?;
+    }
     if args.is_multipart_key.unwrap_or(false) {
         if args.multipart_number.unwrap_or(0) == 0 {
             let message = "PartNumber Should be greater than zero";
@@ -55,6 +60,19 @@ pub(crate) fn prepare(
     }
     let count = blocks_for(args.data_size.unwrap_or(0), replication, caller.rules);
     Ok((count > 0).then(|| BlocksWanted { count, replication, exclude: Default::default() }))
+}
+
+/// An hsync within a block does not change a file's generation: a rewrite would drop what is synced meanwhile.
+fn check_rewritable(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<(), Failure> {
+    let Leaf::File(file) = bucket.walk(ns, name, false)?.leaf else { return Ok(()) };
+    let Some(writer) = key::hsync_client(&file) else { return Ok(()) };
+    let open =
+        ns.get(bucket.layout.open_keys(), &tables::with_id(&bucket.row_of(&file), writer))?;
+    if open.is_none_or(|open| key::is_dead(&open)) {
+        return Ok(());
+    }
+    let message = format!("Failed to rewrite key {name}: it is open for writing");
+    Err(Failure::new(Status::InvalidRequest, message))
 }
 
 fn blocks_for(bytes: u64, replication: ReplicationConfig, rules: &Rules) -> usize {

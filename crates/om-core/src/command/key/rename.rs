@@ -6,6 +6,7 @@ use crate::command::file::status;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::layout::{Bucket, Leaf, key_as_folder};
+use crate::lease;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::tables;
@@ -34,6 +35,8 @@ impl Write for RenameKeyRequest {
             if node(ns, &bucket, from)?.is_none() {
                 return Err(status::not_in_tree(&bucket, from));
             }
+        } else if caller.rules.hsync {
+            lease::check_renamable(ns, &bucket, from)?;
         }
         Ok(None)
     }
@@ -111,14 +114,7 @@ fn in_tree(
         return Err(Failure::new(Status::KeyNotFound, format!("Key not found {from}")));
     };
     if crate::key::hsync_client(&source.info).is_some() {
-        let (volume, name) = bucket.names();
-        return Err(Failure::new(
-            Status::RenameOpenFile,
-            format!(
-                "Open file cannot be renamed since it is hsync'ed: volumeName={volume}, \
-                 bucketName={name}, key={from}"
-            ),
-        ));
+        return Err(lease::rename_rejected(bucket, from));
     }
     if source.is_folder && to.strip_prefix(from).is_some_and(|rest| rest.starts_with('/')) {
         let message = "Cannot rename a directory to its own subdirectory";

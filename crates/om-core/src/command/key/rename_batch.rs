@@ -4,6 +4,7 @@ use om_proto::{RenameKeysMap, RenameKeysRequest, RenameKeysResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::lease;
 use crate::namespace::Namespace;
 use crate::rights;
 use crate::tables;
@@ -22,6 +23,9 @@ impl Write for RenameKeysRequest {
                 Status::NotSupportedOperation,
                 "Request type RenameKeys not supported with bucket layout FILE_SYSTEM_OPTIMIZED",
             ));
+        }
+        for pair in args.rename_keys_map.iter().filter(|_| caller.rules.hsync) {
+            lease::check_renamable(ns, &bucket, &pair.from_key_name)?;
         }
         let (volume, name) = bucket.names();
         volume.clone_into(&mut args.volume_name);

@@ -11,6 +11,7 @@ use crate::error::Failure;
 use crate::key;
 use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
+use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
 
 impl Write for MultipartCommitUploadPartRequest {
@@ -68,7 +69,8 @@ impl Write for MultipartCommitUploadPartRequest {
             super::give_up(tx.ns, &bucket, &name, &upload_id, old, tx.at)?;
         }
         if let Some(pseudo) = commit::pseudo_key(unused, &part) {
-            key::retire(tx.ns, &bucket, &name, tx.at.object_id(0), vec![pseudo], tx.at)?;
+            let row = DeletedRow::new(&bucket, &name, tx.at.object_id(0));
+            reclaim::retire(tx.ns, &row, vec![pseudo], Unwanted::SupersededBy(&part), tx.at)?;
         }
         let part_name = part_name(&bucket.flat_row(&name), &upload_id, number);
         let e_tag = super::etag(&part).map(str::to_owned);

@@ -17,6 +17,7 @@ use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota::{self, Amount};
+use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
 use crate::versions::{self, Versioning};
 
@@ -65,22 +66,28 @@ impl Write for MultipartUploadCompleteRequest {
         let hash = hash(&self.parts_list, &upload.part_key_info_list);
         args.data_size = Some(size);
         let last = upload.part_key_info_list.last().map(|part| &part.part_key_info);
-        let mut done = completed(existing.clone(), open, &args, last, blocks, tx.at);
+        let previous = existing.clone().map(|key| with_new_list(key, &bucket));
+        let mut done = completed(previous, open, &args, last, blocks, tx.at);
         key::set_metadata(&mut done, super::ETAG, &hash);
         for pair in args.metadata.iter().filter(|pair| pair.key.starts_with(CHECKSUM)) {
             key::set_metadata(&mut done, &pair.key, pair.value.as_deref().unwrap_or_default());
         }
         done.parent_id = Some(walk.parent_id(tx.at));
         versions::stamp(&mut done, &bucket, None, tx.at);
+        let row = walk.row(&bucket, tx.at);
+        if let Some(existing) = &existing {
+            key::mark_writer(tx.ns, &bucket, &row, existing, key::mark::OVERWRITTEN, tx.at)?;
+        }
         let replaced = versions::displace(tx.ns, &bucket, &args.key_name, existing)?;
-        settle(tx.ns, &mut bucket, &self.parts_list, &mut upload, replaced, &args.key_name, tx.at)?;
+        let new = (args.key_name.as_str(), &done);
+        settle(tx.ns, &mut bucket, &self.parts_list, &mut upload, replaced, new, tx.at)?;
 
         if bucket.layout.is_tree() {
             done.key_name = names::leaf(&args.key_name).to_owned();
         }
         tx.ns.remove(bucket.layout.open_keys(), open_row);
         tx.ns.remove(&tables::MULTIPART_INFO, upload_row);
-        tx.ns.put(bucket.layout.keys(), walk.row(&bucket, tx.at), &done);
+        tx.ns.put(bucket.layout.keys(), row, &done);
         tx.ns.put_bucket(&bucket.info);
         tx.reply.complete_multi_part_upload_response =
             Some(Box::new(MultipartUploadCompleteResponse {
@@ -142,6 +149,16 @@ fn put_folders(
     }
 }
 
+/// A bucket with `isVersionEnabled` does not reclaim what is replaced: its blocks stay listed until the key is deleted.
+fn with_new_list(mut key: KeyInfo, bucket: &Bucket) -> KeyInfo {
+    if bucket.info.is_version_enabled && bucket.versioning == Versioning::Off {
+        let version = key.key_location_list.last().map_or(0, |last| last.version() + 1);
+        key.key_location_list.push(location_list(version, Vec::new()));
+        key.latest_version = Some(version);
+    }
+    key
+}
+
 /// The key: new, or an existing one with other data.
 fn completed(
     existing: Option<KeyInfo>,
@@ -175,7 +192,9 @@ fn completed(
         key.key_location_list.push(location_list(0, Vec::new()));
     }
     if let Some(latest) = key.key_location_list.last_mut() {
-        latest.key_locations = blocks;
+        let version = Some(latest.version());
+        let of_version = |block| KeyLocation { create_version: version, ..block };
+        latest.key_locations = blocks.into_iter().map(of_version).collect();
         latest.is_multipart_key = Some(true);
     }
     KeyInfo {
@@ -199,7 +218,7 @@ fn settle(
     named: &[Part],
     upload: &mut MultipartKeyInfo,
     existing: Option<KeyInfo>,
-    name: &str,
+    (name, done): (&str, &KeyInfo),
     at: At,
 ) -> Result<(), Failure> {
     let named: HashSet<u32> = named.iter().map(|part| part.part_number).collect();
@@ -215,8 +234,9 @@ fn settle(
         let has_blocks = !key::is_empty(&old);
         quota::release(bucket.info_mut(), key::replicated_blocks(&old), 1, has_blocks);
         if has_blocks {
-            let id = old.object_id.unwrap_or(0);
-            key::retire(ns, bucket, &format!("{name}/{}", upload.upload_id), id, vec![old], at)?;
+            let name = format!("{name}/{}", upload.upload_id);
+            let row = DeletedRow::new(bucket, &name, old.object_id.unwrap_or(0));
+            reclaim::retire(ns, &row, vec![old], Unwanted::SupersededBy(done), at)?;
         }
     }
     quota::charge(bucket.info_mut(), 0, 1);

@@ -342,14 +342,19 @@ fn replaying_the_same_entries_over_a_flushed_store_changes_nothing() {
     assert_eq!(state(&restarted), expected);
 }
 
-fn hsync(key: &str, open: &CreateKeyResponse, size: u64, recovery: Option<bool>) -> OmRequest {
+pub(super) fn hsync(
+    key: &str,
+    open: &CreateKeyResponse,
+    size: u64,
+    recovery: Option<bool>,
+) -> OmRequest {
     let mut request = commit_key(key, open, size);
     let body = request.commit_key_request.as_mut().unwrap();
     (body.hsync, body.recovery) = (recovery.is_none().then_some(true), recovery);
     request
 }
 
-fn recover(key: &str, force: bool) -> OmRequest {
+pub(super) fn recover(key: &str, force: bool) -> OmRequest {
     OmRequest {
         recover_lease_request: Some(Box::new(RecoverLeaseRequest {
             volume_name: Some("vol".into()),

@@ -1,6 +1,7 @@
 //! One random request at a time, to both.
 
 use hdds_proto::hdds::KeyValue;
+use om_proto::abort::OpenKeyId;
 
 use super::super::*;
 use super::expected::{GONE, Kind, Open, PART_MIN, Upload};
@@ -14,7 +15,7 @@ const DOORS: [&str; 3] = ["buck", "link", "far"];
 /// An open key with what its commit takes.
 pub struct Writer {
     pub open: Open,
-    client: u64,
+    id: OpenKeyId,
     blocks: Vec<KeyLocation>,
     size: u64,
 }
@@ -27,7 +28,7 @@ impl Run {
     pub fn step(&mut self) -> String {
         let via =
             DOORS[if self.random.below(3) == 0 { 1 + self.random.below(2) as usize } else { 0 }];
-        match self.random.below(40) {
+        match self.random.below(42) {
             0..=8 => self.put(via),
             9..=10 => self.open(via),
             11..=13 => self.commit_any(via),
@@ -45,6 +46,7 @@ impl Run {
             35 => self.expire(),
             36..=37 => self.flush(),
             38 => self.crash(),
+            39..=40 => self.abort_key(),
             _ => self.blind_door(),
         }
     }
@@ -90,7 +92,7 @@ impl Run {
         );
         let (client, key) = reply?;
         let blocks = key.key_location_list.last().unwrap().key_locations.clone();
-        Some(Writer { open: expected?, client, blocks, size })
+        Some(Writer { open: expected?, id: OpenKeyId::new(&key, client), blocks, size })
     }
 
     fn commit(&mut self, via: &str, writer: &Writer, size: u64) -> bool {
@@ -102,7 +104,7 @@ impl Run {
             blocks.push(KeyLocation { length, ..block.clone() });
         }
         let name = &writer.open.name;
-        let reply = self.subject.ask_via(via, commit(name, writer.client, size, blocks));
+        let reply = self.subject.ask_via(via, commit(name, writer.id.client_id, size, blocks));
         assert_eq!(
             ok(&reply),
             self.model.commit(&writer.open, size),
@@ -147,6 +149,21 @@ impl Run {
             self.writers.push(writer);
         }
         text
+    }
+
+    /// The writer is remembered: a commit after its abort must fail.
+    fn abort_key(&mut self) -> String {
+        if self.writers.is_empty() {
+            return "nothing to abort".to_owned();
+        }
+        let at = self.random.below(self.writers.len() as u64) as usize;
+        let writer = &mut self.writers[at];
+        self.subject.abort(&writer.id);
+        let deleted = self.subject.deleted_blocks();
+        let is_deleted = |block| deleted.contains(&crate::key::block_of(block).1);
+        assert!(writer.blocks.iter().all(is_deleted), "blocks of {} stay", writer.open.name);
+        writer.open.parent = GONE;
+        format!("abort key {}", writer.open.name)
     }
 
     fn delete(&mut self, via: &str) -> String {

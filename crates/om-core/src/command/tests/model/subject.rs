@@ -1,11 +1,18 @@
 //! The namespace under test: its log outlives crashes, what was not flushed does not.
 
+use std::collections::BTreeSet;
+
+use om_proto::abort::OpenKeyId;
+
+use super::super::open_keys::local_ids;
 use super::super::*;
 use super::BLOCK;
 use crate::{Agreed, deletion};
 
 pub struct Subject {
     pub om: Om,
+    /// Local ids of the blocks that SCM was told to delete.
+    purged: BTreeSet<i64>,
 }
 
 fn key_args_of(request: &mut OmRequest) -> Option<&mut KeyArgs> {
@@ -30,7 +37,7 @@ impl Subject {
     pub fn new(filesystem_paths: bool) -> Self {
         let agreed = Agreed { block_bytes: BLOCK, filesystem_paths, ..Agreed::default() };
         let rules = Rules { agreed, ..Rules::default() };
-        Self { om: Om { rules, log: Some(Vec::new()), ..Om::new() } }
+        Self { om: Om { rules, log: Some(Vec::new()), ..Om::new() }, purged: BTreeSet::new() }
     }
 
     /// Sends a request that names the bucket `via`.
@@ -76,6 +83,7 @@ impl Subject {
 
     /// The key deleting service runs.
     pub fn purge(&mut self) {
+        self.purged = self.deleted_blocks();
         let mut deleted = PurgeKeysRequest::default();
         let mut sizes = BucketPurgeKeysSize::default();
         let mut keys = Vec::new();
@@ -97,6 +105,29 @@ impl Subject {
         deleted.bucket_purge_keys_size = vec![sizes];
         let body = Some(Box::new(deleted));
         self.ask(OmRequest { purge_keys_request: body, ..kind(Type::PurgeKeys) });
+    }
+
+    /// A writer aborts its key.
+    pub fn abort(&mut self, id: &OpenKeyId) {
+        let plan = crate::command::key::abort::plan(&self.om.ns(), id, USER, Some(USER));
+        if let Some(plan) = plan.unwrap() {
+            let body = Some(Box::new(plan));
+            self.ask(OmRequest { delete_open_keys_request: body, ..kind(Type::DeleteOpenKeys) });
+        }
+    }
+
+    /// Blocks that were deleted, or are about to be.
+    pub fn deleted_blocks(&self) -> BTreeSet<i64> {
+        &self.purged | &self.om.deleted_blocks()
+    }
+
+    /// Blocks of keys and open keys.
+    pub fn live_blocks(&self) -> BTreeSet<i64> {
+        let tables = [&tables::KEY, &tables::FILE, &tables::OPEN_KEY, &tables::OPEN_FILE];
+        let rows = tables.iter().flat_map(|table| {
+            self.om.rows(table).into_iter().map(|row| self.om.row(table, &row).unwrap())
+        });
+        rows.flat_map(|key| local_ids(&key)).collect()
     }
 
     /// The directory deleting service runs.

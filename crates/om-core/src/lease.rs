@@ -1,0 +1,191 @@
+//! Files that an hsync made visible while they are open: two rows that share blocks.
+//!
+//! A writer reports only the first hsync in each block, so the visible row knows all blocks with synced data but
+//! not the length of the last. Only datanodes know that.
+
+use std::ops::ControlFlow;
+
+use om_proto::{CommitKeyRequest, DirectoryInfo, KeyArgs, KeyInfo, KeyLocation, Status};
+use ozone_db::DbError;
+
+use crate::deletion::each_row;
+use crate::error::Failure;
+use crate::key::{self, mark};
+use crate::layout::{Bucket, Leaf};
+use crate::names;
+use crate::namespace::Namespace;
+use crate::tables::{self, Table};
+
+/// The row of the key that an open key would become, and the client id of its writer; `None` for multipart uploads.
+pub(crate) fn split_row(open_row: &str) -> Option<(&str, u64)> {
+    let (row, client) = open_row.rsplit_once('/')?;
+    Some((row, client.parse::<i64>().ok()?.cast_unsigned()))
+}
+
+/// Whether the writer of an open key has called hsync. A mark that was copied from another key does not count.
+pub(crate) fn is_hsynced(open_row: &str, open: &KeyInfo) -> bool {
+    split_row(open_row).is_some_and(|(_, client)| key::hsync_client(open) == Some(client))
+}
+
+/// The visible half of an open key, from the table of finished `keys`.
+fn visible_half(
+    ns: &Namespace<'_>,
+    keys: &Table<KeyInfo>,
+    open_row: &str,
+) -> Result<Option<KeyInfo>, DbError> {
+    let Some((row, client)) = split_row(open_row) else { return Ok(None) };
+    Ok(ns.get(keys, row.as_bytes())?.filter(|key| key::hsync_client(key) == Some(client)))
+}
+
+/// Whether readers may see the blocks of an open key, so that it must be closed and not deleted.
+pub(crate) fn is_visible(
+    ns: &Namespace<'_>,
+    is_tree: bool,
+    open_row: &str,
+    open: &KeyInfo,
+) -> Result<bool, DbError> {
+    if !is_hsynced(open_row, open) || key::is_dead(open) {
+        return Ok(false);
+    }
+    // In a flat bucket another Ozone Manager may have renamed the visible half, and nothing says where to.
+    Ok(!is_tree || visible_half(ns, &tables::FILE, open_row)?.is_some())
+}
+
+/// Rejects the renaming of a key of a flat bucket whose open half would stay behind with the same blocks.
+///
+/// # Errors
+/// RENAME_OPEN_FILE. The store failed.
+pub(crate) fn check_renamable(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    name: &str,
+) -> Result<(), Failure> {
+    let row = bucket.flat_row(name);
+    let writer = ns.get(&tables::KEY, &row)?.as_ref().and_then(key::hsync_client);
+    match writer {
+        Some(client) if ns.has(&tables::OPEN_KEY, &tables::with_id(&row, client))? => {
+            Err(rename_rejected(bucket, name))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn rename_rejected(bucket: &Bucket, name: &str) -> Failure {
+    let (volume, bucket) = bucket.names();
+    let message = format!(
+        "Open file cannot be renamed since it is hsync'ed: volumeName={volume}, \
+         bucketName={bucket}, key={name}"
+    );
+    Failure::new(Status::RenameOpenFile, message)
+}
+
+/// A file whose lease has passed the hard limit.
+#[derive(Clone, Debug)]
+pub struct ExpiredLease {
+    /// The visible half, under its current full name.
+    pub visible: KeyInfo,
+    client_id: u64,
+    /// A lease recovery was begun and not finished.
+    is_under_recovery: bool,
+}
+
+impl ExpiredLease {
+    /// The block that may be longer on the datanodes.
+    pub fn last_block(&self) -> Option<&KeyLocation> {
+        self.visible.key_location_list.last()?.key_locations.last()
+    }
+
+    /// The commit that closes the file with `last` in place of [`Self::last_block`]. It is rejected if the writer has
+    /// reported another hsync meanwhile.
+    pub fn commit(self, last: Option<KeyLocation>) -> CommitKeyRequest {
+        let Self { mut visible, client_id, is_under_recovery } = self;
+        let mut blocks = visible.key_location_list.pop().unwrap_or_default().key_locations;
+        let mut size = visible.data_size;
+        if let (Some(reported), Some(last)) = (blocks.last_mut(), last) {
+            size = size.saturating_sub(reported.length).saturating_add(last.length);
+            *reported = last;
+        }
+        let mut key_args = KeyArgs {
+            volume_name: visible.volume_name,
+            bucket_name: visible.bucket_name,
+            key_name: visible.key_name,
+            data_size: Some(size),
+            r#type: Some(visible.r#type),
+            factor: visible.factor,
+            ec_replication_config: visible.ec_replication_config,
+            modification_time: Some(visible.modification_time),
+            key_locations: blocks,
+            expected_data_generation: visible.update_id,
+            ..KeyArgs::default()
+        };
+        key::forget_places(&mut key_args);
+        let recovery = is_under_recovery.then_some(true);
+        CommitKeyRequest { key_args, client_id, recovery, ..CommitKeyRequest::default() }
+    }
+}
+
+/// Visible open files whose writer has been silent since `before` (ms since 1970); at most `limit` of flat buckets,
+/// and as many of trees.
+///
+/// # Errors
+/// The store failed.
+pub fn expired(
+    ns: &Namespace<'_>,
+    before: u64,
+    limit: usize,
+) -> Result<Vec<ExpiredLease>, DbError> {
+    let mut expired = Vec::new();
+    for (open_keys, keys) in
+        [(&tables::OPEN_KEY, &tables::KEY), (&tables::OPEN_FILE, &tables::FILE)]
+    {
+        let mut rows = Vec::new();
+        each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
+            if is_hsynced(&row, &open) && !key::is_dead(&open) && open.modification_time <= before {
+                rows.push((row, open));
+            }
+            if rows.len() >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        for (row, open) in rows {
+            let Some(mut visible) = visible_half(ns, keys, &row)? else { continue };
+            let Some(client_id) = key::hsync_client(&visible) else { continue };
+            visible.key_name = match current_name(ns, &visible, &open.key_name) {
+                Ok(Some(name)) => name,
+                Ok(None) | Err(Failure::Refused(_)) => continue,
+                Err(Failure::Store(error)) => return Err(error),
+            };
+            let is_under_recovery = key::metadata(&open, mark::LEASE_RECOVERY).is_some();
+            expired.push(ExpiredLease { visible, client_id, is_under_recovery });
+        }
+    }
+    Ok(expired)
+}
+
+/// The full name of a file that was opened as `opened_as`; `None` if a directory above it is deleted.
+fn current_name(
+    ns: &Namespace<'_>,
+    file: &KeyInfo,
+    opened_as: &str,
+) -> Result<Option<String>, Failure> {
+    let bucket = ns.bucket(&file.volume_name, &file.bucket_name)?;
+    if !bucket.layout.is_tree()
+        || matches!(bucket.walk(ns, opened_as, false)?.leaf,
+            Leaf::File(found) if found.parent_id == file.parent_id)
+    {
+        return Ok(Some(opened_as.to_owned()));
+    }
+    // A directory above it was renamed. No table leads from an object id to its name.
+    let directories = tables::bucket_tree(bucket.volume_id, bucket.id());
+    let (mut name, mut parent) = (names::leaf(&file.key_name).to_owned(), file.parent_id());
+    let mut seen = Vec::new();
+    while parent != bucket.id() {
+        let mut found = None;
+        each_row(ns, &tables::DIRECTORY, &directories, b"", |_, directory: DirectoryInfo| {
+            found = Some(directory).filter(|directory| directory.object_id == parent);
+            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        let Some(directory) = found.filter(|_| !seen.contains(&parent)) else { return Ok(None) };
+        seen.push(parent);
+        (name, parent) = (format!("{}/{name}", directory.name), directory.parent_id);
+    }
+    Ok(Some(name))
+}

@@ -1,0 +1,105 @@
+//! A client aborts a key that it opened, or returns reserved blocks (`om_proto::abort`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hadoop_rpc::server::RpcError;
+use om_core::command::{self, key::abort};
+use om_core::reserved::ReservationChange;
+use om_proto::abort::{Abort, OpenKeyId};
+use om_proto::{DeleteOpenKeysRequest, OmRequest, OmResponse, Type};
+use parking_lot::Mutex;
+
+use crate::outstanding::Session;
+use crate::server::Service;
+use crate::submit::{encode, refusal};
+
+/// Open keys whose writers are remembered; beyond, the oldest are forgotten.
+const WRITERS_MAX: usize = 100_000;
+
+/// The users who opened keys at this Ozone Manager. A row names only the owner, who may be another user.
+#[derive(Default)]
+pub(crate) struct Writers(Mutex<BTreeMap<Session, Arc<str>>>);
+
+impl Writers {
+    pub fn opened(&self, session: Session, user: &Arc<str>) {
+        let mut writers = self.0.lock();
+        writers.insert(session, user.clone());
+        if writers.len() > WRITERS_MAX {
+            writers.pop_first();
+        }
+    }
+
+    pub fn closed(&self, session: Session) {
+        self.0.lock().remove(&session);
+    }
+
+    fn of(&self, session: Session) -> Option<Arc<str>> {
+        self.0.lock().get(&session).cloned()
+    }
+}
+
+fn entry(body: DeleteOpenKeysRequest) -> OmRequest {
+    OmRequest {
+        cmd_type: Type::DeleteOpenKeys.into(),
+        delete_open_keys_request: Some(Box::new(body)),
+        ..OmRequest::default()
+    }
+}
+
+impl Service {
+    /// Answers the `request` in which `user` sent an abort. Repeating it does no harm.
+    pub(crate) async fn abort(
+        &self,
+        user: &str,
+        request: &OmRequest,
+        abort: Abort,
+    ) -> Result<Bytes, RpcError> {
+        let logged = match abort {
+            Abort::Key(id) => {
+                let opened_by = self.writers.of(id.client_id);
+                match self.look(|ns| abort::plan(ns, &id, user, opened_by.as_deref())) {
+                    Ok(Some(plan)) => Some(self.delete_open_key(&id, plan).await?),
+                    Ok(None) => None,
+                    Err(failure) => return Ok(refusal(request, failure.into_error())),
+                }
+            }
+            Abort::UnusedBlocks { mut local_ids, .. } => {
+                self.reserved.cancel(user, &mut local_ids);
+                match local_ids.is_empty() {
+                    true => None,
+                    false => Some(self.write_own(self.releasing(local_ids)).await?),
+                }
+            }
+            _ => None,
+        };
+        Ok(encode(&logged.unwrap_or_else(|| *command::reply_to(request))))
+    }
+
+    /// Logs the plan that aborts an open key.
+    pub(crate) async fn delete_open_key(
+        &self,
+        id: &OpenKeyId,
+        plan: DeleteOpenKeysRequest,
+    ) -> Result<OmResponse, RpcError> {
+        let reply = self.write_own(entry(plan)).await?;
+        self.blocks.ended(id.client_id);
+        self.writers.closed(id.client_id);
+        Ok(reply)
+    }
+
+    /// Removes the rows of reserved blocks. All entries that were proposed before are applied when this returns.
+    pub(crate) async fn release_blocks(
+        &self,
+        local_ids: Vec<i64>,
+    ) -> Result<(), crate::service::Stopped> {
+        self.must_write(self.releasing(local_ids)).await
+    }
+
+    /// For members that know no reservations, this entry deletes no open keys and does nothing else.
+    fn releasing(&self, release: Vec<i64>) -> OmRequest {
+        let agreed = Some(ReservationChange { reserve: None, release }.behind(&self.agreed));
+        OmRequest { agreed, ..entry(DeleteOpenKeysRequest::default()) }
+    }
+}

@@ -1,0 +1,88 @@
+//! Closes hsynced files whose lease has passed the hard limit, with all data that was synced.
+//!
+//! The length of the last block comes from the datanodes. A file stays open for as long as that is uncertain.
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail, ensure};
+use futures_util::{StreamExt, stream};
+use hdds_client::{BlockLocation, Replicas, finalize_in_pipeline, longest_replica};
+use hdds_proto::hdds::LifeCycleState;
+use om_core::lease::{self, ExpiredLease};
+use om_core::replication;
+use om_proto::{KeyLocation, OmRequest, Type};
+
+use super::Stopped;
+use crate::server::Service;
+
+/// Files whose datanodes are asked at the same time.
+const CONCURRENT_FILES: usize = 16;
+
+/// Closes up to `limit` files whose writers have been silent since `before` (ms since 1970); returns how many.
+pub(super) async fn close(
+    service: &Arc<Service>,
+    before: u64,
+    limit: usize,
+) -> Result<usize, Stopped> {
+    let files = service.plan(move |ns| lease::expired(ns, before, limit)).await?;
+    let closed = stream::iter(files).map(|file| async move {
+        let key = &file.visible;
+        let key = format!("/{}/{}/{}", key.volume_name, key.bucket_name, key.key_name);
+        let closed = close_file(service, file).await;
+        if let Err(error) = &closed {
+            tracing::warn!(key, "failed to close a file whose lease expired: {error:#}");
+        }
+        usize::from(closed.is_ok())
+    });
+    Ok(closed.buffer_unordered(CONCURRENT_FILES).collect::<Vec<_>>().await.into_iter().sum())
+}
+
+async fn close_file(service: &Service, file: ExpiredLease) -> anyhow::Result<()> {
+    let mut last = file.last_block().cloned();
+    if let Some(block) = &mut last {
+        let replicas = replication::of_stored(&file.visible).required_nodes();
+        finalize(service, block, replicas).await?;
+    }
+    let request = OmRequest {
+        cmd_type: Type::CommitKey.into(),
+        commit_key_request: Some(Box::new(file.commit(last))),
+        ..OmRequest::default()
+    };
+    Ok(service.must_write(request).await?)
+}
+
+/// Ends the writing of a block that has so many `replicas`, and gives it its final length.
+async fn finalize(
+    service: &Service,
+    block: &mut KeyLocation,
+    replicas: usize,
+) -> anyhow::Result<()> {
+    let id = block.block_id.container_block_id.container_id;
+    let container = hdds_types::ContainerId(id.cast_unsigned());
+    let found = service.scm.get_existing_containers_with_pipeline([container]).await?;
+    let found = found.into_iter().next();
+    let found = found.with_context(|| format!("SCM has no location of container {id}"))?;
+    if let Some(secured) = &service.security {
+        secured.security.let_write(&crate::users::process_user(), std::slice::from_mut(block));
+    }
+    let (token, pipeline) = (block.token.as_ref(), Some(&found.pipeline));
+    let location = BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline);
+    let datanodes = &service.datanodes;
+    let length = match found.container_info.state() {
+        LifeCycleState::Open | LifeCycleState::Closing => {
+            finalize_in_pipeline(datanodes, &location).await?
+        }
+        // Its replicas may differ, and the longest may be the one that is missing.
+        LifeCycleState::QuasiClosed if found.pipeline.members.len() < replicas => {
+            bail!("container {id} is QUASI_CLOSED and under-replicated")
+        }
+        _ => longest_replica(datanodes, &location, Replicas::All).await?,
+    };
+    let bytes = length.map_or(0, |length| length.bytes);
+    let reported = block.length;
+    ensure!(bytes >= reported, "block {} has {bytes} of {reported} synced bytes", location.block);
+    if let Some(length) = length {
+        length.extend(&mut block.length, &mut block.block_id);
+    }
+    Ok(())
+}
