@@ -40,6 +40,7 @@ use hadoop_kms::KmsClient;
 use ozone_config::Configuration;
 use ozone_transport::Dialer;
 use tokio::sync::OnceCell;
+use tokio_util::task::TaskTracker;
 
 pub use acl::{Acl, AclVerdict};
 pub use bucket::Bucket;
@@ -69,6 +70,8 @@ pub struct OzoneClient {
     pub(crate) key_provider: Arc<OnceCell<KmsClient>>,
     /// For small keys.
     pub(crate) ahead: key::BlocksAhead,
+    /// Aborts of open keys that are under way.
+    pub(crate) aborts: TaskTracker,
 }
 
 impl OzoneClient {
@@ -92,8 +95,8 @@ impl OzoneClient {
             false => None,
         };
         let (user, key_provider) = (user.into(), Arc::default());
-        let ahead = key::BlocksAhead::default();
-        Ok(Self { om, blocks, settings, user, writer: None, names, key_provider, ahead })
+        let (ahead, aborts) = (key::BlocksAhead::default(), TaskTracker::new());
+        Ok(Self { om, blocks, settings, user, writer: None, names, key_provider, ahead, aborts })
     }
 
     /// The same connections, in the name of an S3 access id: it owns what is made, and its rights count.

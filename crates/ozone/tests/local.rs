@@ -341,7 +341,7 @@ async fn a_file_whose_writer_is_gone_is_closed_with_everything_that_datanodes_ha
         ..OmRequest::default()
     };
     client.om().submit(request).await.unwrap();
-    assert_eq!(ozone(&data, &["fs", "-cat", "/vol/tree/log"]), "012");
+    assert_eq!(ozone(&data, &["fs", "-cat", "/vol/tree/log"]), "0123456789");
 
     for _ in 0..2 {
         let said = ozone(&data, &["admin", "om", "lease", "recover", "--path", "/vol/tree/log"]);

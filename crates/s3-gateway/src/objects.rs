@@ -414,6 +414,10 @@ impl Service {
             let text = "an object can be copied to itself only with other properties (x-amz-metadata-directive: REPLACE)";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
         }
+        if is_same && source.is_hsynced() && !names_version {
+            let text = "an object that is open for writing cannot be copied to itself";
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+        }
         let mut metadata = if is_other { given } else { source.metadata.clone() };
         metadata.remove(ETAG);
         ozone_client::key::gdpr::forget_secret(&mut metadata);

@@ -1,19 +1,68 @@
-//! Closes a file whose writer is gone, with everything that it had made durable.
+//! Files that are open after an hsync. Their writer reports only the first hsync in each block to the Ozone Manager, so
+//! datanodes are asked for the length of the last block: to read the file, and to close it when its writer is gone.
 //!
 //! ```text
 //!  RecoverLease ─► the writer is locked out ─► its last block takes nothing more ─► CommitKey with its real length
 //! ```
 
-use hdds_client::{BlockError, finalize_block};
-use hdds_proto::datanode::Result as Code;
+use hdds_client::{BlockError, BlockLength, Replicas, finalize_in_pipeline, longest_replica};
+use hdds_proto::hdds::PipelineState;
 use om_proto::{
     CommitKeyRequest, KeyArgs, KeyInfo, KeyLocation, OmRequest, RecoverLeaseRequest, Status, Type,
 };
 
-use super::{key_args, location};
+use super::{Key, key_args, location};
 use crate::{ClientError, OzoneClient};
 
+/// The metadata that marks such a file.
+pub(super) const HSYNC_CLIENT: &str = "hsyncClientId";
+
+impl Key {
+    /// Whether an hsync made it visible and it has not been closed: it may still grow.
+    pub fn is_hsynced(&self) -> bool {
+        self.metadata.contains_key(HSYNC_CLIENT)
+    }
+}
+
 impl OzoneClient {
+    /// A key, or one of its versions, with all data that was synced.
+    pub(super) async fn key_info(
+        &self,
+        volume: &str,
+        bucket: &str,
+        key: &str,
+        version_id: Option<String>,
+        mut refresh: bool,
+    ) -> Result<KeyInfo, ClientError> {
+        loop {
+            let mut info =
+                self.stored_key_info(volume, bucket, key, version_id.clone(), refresh).await?;
+            if !info.metadata.iter().any(|pair| pair.key == HSYNC_CLIENT) {
+                return Ok(info);
+            }
+            match Box::pin(self.extend_to_synced(&mut info)).await {
+                // The Ozone Manager may have cached where the block was.
+                Err(_) if !refresh => refresh = true,
+                extended => return Ok(extended.map(|()| info)?),
+            }
+        }
+    }
+
+    async fn extend_to_synced(&self, info: &mut KeyInfo) -> Result<(), BlockError> {
+        let newest = info.key_location_list.last_mut();
+        let Some(last) = newest.and_then(|list| list.key_locations.last_mut()) else {
+            return Ok(());
+        };
+        let reported = last.length;
+        if let Some(length) =
+            longest_replica(&self.blocks, &location(last), Replicas::Reachable).await?
+        {
+            length.extend(&mut last.length, &mut last.block_id);
+        }
+        info.data_size = info.data_size.saturating_add(last.length - reported);
+        Ok(())
+    }
+
     /// Closes an open file of a FILE_SYSTEM_OPTIMIZED bucket. `false` if it is closed already. Without `force` the
     /// writer of a file that was written to a moment ago keeps it: `KEY_UNDER_LEASE_SOFT_LIMIT_PERIOD`.
     ///
@@ -48,8 +97,8 @@ impl OzoneClient {
         Ok(true)
     }
 
-    /// The blocks of the file with their real lengths. The writer may have begun one more than the last hsync told
-    /// of; without anything durable in it, no datanode knows that one.
+    /// The blocks of the file with their real lengths. The writer may have gone on into one more than the last hsync
+    /// told of. That one counts only behind a full block: after a failure it repeats data of the one before.
     async fn written_blocks(
         &self,
         visible: &KeyInfo,
@@ -58,29 +107,42 @@ impl OzoneClient {
         let blocks = |key: &KeyInfo| {
             key.key_location_list.last().map(|list| list.key_locations.clone()).unwrap_or_default()
         };
-        let (mut known, open) = (blocks(visible), blocks(open));
-        let next = open.get(known.len());
-        // The last one may have grown since.
-        if let Some(last) = known.last_mut()
-            && let Some(length) = self.final_length(last).await?
-        {
-            last.length = length;
+        let (mut known, allocated) = (blocks(visible), blocks(open));
+        let mut next = allocated.first();
+        if let Some(last) = known.last_mut() {
+            if let Some(length) = self.final_length(last).await? {
+                length.extend(&mut last.length, &mut last.block_id);
+            }
+            let id = last.block_id.container_block_id;
+            let mut rest = allocated.iter().skip_while(|at| at.block_id.container_block_id != id);
+            next =
+                rest.next().filter(|block| block.length <= last.length).and_then(|_| rest.next());
         }
-        if let Some(next) = next
+        // The Ozone Manager locates only the last two blocks of the open key.
+        if let Some(next) = next.filter(|next| next.pipeline.is_some())
             && let Some(length) = self.final_length(next).await?
         {
-            known.push(KeyLocation { length, ..next.clone() });
+            let mut next = KeyLocation { length: 0, ..next.clone() };
+            length.extend(&mut next.length, &mut next.block_id);
+            known.push(next);
         }
         Ok(known)
     }
 
-    async fn final_length(&self, block: &KeyLocation) -> Result<Option<u64>, ClientError> {
-        match finalize_block(&self.blocks, &location(block)).await {
-            Ok(length) => Ok(Some(length)),
-            Err(BlockError::Refused {
-                code: Code::NoSuchBlock | Code::ContainerNotFound, ..
-            }) => Ok(None),
-            Err(error) => Err(error.into()),
+    /// While a pipeline is open, its replicas may lag behind its log: only the pipeline itself can tell, unless it
+    /// answers that the container is closed.
+    async fn final_length(&self, block: &KeyLocation) -> Result<Option<BlockLength>, BlockError> {
+        let is_open = block
+            .pipeline
+            .as_ref()
+            .is_some_and(|pipeline| pipeline.state() == PipelineState::PipelineOpen);
+        let location = location(block);
+        match finalize_in_pipeline(&self.blocks, &location).await {
+            Err(error) if !is_open || matches!(error, BlockError::Refused { .. }) => {
+                tracing::debug!(%error, block = %location.block, "failed to finalize a block");
+                longest_replica(&self.blocks, &location, Replicas::All).await
+            }
+            finalized => finalized,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Keys: what they are, and what can be done with one besides reading and writing it.
 
+mod abort;
 mod checksum;
 mod committed;
 mod encryption;
@@ -202,7 +203,8 @@ fn parts(info: &KeyInfo) -> Vec<KeyPart> {
 }
 
 impl OzoneClient {
-    /// A key with the places of its data. `refresh` makes the server ask SCM anew where they are.
+    /// A key with the places of its data. `refresh` makes the server ask SCM anew where they are. The size of a
+    /// file that is open after an hsync includes all that was synced, for which datanodes are asked.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -216,7 +218,21 @@ impl OzoneClient {
         self.key_info(volume, bucket, key, None, refresh).await.map(Key::from_wire)
     }
 
-    /// The same with the parts in which it was uploaded; none if it was written in one.
+    /// As [`Self::key`], from the Ozone Manager alone: a file that is open after an hsync may be longer.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn stored_key(
+        &self,
+        volume: &str,
+        bucket: &str,
+        key: &str,
+        refresh: bool,
+    ) -> Result<Key, ClientError> {
+        self.stored_key_info(volume, bucket, key, None, refresh).await.map(Key::from_wire)
+    }
+
+    /// As [`Self::key`], with the parts in which it was uploaded; none if it was written in one.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -231,7 +247,7 @@ impl OzoneClient {
         Ok((Key::from_wire(info), parts))
     }
 
-    async fn key_info(
+    async fn stored_key_info(
         &self,
         volume: &str,
         bucket: &str,
@@ -466,7 +482,7 @@ impl OzoneClient {
         keys: Vec<String>,
     ) -> Result<(), ClientError> {
         for key in keys {
-            match self.key(volume, bucket, &key, false).await {
+            match self.stored_key(volume, bucket, &key, false).await {
                 Err(error)
                     if matches!(
                         error.status(),

@@ -258,13 +258,17 @@ impl KeyReader {
             .tell(&format!("/{}/{}/{}: {error}", summary.volume, summary.bucket, summary.name));
         tokio::time::sleep(self.client.settings.read_retry_interval).await;
         let old = &self.key.summary;
-        let found = self.client.key(&old.volume, &old.bucket, &old.name, true).await?;
-        let ids = |key: &Key| key.locations.iter().map(|at| at.block).collect::<Vec<_>>();
-        if ids(&found) != ids(&self.key) {
+        let found = self.client.stored_key(&old.volume, &old.bucket, &old.name, true).await?;
+        // An open file may have grown, and the Ozone Manager does not know the length of its last block.
+        let (known, found) = (&mut self.key.locations, found.locations);
+        let id = |at: &BlockLocation| (at.block.container, at.block.local);
+        if !known.iter().map(id).eq(found.iter().take(known.len()).map(id)) {
             // Somebody wrote another version of the key: what was read would not fit the rest.
             return Err(error.into());
         }
-        self.key = found;
+        for (known, found) in known.iter_mut().zip(found) {
+            (known.pipeline, known.token) = (found.pipeline, found.token);
+        }
         if let Some((range, _)) = self.current.take() {
             self.pending.push_front(range);
         }

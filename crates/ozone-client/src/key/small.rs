@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use hdds_client::{BlockLocation, BlockWriter, Chunk, Exclude};
 use hdds_types::ReplicationConfig;
+use om_proto::abort::Abort;
 use om_proto::{CommitKeyRequest, KeyArgs, OmRequest, Status, Type};
 use parking_lot::Mutex;
 
@@ -90,6 +91,18 @@ impl BlocksAhead {
             let fits = |block: &Ahead| wanted.is_none_or(|wanted| wanted == block.replication);
             shelf.blocks.pop_if(|block| fits(block))
         })
+    }
+
+    /// Empties the shelves of this user; returns what gives their blocks back.
+    pub(super) fn take_all(&self, client: &OzoneClient) -> Vec<Abort> {
+        let mut shelves = self.shelves.lock();
+        let own = shelves.extract_if(|place, _| place.user == client.user);
+        let unused = own.filter(|(_, shelf)| !shelf.blocks.is_empty()).map(|(place, shelf)| {
+            let ids = shelf.blocks.iter().map(|block| block.location.block.local.0.cast_signed());
+            let Place { volume, bucket, .. } = place;
+            Abort::UnusedBlocks { volume, bucket, local_ids: ids.collect() }
+        });
+        unused.collect()
     }
 
     /// A small key was written: whether to ask for a block for the next.

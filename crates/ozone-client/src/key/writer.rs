@@ -5,8 +5,8 @@
 //!                                              └─ failed ─► exclude, next block, send again what
 //!                                                           is not acknowledged
 //! ```
-//! Until [`KeyWriter::close`] nobody sees the key; a writer that is dropped leaves an open key, which
-//! the Ozone Manager cleans up after a week.
+//! Until [`KeyWriter::close`] nobody sees the key; a writer that is dropped, or whose commit is
+//! rejected, aborts it in the background: see [`OzoneClient::clean_up`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -16,13 +16,16 @@ use futures_util::future::BoxFuture;
 use hdds_client::{BlockError, BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
 use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
+use om_proto::abort::OpenKeyId;
 use om_proto::{
     AllocateBlockRequest, CreateFileRequest, CreateKeyRequest, KeyArgs, KeyInfo, KeyLocation,
     MultipartCommitUploadPartRequest, OmRequest, Type,
 };
 
+use super::abort::AbortOnDrop;
 use super::encryption::Cipher;
 use super::gdpr::{self, Encryptor};
+use super::lease::HSYNC_CLIENT;
 use super::retries::Retries;
 use super::small::{SMALL_BYTES_MAX, Unopened};
 use super::{Key, KeySummary, key_args, location};
@@ -94,6 +97,8 @@ pub struct KeyWriter {
     retries: Retries,
     /// A small key that is not open yet.
     unopened: Option<Box<Unopened>>,
+    /// Of a key that is open.
+    abort: Option<Box<AbortOnDrop>>,
 }
 
 /// What bytes go through before they are stored.
@@ -145,7 +150,8 @@ impl OzoneClient {
 
     /// A part of an upload.
     pub(super) async fn create_in(&self, args: KeyArgs) -> Result<KeyWriter, ClientError> {
-        let create = KeyArgs { tell_upload: Some(true), ..args.clone() };
+        let create =
+            KeyArgs { tell_upload: Some(true), owner_name: Some(self.writer()), ..args.clone() };
         self.create(args, create, BTreeMap::new(), None).await
     }
 
@@ -194,7 +200,7 @@ impl OzoneClient {
     /// fails to close if somebody else wrote the key meanwhile.
     ///
     /// # Errors
-    /// The Ozone Manager is too old to guard that, or see [`ClientError`].
+    /// The Ozone Manager is too old to guard that, the key is open after an hsync, or see [`ClientError`].
     pub async fn rewrite_key(
         &self,
         key: &Key,
@@ -204,6 +210,11 @@ impl OzoneClient {
             let text =
                 "This Ozone Manager is too old to rewrite keys safely: upgrade it to 2.0 first";
             return Err(ClientError::Invalid(text.to_owned()));
+        }
+        if key.is_hsynced() {
+            let name = &key.summary.name;
+            let text = format!("Failed to rewrite key {name}: it is open for writing");
+            return Err(ClientError::Invalid(text));
         }
         let mut new = NewKey {
             size: key.summary.data_size,
@@ -289,8 +300,11 @@ impl OzoneClient {
         if let Some(replication) = new.replication {
             put_replication(&mut args, replication);
         }
+        let mut metadata = new.metadata.clone();
+        // The copy of an open file is not open.
+        metadata.remove(HSYNC_CLIENT);
         let create = KeyArgs {
-            metadata: pairs(new.metadata.clone()),
+            metadata: pairs(metadata),
             // A rewritten key keeps its owner.
             owner_name: new.expected_generation.is_none().then(|| self.writer()),
             expected_data_generation: new.expected_generation,
@@ -311,6 +325,7 @@ impl OzoneClient {
     ) -> Result<KeyWriter, ClientError> {
         let info = info.ok_or(ClientError::Malformed("keyInfo"))?;
         let session = session.ok_or(ClientError::Malformed("the session of the open key"))?;
+        let abort = Some(Box::new(AbortOnDrop::new(self, OpenKeyId::new(&info, session))));
         let ec = info.ec_replication_config.as_ref();
         let replication = hdds_proto::convert::replication(info.r#type, info.factor, ec)
             .ok_or(ClientError::Malformed("a known replication"))?;
@@ -332,7 +347,13 @@ impl OzoneClient {
             .filter(|block| block.create_version.unwrap_or_default() == version)
             .map(location)
             .collect();
-        Ok(KeyWriter { session, secret, reserved, ..self.key_writer(args, replication, metadata) })
+        Ok(KeyWriter {
+            session,
+            secret,
+            reserved,
+            abort,
+            ..self.key_writer(args, replication, metadata)
+        })
     }
 
     /// The writer of a small key for which there is a block.
@@ -369,6 +390,7 @@ impl OzoneClient {
             exclude: ExcludeList::default(),
             retries: Retries::default(),
             unopened: None,
+            abort: None,
         }
     }
 }
@@ -499,7 +521,10 @@ impl KeyWriter {
             self.send(rest, true).await?;
         }
         self.finish_block().await?;
-        self.commit().await
+        match self.abort.take() {
+            Some(abort) => abort.unless_committed(self.commit()).await,
+            None => self.commit().await,
+        }
     }
 
     /// Bytes that make the next chunk: the chunk size, or what is left of the block.

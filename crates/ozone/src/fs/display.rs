@@ -178,17 +178,19 @@ impl Command for Tail {
         if item.is_directory() {
             return Err(Trouble::is_directory(&item.text));
         }
-        let mut offset = item.length().saturating_sub(END_BYTES);
+        let mut offset = None;
         loop {
-            let length = item.system.status(&item.path)?.length;
+            let length = match item.system.is_local() {
+                true => item.system.status(&item.path)?.length,
+                // The status of an open file does not count all that was synced.
+                false => item.system.read(&item.path, 0, u64::MAX)?.length(),
+            };
+            let offset = offset.get_or_insert(length.saturating_sub(END_BYTES));
             // A file that became shorter is shown from where it ends now.
-            if length < offset {
-                offset = length;
+            if length > *offset {
+                print(shell, &mut item.system.read(&item.path, *offset, length - *offset)?)?;
             }
-            if length > offset {
-                print(shell, &mut item.system.read(&item.path, offset, length - offset)?)?;
-                offset = length;
-            }
+            *offset = length;
             if !self.follow {
                 return Ok(());
             }

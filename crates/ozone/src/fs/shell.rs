@@ -168,6 +168,15 @@ pub struct Shell {
     systems: HashMap<String, SharedSystem>,
 }
 
+impl Drop for Shell {
+    /// Writes that failed are aborted before the runtime ends.
+    fn drop(&mut self) {
+        for fs in self.systems.values().filter_map(|system| system.ozone()) {
+            self.runtime.block_on(fs.client().clean_up());
+        }
+    }
+}
+
 impl Shell {
     /// A shell that has done nothing yet.
     ///

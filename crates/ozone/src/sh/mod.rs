@@ -79,6 +79,8 @@ pub struct Session {
     pub verbose: bool,
     /// The id that everything caused by this command carries.
     trace: String,
+    /// The clients that it has handed out.
+    clients: parking_lot::Mutex<Vec<OzoneClient>>,
 }
 
 /// Environment variable with an id to use instead of a new one.
@@ -94,7 +96,7 @@ impl Session {
         if verbose {
             tell!("trace {}", trace::id_of(&trace).unwrap_or_default());
         }
-        Self { conf, verbose, trace }
+        Self { conf, verbose, trace, clients: parking_lot::Mutex::default() }
     }
 
     /// Reads the positional parameter at `index`, an address.
@@ -134,6 +136,7 @@ impl Session {
                 reason.clone_into(&mut told);
             }
         }));
+        self.clients.lock().push(client.clone());
         Ok(client)
     }
 
@@ -165,6 +168,8 @@ impl Session {
             .enable_all()
             .build()?;
         let outcome = runtime.block_on(self.traced(work));
+        let clients = self.clients.lock().clone();
+        clients.iter().for_each(|client| runtime.block_on(client.clean_up()));
         runtime.shutdown_background();
         outcome
     }

@@ -196,7 +196,7 @@ fn info(session: &Session, args: &AddressArg) -> Result<(), Failure> {
     let (client, address) = open(session, args)?;
     session.block_on(async {
         bucket::find(&client, &address).await?;
-        let key = client.key(&address.volume, &address.bucket, &address.key, false).await?;
+        let key = client.stored_key(&address.volume, &address.bucket, &address.key, false).await?;
         session.print_json(&model::key(&key))
     })
 }
@@ -279,7 +279,7 @@ async fn to_trash(
     }
     let (volume, name) = (&bucket.volume, &bucket.name);
     let key = key.strip_suffix('/').unwrap_or(key);
-    if client.key(volume, name, key, false).await.is_err() {
+    if client.stored_key(volume, name, key, false).await.is_err() {
         return session.print(&format!("Key not found {key} "));
     }
     let is_directory = client.is_directory(volume, name, key).await?;
@@ -288,7 +288,7 @@ async fn to_trash(
     }
     let current = format!("/.Trash/{}/Current", client.user());
     let mut target = format!("{current}/{key}");
-    if client.key(volume, name, &target, false).await.is_ok() {
+    if client.stored_key(volume, name, &target, false).await.is_ok() {
         if client.is_directory(volume, name, &target).await? {
             return Ok(client.delete_key(volume, name, key, false).await?);
         }
