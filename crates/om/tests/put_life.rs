@@ -512,7 +512,7 @@ async fn a_prepared_manager_takes_no_writes_until_that_is_cancelled_also_over_a_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_whose_datanodes_do_not_answer_stays_open_beyond_the_hard_limit() {
+async fn a_file_without_reachable_replicas_stays_open_beyond_the_hard_limit() {
     let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
     let mut conf = conf(directory.path(), &scm);
     conf.set("ozone.fs.hsync.enabled", "true");

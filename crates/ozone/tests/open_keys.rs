@@ -229,5 +229,7 @@ async fn writes_that_fail_leave_neither_open_keys_nor_blocks() {
         assert!(!child.wait().unwrap().success());
         assert!(!cluster.has_open_keys("/s3v/tree"), "{words}");
     }
+    // Datanodes delete only in closed containers. Five writes have used five at most.
+    (1..=5).for_each(|container| drop(cluster.run(&format!("admin container close {container}"))));
     wait_until("the deletion of all blocks", || cluster.block_files() == 0);
 }

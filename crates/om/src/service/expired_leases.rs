@@ -60,7 +60,7 @@ async fn finalize(
     let id = block.block_id.container_block_id.container_id;
     let container = hdds_types::ContainerId(id.cast_unsigned());
     let found = service.scm.get_existing_containers_with_pipeline([container]).await?;
-    let found = found.into_iter().next();
+    let found = found.into_iter().find(|found| !found.pipeline.members.is_empty());
     let found = found.with_context(|| format!("SCM has no location of container {id}"))?;
     if let Some(secured) = &service.security {
         secured.security.let_write(&crate::users::process_user(), std::slice::from_mut(block));
