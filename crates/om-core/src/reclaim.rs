@@ -24,7 +24,7 @@ pub(crate) enum Unwanted<'a> {
     Deleted,
     /// This key or part replaces theirs, or was committed without them.
     SupersededBy(&'a KeyInfo),
-    /// This transaction removes their open key, so that nobody can commit them. These keys of the same name stay.
+    /// This transaction removes their open key, so that no client can commit them. These keys of the same name stay.
     Uncommitted { visible: &'a [KeyInfo] },
     /// This transaction removes their part from its multipart upload.
     PartDiscarded,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  CommitKey + reserve(b) ─► row of b ─► CreateKey with b + release(b) ─► no row: the open key has b
-//!                                    └─► nobody uses b ─► the leader has SCM delete it ─► release(b)
+//!                                    └─► b stays unused ─► the leader has SCM delete it ─► release(b)
 //! ```
 //! A [`ReservationChange`] rides in an entry that is logged anyway, behind the leader's settings, where Java Ozone and
 //! earlier versions ignore it. They would also leave the row of a block that becomes part of a key. So a row proves

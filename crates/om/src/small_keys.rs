@@ -5,7 +5,7 @@
 //!  CommitKey(create, reserve) ─► CreateKey with that block, CommitKey ─► in the log one after the other, one sync
 //! ```
 //! The log has the two requests of Java, so that any member applies them. Only the leader that reserved a block accepts
-//! it: a client that comes with another is told that the key is not open, and writes it in the usual way. The
+//! it: a client that comes with another gets KEY_NOT_FOUND, and writes it in the usual way. The
 //! reservation rides in the entry of the commit (`om_core::reserved`), so any later leader can delete an unused block.
 
 use std::sync::Arc;
