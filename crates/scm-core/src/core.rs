@@ -77,12 +77,14 @@ pub struct Core {
     /// Datanodes that reported containers which the log had not brought yet.
     pub(crate) early: FxHashSet<DatanodeId>,
     notes: Vec<String>,
+    errors: Vec<String>,
     #[cfg(any(test, feature = "planted-bugs"))]
     pub(crate) planted: Option<crate::bugs::Bug>,
     outbox: Vec<Call>,
     under_way: FxHashSet<CallKey>,
     coming: BTreeMap<PipelineId, Box<hdds::Pipeline>>,
-    next_command: i64,
+    /// The id of the last command that was queued.
+    pub(crate) next_command: i64,
 }
 
 /// What makes two calls the same wish.
@@ -154,6 +156,7 @@ impl Core {
             strangers: FxHashSet::default(),
             early: FxHashSet::default(),
             notes: Vec::new(),
+            errors: Vec::new(),
             outbox: Vec::new(),
             under_way: FxHashSet::default(),
             coming: BTreeMap::new(),
@@ -353,6 +356,18 @@ impl Core {
     /// What came up since the last call, for the log.
     pub fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
+    }
+
+    /// An invariant is broken.
+    pub(crate) fn error(&mut self, text: String) {
+        if self.errors.len() < NOTES_MAX {
+            self.errors.push(text);
+        }
+    }
+
+    /// The invariants that were found broken since the last call, to be logged as errors.
+    pub fn take_errors(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.errors)
     }
 
     /// Pipelines that are proposed but not applied.

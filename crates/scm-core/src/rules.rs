@@ -108,7 +108,7 @@ pub struct Rules {
     pub deletion_spread: usize,
     /// Transactions whose acknowledgements are kept (`hdds.scm.block.deletion.txn.dn.commit.map.limit`).
     pub deletion_acks_max: usize,
-    /// An open container closes when this share of its blocks waits to be deleted, so that space comes back;
+    /// An open container closes when this share of its blocks or bytes waits to be deleted, so that space comes back;
     /// 0: never (`ozonide.scm.container.close.deleted.share`).
     pub close_deleted_share: f64,
     /// A deletion that was not acknowledged is sent again after this long.

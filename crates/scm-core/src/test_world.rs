@@ -102,6 +102,7 @@ impl World {
     pub fn settle(&mut self) {
         loop {
             let calls = self.core.take_calls(self.now);
+            assert_eq!(self.core.take_errors(), [] as [String; 0]);
             if calls.is_empty() {
                 return;
             }

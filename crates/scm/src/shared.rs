@@ -42,7 +42,7 @@ impl Shared {
         let result = act(&mut core, now);
         let left_safe_mode = was_safe && !core.safe_mode.is_active();
         let calls = core.take_calls(now);
-        let notes = core.take_notes();
+        let (notes, errors) = (core.take_notes(), core.take_errors());
         let mark = core.activity.wrapping_add(core.ledger.version);
         for call in calls {
             // Fails only while stopping.
@@ -51,6 +51,9 @@ impl Shared {
         drop(core);
         for note in notes {
             tracing::warn!("{note}");
+        }
+        for error in errors {
+            tracing::error!("{error}");
         }
         if left_safe_mode {
             tracing::info!("left safe mode");

@@ -134,6 +134,9 @@ pub struct CreateArgs {
 pub struct CloseArgs {
     #[command(flatten)]
     scm: ScmOption,
+    /// Force-close stuck quasi-closed containers: their missing origins will not return. Blocks that only those had are lost
+    #[arg(long)]
+    origins_lost: bool,
     /// Ids, or - for those on standard input, one a line
     #[arg(required = true, value_name = "containerId")]
     ids: Vec<String>,
@@ -182,6 +185,7 @@ pub fn run(session: &Session, command: ContainerCommand) -> Result<(), Failure> 
         ContainerCommand::List(args) => list(session, &args),
         ContainerCommand::Info(args) => info(session, &args),
         ContainerCommand::Create(args) => create(session, &args),
+        ContainerCommand::Close(args) if args.origins_lost => force_close(session, &args),
         ContainerCommand::Close(args) => close(session, &args),
         ContainerCommand::Reconcile(args) => reconcile::run(session, &args),
         ContainerCommand::Report(args) if args.suppress || args.unsuppress => {
@@ -390,6 +394,43 @@ fn close(session: &Session, args: &CloseArgs) -> Result<(), Failure> {
             }
         }
         Ok(())
+    })
+}
+
+/// Goes on after a container that cannot be closed.
+fn force_close(session: &Session, args: &CloseArgs) -> Result<(), Failure> {
+    use hdds_proto::container::{ScmCloseContainerRequestProto, ScmContainerLocationRequest, Type};
+    let ids = items::containers(&args.ids)?;
+    let client = args.scm.client(session)?;
+    session.block_on(async {
+        let mut rejected = 0;
+        for id in &ids {
+            let request = ScmContainerLocationRequest {
+                cmd_type: Type::CloseContainer.into(),
+                scm_close_container_request: Some(Box::new(ScmCloseContainerRequestProto {
+                    container_id: id.cast_signed(),
+                    trace_id: None,
+                    origins_lost: Some(true),
+                })),
+                ..ScmContainerLocationRequest::default()
+            };
+            match client.send(&request).await {
+                Ok(_) => session.print(&format!(
+                    "Container {id} is being closed with its most complete replica"
+                ))?,
+                Err(ScmError::Remote { message, .. }) => {
+                    tell!("{message}");
+                    rejected += 1;
+                }
+                Err(error) => return Err(failed(error)),
+            }
+        }
+        match rejected {
+            0 => Ok(()),
+            _ => {
+                Err(Failure::new(format!("Failed to close {rejected} of {} containers", ids.len())))
+            }
+        }
     })
 }
 

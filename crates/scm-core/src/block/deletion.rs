@@ -1,7 +1,8 @@
 //! Blocks that are taken back (`DeletedBlockLogImpl`, `SCMBlockDeletingService`).
 //!
 //! A transaction names blocks of one container. Its datanodes are told, and when every one that holds
-//! a copy has confirmed, the transaction is forgotten.
+//! a copy has confirmed, the transaction is forgotten. No datanode waits for another: one that is in maintenance gets the
+//! transaction when it is back.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use hdds_proto::hdds::{
     CommandStatusReportsProto, DeleteBlocksCommandProto, DeletedBlocksTransaction,
     DeletedBlocksTransactionSummary,
 };
-use hdds_types::{ContainerId, ContainerState, DatanodeId};
+use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
@@ -174,7 +175,7 @@ impl Core {
                 self.deletion.reclaim.add(id, transaction);
                 continue;
             }
-            let Some(targets) = self.deletion_targets(container, &plan) else { continue };
+            let Some(targets) = self.deletion_targets(container) else { continue };
             if self.deletion.is_acknowledged_by(transaction.tx_id, &targets) {
                 needless.push(transaction.tx_id);
                 continue;
@@ -204,7 +205,7 @@ impl Core {
     /// Datanodes that may get deletions, with what waits for them already.
     fn deleting_nodes(&self) -> FxHashMap<DatanodeId, usize> {
         let free = |node: &&Node| {
-            node.is_usable()
+            node.health == NodeHealth::Healthy
                 && node.queue.total(Type::DeleteBlocksCommand) < self.rules.deletion_queue_max
                 && node.queue.waiting(Type::DeleteBlocksCommand) < COMMANDS_WAITING_MAX
         };
@@ -220,21 +221,15 @@ impl Core {
         }
     }
 
-    /// Holders of copies; `None` when the container is short of copies, one is being made (it may come from before the
-    /// deletion), or a holder cannot take deletions now.
-    fn deletion_targets(
-        &self,
-        container: &Container,
-        plan: &FxHashMap<DatanodeId, (usize, Vec<DeletedBlocksTransaction>)>,
-    ) -> Option<SmallVec<[DatanodeId; 3]>> {
+    /// The datanodes with replicas; `None` when the container is short of replicas, or one is being made (it may come from before
+    /// the deletion).
+    fn deletion_targets(&self, container: &Container) -> Option<SmallVec<[DatanodeId; 3]>> {
         if container.replicas.len() < container.replication.required_nodes()
             || self.is_being_copied(container.id)
         {
             return None;
         }
-        let holders = container.replicas.iter().map(|replica| self.nodes.id(replica.node));
-        let holders: SmallVec<[DatanodeId; 3]> = holders.collect::<Option<_>>()?;
-        holders.iter().all(|holder| plan.contains_key(holder)).then_some(holders)
+        container.replicas.iter().map(|replica| self.nodes.id(replica.node)).collect()
     }
 
     fn send_deletions(
@@ -256,15 +251,20 @@ impl Core {
         }
     }
 
-    /// What became of commands: only deletions are answered this way.
+    /// What became of commands: deletions of blocks, and replications that failed.
     pub(crate) fn take_command_status(
         &mut self,
         node: DatanodeId,
         report: &CommandStatusReportsProto,
-        _now: Millis,
+        now: Millis,
     ) {
         let mut done = Vec::new();
         for status in &report.cmd_status {
+            if status.r#type == i32::from(Type::ReplicateContainerCommand)
+                && status.status == i32::from(CommandState::Failed)
+            {
+                self.replication_failed(status.cmd_id, now);
+            }
             if status.r#type != i32::from(Type::DeleteBlocksCommand)
                 || status.status == i32::from(CommandState::Pending)
             {

@@ -16,6 +16,8 @@ const CLOSED_PER_ROUND_MAX: usize = 4;
 const SMALL_SHARE: u64 = 20;
 /// …and so many small ones are closed in an hour: each stays behind as an empty container.
 const SMALL_PER_HOUR_MAX: usize = 12;
+/// Fewer deleted bytes than this close no container in which most blocks are in use.
+const DELETED_BYTES_MIN: u64 = 1 << 20;
 const HOUR_MS: Millis = 3_600_000;
 
 /// Deletions that wait for open containers to close.
@@ -62,12 +64,19 @@ impl Reclaim {
     }
 }
 
-/// Enough of what an open container holds is deleted.
+/// Enough of what an open container holds is deleted, by blocks or by bytes.
 fn is_mostly_deleted(container: &Container, waiting: Waiting, share: f64) -> bool {
-    let held = container.blocks_max().max(1);
+    let by_blocks = waiting.blocks as f64 >= share * container.blocks_max().max(1) as f64;
+    // Only reports know the bytes. One that counts less than what is deleted is too old to judge by.
+    let reported = container.replicas.iter().map(|replica| replica.used_bytes).max().unwrap_or(0);
+    let is_recent = reported >= waiting.bytes
+        || container.replicas.iter().any(|replica| replica.keys >= container.blocks_max().max(1));
+    let by_bytes = is_recent
+        && waiting.bytes.min(reported) >= DELETED_BYTES_MIN
+        && waiting.bytes as f64 >= share * reported as f64;
     matches!(container.replication, ReplicationConfig::Ratis(_))
         && share > 0.0
-        && waiting.blocks as f64 >= share * held as f64
+        && (by_blocks || by_bytes)
 }
 
 impl Core {
@@ -85,9 +94,9 @@ impl Core {
             self.deletion.reclaim.waiting.remove(&id);
             if self.deletion.reclaim.allows(waiting.bytes, self.rules.container_bytes, now) {
                 self.note(format!(
-                    "closing container {id}: {} of its {held} blocks are deleted, and datanodes give back \
+                    "closing container {id}: {} of its {held} blocks are deleted ({} bytes), and datanodes give back \
                      the space of closed containers only",
-                    waiting.blocks
+                    waiting.blocks, waiting.bytes
                 ));
                 self.close_container(id, now);
             }

@@ -289,6 +289,27 @@ fn an_open_container_closes_once_most_of_what_it_holds_is_deleted() {
 }
 
 #[test]
+fn an_open_container_closes_once_most_of_its_bytes_are_deleted() {
+    use hdds_types::ContainerState::{Closing, Open};
+    // Ten large blocks of a hundred are deleted. The last report is from before they were written.
+    for (reported, expected) in [(101 << 20, Closing), (300 << 20, Open), (2 << 20, Open)] {
+        let mut world = World::ready(3);
+        let id = world.container();
+        world.core.ledger.container_mut(id).unwrap().expected_blocks = 100;
+        world.pass(world.core.rules.wait_after_safe_mode_ms);
+        for number in 1..=3 {
+            let mut report = replica(id.0, State::Open, 1, reported);
+            report.key_count = Some(90);
+            world.report(number, report);
+        }
+        deletion(&mut world, &blocks_of(id, 10, 10 << 20));
+        world.core.delete_blocks(world.now);
+        world.settle();
+        assert_eq!(state(&world, id), expected, "{reported} bytes reported");
+    }
+}
+
+#[test]
 fn blocks_that_were_just_given_out_count_before_they_are_reported() {
     let mut world = World::ready(3);
     let blocks = world.allocate(400);

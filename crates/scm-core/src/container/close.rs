@@ -95,7 +95,7 @@ impl Core {
         }
     }
 
-    /// A container that no datanode ever made: nobody will report it closed
+    /// A container that no datanode ever reported: no replica will close
     /// (`ClosingContainerHandler`).
     fn close_phantom(&mut self, id: ContainerId, now: Millis) -> bool {
         let Some(container) = self.ledger.container(id) else { return false };
@@ -103,7 +103,11 @@ impl Core {
         let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
         let age = age.min(now.saturating_sub(self.leads_since));
         let patience = PHANTOM_TURNS * self.rules.close_resend_ms;
-        if !container.replicas.is_empty() || container.keys > 0 || age < patience {
+        let was_made = match planted!(self, StaleReplicasCount) {
+            true => !container.replicas.is_empty() || container.keys > 0,
+            false => container.was_reported(),
+        };
+        if was_made || age < patience {
             return false;
         }
         let (event, sequence) = (ContainerEvent::Close, container.sequence);

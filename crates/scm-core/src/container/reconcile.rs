@@ -3,10 +3,10 @@
 use hdds_types::{ContainerId, ContainerState, ReplicationConfig};
 
 use crate::Core;
-use crate::ledger::ReplicaState;
+use crate::ledger::Replica;
 use crate::node::Command;
 
-/// Why copies are not compared.
+/// Why an operator's request to compare the replicas of a container is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotComparable {
     /// There is no such container.
@@ -42,22 +42,20 @@ impl Core {
         if container.replicas.is_empty() {
             return because("because no replicas could be found.".to_owned());
         }
-        let is_settled = |state: ReplicaState| {
-            matches!(
-                state,
-                ReplicaState::Closed | ReplicaState::QuasiClosed | ReplicaState::Unhealthy
-            )
-        };
-        if !container.replicas.iter().all(|replica| is_settled(replica.state)) {
+        if !container.replicas.iter().all(Replica::is_settled) {
             let states: Vec<&str> =
                 container.replicas.iter().map(|replica| replica.state.name()).collect();
             return because(format!("in state {state} with replica states: {}", states.join(", ")));
         }
-        let nodes = container.replicas.iter().filter_map(|replica| self.nodes.at(replica.node));
-        let holders: Vec<_> = nodes.map(|node| (node.id, node.details.clone())).collect();
-        for (holder, _) in &holders {
-            let others = holders.iter().filter(|(other, _)| other != holder);
-            let peers = others.map(|(_, details)| (**details).clone()).collect();
+        let holder = |replica: &Replica| {
+            let node = self.nodes.at(replica.node)?;
+            Some((node.id, node.details.clone(), replica.is_in_doubt()))
+        };
+        let holders: Vec<_> = container.replicas.iter().filter_map(holder).collect();
+        for (holder, ..) in &holders {
+            // The blocks of a replica in doubt would pass for committed.
+            let others = holders.iter().filter(|(other, _, in_doubt)| other != holder && !in_doubt);
+            let peers = others.map(|(_, details, _)| (**details).clone()).collect();
             self.send(*holder, Command::ReconcileContainer { container: id, peers });
         }
         Ok(())

@@ -5,27 +5,14 @@ use hdds_types::{ContainerEvent, ContainerId, ContainerState, DatanodeId, Replic
 use rustc_hash::FxHashSet;
 
 use crate::ledger::{Container, Replica, ReplicaState};
-use crate::node::{Command, NodeIndex};
-use crate::rules::UnknownContainer;
+use crate::node::NodeIndex;
+use crate::replication::DeleteReason;
 use crate::{Call, Core, Millis};
 
 /// Replicas of a full report taken in under one lock, so that allocations get their turn in between.
 pub const REPLICAS_PER_STEP: usize = 64;
 /// Containers that are not in the tables and were spoken of in the log.
 const STRANGERS_MAX: usize = 10_000;
-
-/// What a report means for the container, beyond the copy itself.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Consequence {
-    /// Nothing.
-    None,
-    /// Move the container on.
-    Event(ContainerEvent),
-    /// The container was being deleted but still holds data.
-    Restore(ContainerState),
-    /// The copy contradicts what is known; it is not taken in.
-    Mismatch,
-}
 
 impl Core {
     /// All copies of a datanode are about to be reported: those that are not `named` are gone. Follow
@@ -69,7 +56,7 @@ impl Core {
     ) {
         let Some(container) = container_id(report) else { return };
         if self.ledger.container(container).is_none() {
-            self.take_stranger(node, container, report, now);
+            self.take_stranger((node, index), container, report, now);
             return;
         }
         // A state that only newer datanodes know: the copy is there, and nothing follows from it.
@@ -80,40 +67,39 @@ impl Core {
             return;
         }
         let replica = self.read_replica(index, state, report);
+        let raises_deleted = planted!(self, StaleReplicasCount);
         let Some(known) = self.ledger.container_mut(container) else { return };
-        if !matches!(state, ReplicaState::Unhealthy | ReplicaState::Invalid) {
-            known.sequence = known.sequence.max(replica.sequence);
-        }
-        let consequence = match known_state {
-            Some(_) => judge(known, &replica),
-            None => Consequence::None,
-        };
-        if consequence == Consequence::Mismatch {
-            return;
-        }
-        let has_changed = known.replica(index).is_none_or(|before| before.differs_from(&replica));
         let is_at_rest = known.state == ContainerState::Open
             || known.state == ContainerState::Closed && replica.state == ReplicaState::Closed;
         let is_damage = state == ReplicaState::Unhealthy
             && known.replica(index).is_some_and(|before| before.state != state);
-        known.replicas.retain(|other| other.node != index);
-        known.replicas.push(replica);
-        known.update_use();
-        let sequence = known.sequence;
+        let (was_reported, sequence_before) = (known.was_reported(), known.sequence);
+        let has_changed = known.put_replica(replica.clone());
+        // A deleted container keeps the sequence id at which it was empty: replicas are judged by it.
+        if raises_deleted
+            || !matches!(known.state, ContainerState::Deleting | ContainerState::Deleted)
+        {
+            known.update_sequence();
+        }
+        let (event, sequence) = (known_state.and_then(|_| judge(known, &replica)), known.sequence);
+        // The next leader must know both, even if these datanodes never report to it.
+        let must_persist = match known.state {
+            ContainerState::Open | ContainerState::Closing => !was_reported,
+            _ => sequence > sequence_before,
+        };
+        let record = (must_persist && event.is_none()).then(|| Box::new(known.to_proto()));
         if let Some(node) = self.nodes.at_mut(index) {
             node.containers.insert(container);
             node.pending.remove(&container);
         }
         self.safe_mode_container_reported(container);
-        match consequence {
-            Consequence::None | Consequence::Mismatch => {}
-            Consequence::Event(ContainerEvent::Finalize) => self.close_container(container, now),
-            Consequence::Event(event) => {
+        match (event, record) {
+            (Some(ContainerEvent::Finalize), _) => self.close_container(container, now),
+            (Some(event), _) => {
                 self.propose(Call::UpdateContainerState { id: container, event, sequence });
             }
-            Consequence::Restore(to) => {
-                self.propose(Call::RestoreContainer { id: container, to });
-            }
+            (None, Some(record)) => self.propose(Call::UpdateContainerInfo(record)),
+            (None, None) => {}
         }
         self.copy_is_there(container, index, has_changed, now);
         if is_damage {
@@ -131,7 +117,7 @@ impl Core {
     /// operator wants such copies deleted and this cluster has older containers on record.
     fn take_stranger(
         &mut self,
-        node: DatanodeId,
+        (node, index): (DatanodeId, NodeIndex),
         container: ContainerId,
         report: &ContainerReplicaProto,
         now: Millis,
@@ -139,17 +125,17 @@ impl Core {
         if self.ledger.kept.containers.contains(&container) {
             return;
         }
-        let is_new = self.is_new_container(container);
         self.ids.pass_container(container);
         if self.leader_term.is_none() {
             self.early.insert(node);
             return;
         }
-        let is_later = self.ledger.first_container().is_some_and(|first| first < container);
-        if self.rules.unknown_container == UnknownContainer::Delete && is_later && !is_new {
-            let index = replica_index(report);
-            let delete = Command::DeleteContainer { container, force: true, index };
-            self.send_timely(node, delete, now);
+        if self.deletes_unknown(container) {
+            self.delete(
+                container,
+                DeleteReason::ContainerUnknown(index, replica_index(report)),
+                now,
+            );
         } else if self.strangers.len() < STRANGERS_MAX && self.strangers.insert(container) {
             self.note(format!(
                 "datanode {node} holds container {container}, which is not in scm.db; it is left alone. If there \
@@ -165,11 +151,19 @@ impl Core {
         report: &ContainerReplicaProto,
     ) -> Replica {
         let origin = report.origin_node_id.as_deref().and_then(|text| text.parse().ok());
+        let tail = match state {
+            ReplicaState::Closed => 0,
+            _ => i64::try_from(report.tail_sequence_id()).unwrap_or(i64::MAX),
+        };
         Replica {
             node,
             state,
             index: replica_index(report),
-            empty: report.is_empty.unwrap_or(false),
+            empty: report.is_empty() && tail == 0,
+            tail,
+            log_term: report.last_log_term(),
+            delete_transaction: report.delete_transaction_id(),
+            has_extra_blocks: false,
             sequence: report.block_commit_sequence_id.unwrap_or(0).cast_signed(),
             used_bytes: report.used.unwrap_or(0).max(0).cast_unsigned(),
             keys: report.key_count.unwrap_or(0).max(0).cast_unsigned(),
@@ -179,52 +173,21 @@ impl Core {
     }
 }
 
-/// What a copy's state means for the container (`updateContainerState`).
-pub(crate) fn judge(container: &Container, replica: &Replica) -> Consequence {
+/// What a replica's state means for the container (`updateContainerState`). One that is behind moves nothing on.
+fn judge(container: &Container, replica: &Replica) -> Option<ContainerEvent> {
     use ContainerState as S;
-    let ec = match container.replication {
-        ReplicationConfig::Ec(ec) => Some(ec),
-        _ => None,
+    let is_partial = match container.replication {
+        ReplicationConfig::Ec(ec) => replica.index != 1 && u32::from(replica.index) <= ec.data,
+        _ => false,
     };
-    let fresh = replica.sequence == container.sequence;
+    let is_complete = replica.sequence == container.sequence && !is_partial;
     match (container.state, replica.state) {
-        (S::Open, ReplicaState::Open) => Consequence::None,
-        (S::Open, _) => Consequence::Event(ContainerEvent::Finalize),
-        (S::Closing, ReplicaState::QuasiClosed) => Consequence::Event(ContainerEvent::QuasiClose),
-        (S::Closing, ReplicaState::Closed) => {
-            let partial = |data| replica.index != 1 && u32::from(replica.index) <= data;
-            if ec.is_some_and(|ec| partial(ec.data)) {
-                Consequence::None
-            } else if fresh {
-                Consequence::Event(ContainerEvent::Close)
-            } else {
-                Consequence::Mismatch
-            }
-        }
-        (S::QuasiClosed, ReplicaState::Closed) if fresh => {
-            Consequence::Event(ContainerEvent::ForceClose)
-        }
-        (S::QuasiClosed, ReplicaState::Closed) => Consequence::Mismatch,
-        (S::Closing | S::QuasiClosed | S::Closed, _) => Consequence::None,
-        (S::Deleted, _) if replica.empty => Consequence::None,
-        // Nobody here can tell yet whether the other parts of an erasure-coded group still need this one.
-        (S::Deleting | S::Deleted, _) if ec.is_some() => Consequence::None,
-        (S::Deleting | S::Deleted, _) => judge_deleted(container, replica),
-    }
-}
-
-fn judge_deleted(container: &Container, replica: &Replica) -> Consequence {
-    let closed = matches!(replica.state, ReplicaState::Closed | ReplicaState::QuasiClosed);
-    let is_ratis = matches!(container.replication, ReplicationConfig::Ratis(_));
-    if closed && is_ratis && replica.sequence <= container.sequence {
-        // It will be removed: see `replication`.
-        return Consequence::None;
-    }
-    match replica.state {
-        ReplicaState::Invalid | ReplicaState::Deleted => Consequence::None,
-        _ if replica.empty => Consequence::None,
-        ReplicaState::Closed => Consequence::Restore(ContainerState::Closed),
-        _ => Consequence::Restore(ContainerState::QuasiClosed),
+        (S::Open, ReplicaState::Open) => None,
+        (S::Open, _) => Some(ContainerEvent::Finalize),
+        (S::Closing, ReplicaState::QuasiClosed) => Some(ContainerEvent::QuasiClose),
+        (S::Closing, ReplicaState::Closed) if is_complete => Some(ContainerEvent::Close),
+        (S::QuasiClosed, ReplicaState::Closed) if is_complete => Some(ContainerEvent::ForceClose),
+        _ => None,
     }
 }
 

@@ -138,6 +138,7 @@ fn a_full_report_drops_what_it_does_not_name() {
 #[test]
 fn copies_of_deleted_containers_are_removed_and_fresher_data_comes_back() {
     let (mut world, id) = ready_with_container();
+    (1..=3).for_each(|number| world.full_report(number, &ContainerReportsProto::default()));
     let events = [
         ContainerEvent::Finalize,
         ContainerEvent::Close,
@@ -151,9 +152,8 @@ fn copies_of_deleted_containers_are_removed_and_fresher_data_comes_back() {
     empty.is_empty = Some(true);
     let commands = world.report(1, empty);
     assert!(!commands[0].delete_container_command_proto.as_ref().unwrap().force);
-    let commands = world.report(2, replica(id.0, State::Closed, 10, 100));
-    assert!(commands[0].delete_container_command_proto.as_ref().unwrap().force);
     assert_eq!(state(&world, id), ContainerState::Deleted);
+    world.report(1, replica(id.0, State::Deleted, 10, 0));
     world.report(3, replica(id.0, State::Open, 10, 100));
     assert_eq!(state(&world, id), ContainerState::QuasiClosed);
 }

@@ -141,6 +141,7 @@ impl Ledger {
             .get_mut(&sent.id)
             .ok_or_else(|| Refusal::container_not_found(sent.id))?;
         container.suppressed = sent.suppressed;
+        container.reported |= sent.was_reported();
         container.delete_transaction = container.delete_transaction.max(sent.delete_transaction);
         container.sequence = container.sequence.max(sent.sequence);
         put_container(container, batch);
@@ -182,6 +183,9 @@ impl Ledger {
                 "container {id} cannot go back from {} to {to}",
                 container.state
             )));
+        }
+        if let Some(container) = self.containers.get_mut(&id) {
+            container.update_sequence();
         }
         self.move_container(id, to, now, batch);
         Ok(Answer::Void)

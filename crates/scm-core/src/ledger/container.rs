@@ -26,8 +26,12 @@ pub struct Container {
     pub state_entered_ms: Millis,
     /// Highest deletion sent to datanodes.
     pub delete_transaction: i64,
-    /// Highest block commit sequence id known.
+    /// Highest block commit sequence id that is known to be committed.
     pub sequence: i64,
+    /// Observed: the highest sequence id of a CLOSED replica. The container is complete with `sequence` only if that is the same.
+    pub closed_sequence: Option<i64>,
+    /// A datanode has reported a replica: see [`Self::was_reported`].
+    pub(crate) reported: bool,
     /// Left out of admin reports.
     pub suppressed: bool,
     /// Observed: bytes in use.
@@ -98,8 +102,16 @@ pub struct Replica {
     pub index: u8,
     /// Closed and without blocks.
     pub empty: bool,
-    /// Highest block commit sequence id.
+    /// Highest block commit sequence id that is known to be committed.
     pub sequence: i64,
+    /// Highest block commit sequence id of entries that are not known to be committed; 0 if it is not in doubt.
+    pub tail: i64,
+    /// Term of the last entry of its origin's Raft log, if all of that log was applied; otherwise 0.
+    pub log_term: u64,
+    /// Highest delete transaction that it has received.
+    pub delete_transaction: i64,
+    /// It reported more blocks than another replica with its sequence id had reported before. Late reports do not explain that.
+    pub has_extra_blocks: bool,
     /// Bytes in use.
     pub used_bytes: u64,
     /// Blocks.
@@ -113,8 +125,11 @@ pub struct Replica {
 impl Replica {
     /// Something has changed that may call for action.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
-        (self.state, self.index, self.empty, self.sequence)
-            != (other.state, other.index, other.empty, other.sequence)
+        let facts = |it: &Self| {
+            let content = (it.sequence, it.tail, it.log_term, it.checksum, it.has_extra_blocks);
+            (it.state, it.index, it.empty, content)
+        };
+        facts(self) != facts(other)
     }
 }
 
@@ -154,6 +169,8 @@ impl Container {
             state_entered_ms: proto.state_enter_time.unwrap_or(0).max(0).cast_unsigned(),
             delete_transaction: proto.delete_transaction_id.unwrap_or(0),
             sequence: proto.sequence_id.unwrap_or(0),
+            closed_sequence: None,
+            reported: proto.reported(),
             suppressed: proto.suppressed.unwrap_or(false),
             used_bytes: proto.used_bytes,
             keys: proto.number_of_keys,
@@ -179,8 +196,52 @@ impl Container {
             replication_type: kind.into(),
             ec_replication_config: ec,
             suppressed: self.suppressed.then_some(true),
-            reported: None,
+            reported: (self.reported && self.sequence == 0 && self.keys == 0).then_some(true),
         }
+    }
+
+    /// A datanode has had a replica, so the container is missing, not empty, while none is known. The counts of an open container
+    /// prove nothing: they are as old as the last full report.
+    pub fn was_reported(&self) -> bool {
+        self.reported || self.sequence > 0 || self.keys > 0
+    }
+
+    /// Raises the sequence ids to those of the replicas. A tail does not count, nor does a corrupt replica.
+    pub(crate) fn update_sequence(&mut self) {
+        for replica in &self.replicas {
+            if !matches!(replica.state, ReplicaState::Unhealthy | ReplicaState::Invalid) {
+                self.sequence = self.sequence.max(replica.sequence);
+            }
+            if replica.state == ReplicaState::Closed {
+                self.closed_sequence = self.closed_sequence.max(Some(replica.sequence));
+            }
+        }
+    }
+
+    /// Takes a report in. True if it may call for action.
+    pub(crate) fn put_replica(&mut self, mut replica: Replica) -> bool {
+        let at = self.replicas.iter().position(|other| other.node == replica.node);
+        let before = at.map(|at| self.replicas.remove(at));
+        if let Some(before) = &before
+            && replica.state == ReplicaState::Closed
+            && replica.sequence == before.last_sequence()
+        {
+            // A forced close leaves the content as it is, and other replicas with this term are recognized by it.
+            replica.log_term = replica.log_term.max(before.log_term);
+        }
+        let (is_sound, sequence) = (replica.is_sound(), replica.sequence);
+        let is_twin =
+            |other: &&mut Replica| is_sound && other.is_sound() && other.sequence == sequence;
+        for other in self.replicas.iter_mut().filter(is_twin) {
+            replica.has_extra_blocks |= replica.keys > other.keys;
+            // After a restart of SCM, the replica with more blocks may have reported first.
+            other.has_extra_blocks |= before.is_none() && other.keys > replica.keys;
+        }
+        let has_changed = before.is_none_or(|before| before.differs_from(&replica));
+        self.replicas.push(replica);
+        self.reported = true;
+        self.update_use();
+        has_changed
     }
 
     /// The copy on a datanode.

@@ -132,6 +132,8 @@ impl Ledger {
         for (id, container) in &mut self.containers {
             let Some(known) = before.containers.remove(id) else { continue };
             container.sequence = container.sequence.max(known.sequence);
+            container.closed_sequence = known.closed_sequence;
+            container.reported |= known.reported;
             container.used_bytes = known.used_bytes;
             container.keys = known.keys;
             container.replicas = known.replicas;

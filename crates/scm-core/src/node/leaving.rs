@@ -422,7 +422,8 @@ impl Core {
     /// Whether a container has what it needs elsewhere.
     fn can_do_without(&self, node: &Node, container: &Container, now: Millis) -> bool {
         if !matches!(container.replication, ReplicationConfig::Ec(_)) {
-            return !self.examine(container, &[], now).health.lacks_copies();
+            return !self.examine(container, &[], now).health.lacks_copies()
+                && !self.awaits_close(container, node.index, now);
         }
         // Parts that others lost do not keep it here.
         let own = container.replica(node.index).map(|replica| replica.index);

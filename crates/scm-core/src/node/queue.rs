@@ -39,6 +39,8 @@ pub enum Command {
         force: bool,
         /// Position in an EC group; 0 for full copies.
         index: u8,
+        /// The datanode rejects the command if its committed sequence id is higher.
+        kept: Option<i64>,
     },
     /// Send a copy of a container to another datanode, or fetch one.
     ReplicateContainer {
@@ -105,14 +107,14 @@ impl Command {
                 }));
                 Type::CloseContainerCommand
             }
-            Self::DeleteContainer { container, force, index } => {
+            Self::DeleteContainer { container, force, index, kept } => {
                 proto.delete_container_command_proto =
                     Some(Box::new(DeleteContainerCommandProto {
                         container_id: container.0.cast_signed(),
                         cmd_id: id,
                         force,
                         replica_index: Some(index.into()),
-                        kept_sequence_id: None,
+                        kept_sequence_id: kept.map(i64::cast_unsigned),
                     }));
                 Type::DeleteContainerCommand
             }

@@ -58,7 +58,11 @@ impl Core {
         if matches!(container.replication, ReplicationConfig::Ec(_)) {
             copies.retain(|(_, node)| node.health != hdds_types::NodeHealth::Dead);
         }
-        copies.sort_by_key(|(replica, node)| (node.health, node.operational, replica.index));
+        // All stay listed: a replica that is behind or in doubt may be the only one left of some block.
+        copies.sort_by_key(|(replica, node)| {
+            let is_behind = replica.is_settled() && replica.last_sequence() < container.sequence;
+            (node.health, is_behind, node.operational, replica.index)
+        });
         let (kind, factor, ec) = convert::replication_proto(container.replication);
         hdds::Pipeline {
             members: copies.iter().map(|(_, node)| (*node.details).clone()).collect(),

@@ -5,19 +5,23 @@ use hdds_types::{
 };
 use smallvec::SmallVec;
 
-use super::{Health, Kind, Order};
+use super::compare::matches_closed;
+use super::life_cycle::has_closed_replica;
+use super::{DeleteReason, Health, Kind, Order, Reconciliation};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Node, NodeIndex, Rack};
-use crate::{Core, Millis, placement};
+use crate::{Core, Millis};
 
 /// Urgency of what can wait for all copies to be made.
-const SURPLUS: u8 = u8::MAX;
+pub(super) const SURPLUS: u8 = u8::MAX;
 
 /// One thing to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The container goes on in its life.
+    /// The container goes on in its life, up to CLOSED.
     Advance(ContainerEvent),
+    /// A deleted container returns to this state.
+    Restore(ContainerState),
     /// A copy closes.
     Close {
         /// Where.
@@ -25,15 +29,10 @@ pub enum Step {
         /// For good, without its pipeline.
         force: bool,
     },
-    /// A copy goes.
-    Delete {
-        /// Where.
-        node: NodeIndex,
-        /// Position in an erasure coded group.
-        index: u8,
-        /// Even if it holds data.
-        force: bool,
-    },
+    /// A replica or the container is deleted.
+    Delete(DeleteReason),
+    /// Replicas are reconciled.
+    Reconcile(Reconciliation),
     /// Copies are made.
     Copy(Copying),
 }
@@ -82,7 +81,7 @@ impl Plan {
         self.steps.push(Planned { step, because, at_once: false });
     }
 
-    fn add_at_once(&mut self, step: Step, because: &'static str) {
+    pub(super) fn add_at_once(&mut self, step: Step, because: &'static str) {
         self.steps.push(Planned { step, because, at_once: true });
     }
 }
@@ -96,6 +95,8 @@ pub(super) struct Held<'a> {
     pub doomed: bool,
     /// It has what the container has.
     pub good: bool,
+    /// It is good, or among the best that are left where none is good.
+    pub counts: bool,
 }
 
 pub(super) type Copies<'a> = SmallVec<[Held<'a>; 4]>;
@@ -140,17 +141,6 @@ pub(super) fn matches_state(container: ContainerState, replica: ReplicaState) ->
     )
 }
 
-fn is_good(container: &Container, replica: &Replica) -> bool {
-    match replica.state {
-        ReplicaState::Unhealthy => false,
-        // It closed without the others, and lacks something.
-        ReplicaState::QuasiClosed => {
-            container.state != ContainerState::Closed || replica.sequence == container.sequence
-        }
-        _ => true,
-    }
-}
-
 /// Order in which surplus copies go: the same for every SCM, so that a new leader does not choose another one than the
 /// last (HDDS-4589).
 pub(super) fn victim_rank(container: &Container, node: &Node) -> u64 {
@@ -164,26 +154,53 @@ impl Core {
     /// than the container's state.
     pub fn examine(&self, container: &Container, fresh: &[NodeIndex], now: Millis) -> Plan {
         let mut plan = Plan::default();
-        let copies = self.copies_of(container);
+        let copies = self.copies_of(container, now);
         match container.state {
             ContainerState::Open => self.examine_open(container, &copies, &mut plan),
-            ContainerState::Closing => examine_closing(container, &copies, &mut plan),
+            ContainerState::Closing => self.examine_closing(container, &copies, &mut plan),
             ContainerState::Deleting | ContainerState::Deleted => {
-                examine_deleted(container, &copies, &mut plan);
+                self.examine_deleted(container, &copies, &mut plan);
             }
             ContainerState::QuasiClosed | ContainerState::Closed => {
                 self.close_left_copies(container, &copies, fresh, now, &mut plan);
-                if !close_for_good(container, &copies, &mut plan)
-                    && !examine_empty(container, &copies, &mut plan)
-                {
-                    self.examine_copies(container, &copies, &mut plan);
-                }
+                self.examine_closed(container, &copies, &mut plan);
             }
         }
         plan
     }
 
-    pub(super) fn copies_of<'a>(&'a self, container: &'a Container) -> Copies<'a> {
+    /// Every datanode had time to report since the container came to its state.
+    fn had_time_to_report(&self, container: &Container, now: Millis) -> bool {
+        let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
+        age.min(now.saturating_sub(self.leads_since)) >= self.rules.close_resend_ms
+    }
+
+    /// A replica below the container's sequence id is never good. The last report of an open one may just be old.
+    fn is_good(&self, container: &Container, replica: &Replica, now: Millis) -> bool {
+        let is_closed = container.state == ContainerState::Closed;
+        match replica.state {
+            ReplicaState::Unhealthy => false,
+            ReplicaState::QuasiClosed if planted!(self, StaleReplicasCount) => {
+                !is_closed || replica.sequence == container.sequence
+            }
+            _ if planted!(self, StaleReplicasCount) => true,
+            _ if matches!(container.replication, ReplicationConfig::Ec(_)) => true,
+            ReplicaState::QuasiClosed if container.closed_sequence == Some(container.sequence) => {
+                matches_closed(container, replica)
+            }
+            ReplicaState::QuasiClosed | ReplicaState::Closed => {
+                replica.last_sequence() >= container.sequence
+            }
+            ReplicaState::Open | ReplicaState::Closing => {
+                replica.sequence >= container.sequence
+                    || container.state <= ContainerState::Closing
+                    || !self.had_time_to_report(container, now)
+            }
+            ReplicaState::Invalid | ReplicaState::Deleted => true,
+        }
+    }
+
+    pub(super) fn copies_of<'a>(&'a self, container: &'a Container, now: Millis) -> Copies<'a> {
         let orders = self.replication.pending.of(container.id);
         let held = |replica: &'a Replica| {
             let node = self.nodes.at(replica.node)?;
@@ -194,10 +211,18 @@ impl Core {
                 replica,
                 node,
                 doomed: orders.iter().any(doomed) && !planted!(self, DoomedCopiesCount),
-                good: is_good(container, replica) || planted!(self, DamagedCopiesCount),
+                good: self.is_good(container, replica, now) || planted!(self, DamagedCopiesCount),
+                counts: false,
             })
         };
-        container.replicas.iter().filter_map(held).collect()
+        let mut copies: Copies<'a> = container.replicas.iter().filter_map(held).collect();
+        let has_good = copies.iter().any(|copy| copy.good);
+        let sound = copies.iter().filter(|copy| copy.replica.is_sound());
+        let best = sound.map(|copy| copy.replica.sequence).max();
+        for copy in &mut copies {
+            copy.counts = copy.good || !has_good && Some(copy.replica.sequence) >= best;
+        }
+        copies
     }
 
     /// Closing it is the business of `container/close.rs`.
@@ -220,9 +245,7 @@ impl Core {
         now: Millis,
         plan: &mut Plan,
     ) {
-        let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
-        let everybody_knows =
-            age.min(now.saturating_sub(self.leads_since)) >= self.rules.close_resend_ms;
+        let everybody_knows = self.had_time_to_report(container, now);
         for copy in copies {
             let node = copy.replica.node;
             match copy.replica.state {
@@ -234,7 +257,9 @@ impl Core {
                 }
                 ReplicaState::QuasiClosed
                     if container.state == ContainerState::Closed
-                        && container.sequence == copy.replica.sequence =>
+                        && (matches_closed(container, copy.replica)
+                            || planted!(self, StaleReplicasCount)
+                                && container.sequence == copy.replica.sequence) =>
                 {
                     let step = Step::Close { node, force: true };
                     plan.add_at_once(step, "it has all that the closed copies have");
@@ -244,60 +269,46 @@ impl Core {
         }
     }
 
-    fn examine_copies(&self, container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
-        if let ReplicationConfig::Ec(ec) = container.replication {
-            self.examine_parts(container, ec, copies, plan);
-        } else if container.state == ContainerState::QuasiClosed {
-            self.examine_stuck(container, copies, plan);
-        } else {
-            self.examine_full_copies(container, copies, plan);
+    fn examine_closed(&self, container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
+        let is_undecided = self.is_undecided(container, copies);
+        if is_undecided && has_closed_replica(container, copies) {
+            return plan
+                .add_at_once(Step::Advance(ContainerEvent::ForceClose), "a replica is closed");
         }
-    }
-
-    /// A closed container whose copies are interchangeable.
-    fn examine_full_copies(&self, container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
-        if copies.is_empty() {
-            plan.health = if container.keys == 0 { Health::Empty } else { Health::Missing };
-            plan.obstacle = (container.keys > 0).then_some("no datanode has a copy");
+        if is_undecided && self.plan_force_close(container, copies, plan)
+            || self.examine_empty(container, copies, plan)
+        {
             return;
         }
-        // Where nothing better is left, damaged copies are kept in number.
-        let only_damaged = !copies.iter().any(|copy| copy.good);
-        let counts = |copy: &&Held<'_>| (copy.good || only_damaged) && !copy.doomed;
-        let wanted = container.replication.required_nodes();
-        let serving = copies.iter().filter(counts).filter(|copy| copy.serves()).count();
-        let resting = copies.iter().filter(counts).filter(|copy| copy.rests()).count();
-        let lacking = self.lacking(wanted, serving, resting);
-        let stay = copies.iter().filter(counts).filter(|copy| copy.serves() || copy.rests());
-        let racks: SmallVec<[Rack; 4]> = stay.map(|copy| copy.node.rack).collect();
-        let coming = self.coming_racks(container);
-        let reachable = copies.iter().filter(counts).filter(|copy| copy.can_send()).count();
-        plan.urgency = u8::try_from(reachable.saturating_sub(1)).unwrap_or(SURPLUS - 1);
-
-        if lacking > 0 {
-            plan.health = match only_damaged {
-                true => Health::UnhealthyUnderReplicated,
-                false => Health::UnderReplicated,
-            };
-            let on_their_way =
-                if planted!(self, ComingCopiesDoNotCount) { 0 } else { coming.len() };
-            let count = lacking.saturating_sub(on_their_way);
-            let because = match copies.iter().any(|copy| !copy.serves() && copy.good) {
-                true => "a datanode that has a copy is leaving or will be away",
-                false => "copies are missing",
-            };
-            self.copy(container, copies, (count, racks), because, plan);
-        } else if !placement::is_spread(&racks, self.usable_racks()) {
-            plan.health = Health::MisReplicated;
-            let count = usize::from(coming.is_empty());
-            self.copy(container, copies, (count, racks), "all copies are in one rack", plan);
-        } else {
-            if only_damaged {
-                plan.health = Health::Unhealthy;
-                plan.obstacle = Some("every copy is damaged");
-            }
-            self.remove_surplus(container, copies, wanted, plan);
+        match container.replication {
+            ReplicationConfig::Ec(ec) => self.examine_parts(container, ec, copies, plan),
+            _ if is_undecided => self.examine_stuck(container, copies, plan),
+            _ => self.examine_full_copies(container, copies, plan),
         }
+        self.plan_reconciliation(container, copies, plan);
+    }
+
+    /// Whether the replica on this datanode is needed until a close is reported: its own, or that of a replica that is counted on.
+    pub(crate) fn awaits_close(&self, container: &Container, node: NodeIndex, now: Millis) -> bool {
+        let copies = self.copies_of(container, now);
+        let is_open = |copy: &Held<'_>| {
+            matches!(copy.replica.state, ReplicaState::Open | ReplicaState::Closing)
+                && (copy.good || copy.replica.node == node)
+                && copy.node.is_alive()
+        };
+        copies.iter().any(is_open)
+            || self.is_undecided(container, &copies)
+                && (has_closed_replica(container, &copies)
+                    || self.plan_force_close(container, &copies, &mut Plan::default()))
+    }
+
+    /// Datanodes in service that have no replica of the container, and get none.
+    pub(super) fn free_datanodes(&self, container: &Container) -> usize {
+        let pending = self.replication.pending.of(container.id).iter();
+        let coming = pending.filter(|order| order.kind == Kind::Copy).map(|order| order.node);
+        let taken = container.replicas.iter().map(|replica| replica.node).chain(coming);
+        let taken = taken.filter(|node| self.nodes.at(*node).is_some_and(Node::is_usable));
+        self.nodes.usable().saturating_sub(taken.count())
     }
 
     /// Copies to make, with so many on datanodes that stay and so many on others that come back.
@@ -316,206 +327,8 @@ impl Core {
         copies.filter_map(|order| Some(self.nodes.at(order.node)?.rack)).collect()
     }
 
-    fn copy(
-        &self,
-        container: &Container,
-        copies: &Copies<'_>,
-        (count, beside): (usize, SmallVec<[Rack; 4]>),
-        because: &'static str,
-        plan: &mut Plan,
-    ) {
-        if count == 0 {
-            plan.obstacle = Some("copies are on their way");
-            return;
-        }
-        let sources = sources(container, copies);
-        if sources.is_empty() {
-            plan.obstacle = Some(
-                "no copy can be sent: they are not closed yet, or their datanodes do not answer",
-            );
-            return;
-        }
-        let spare = spare(container, copies);
-        plan.add(Step::Copy(Copying { sources, index: 0, count, beside, spare }), because);
-    }
-
-    /// Those that differ from the container go first; others only if the rest is still spread over racks.
-    fn remove_surplus(
-        &self,
-        container: &Container,
-        copies: &Copies<'_>,
-        wanted: usize,
-        plan: &mut Plan,
-    ) {
-        if copies.iter().filter(|copy| copy.serves()).count() <= wanted {
-            return;
-        }
-        plan.health = match plan.health {
-            Health::Unhealthy => Health::UnhealthyOverReplicated,
-            _ => Health::OverReplicated,
-        };
-        plan.urgency = SURPLUS;
-        let only_damaged = !copies.iter().any(|copy| copy.good);
-        let is_right = |copy: &Held<'_>| {
-            only_damaged || copy.good && matches_state(container.state, copy.replica.state)
-        };
-        let can_go = |copy: &Held<'_>| {
-            copy.can_go() || planted!(self, SilentCopiesCount) && copy.serves() && !copy.doomed
-        };
-        let mut candidates: Copies<'_> =
-            copies.iter().filter(|copy| can_go(copy)).copied().collect();
-        let mut right = candidates.iter().filter(|copy| is_right(copy)).count();
-        let wanted = wanted - usize::from(planted!(self, OneTooManyGoes));
-        let mut surplus = candidates.len().saturating_sub(wanted);
-        candidates.sort_by_key(|copy| {
-            let sequence = if only_damaged { copy.replica.sequence } else { 0 };
-            // The one that a balancer has moved away.
-            let is_moved = self.replication.is_moved(container.id, copy.replica.node);
-            let rank = victim_rank(container, copy.node);
-            let rank = rank
-                ^ if planted!(self, DoomedCopiesCount) { rank << (self.activity % 8) } else { 0 };
-            (is_right(copy), sequence, !is_moved, rank)
-        });
-        let racks = self.usable_racks();
-        let mut left = candidates.clone();
-        for copy in candidates {
-            if surplus == 0 || right < wanted || is_right(&copy) && right == wanted {
-                break;
-            }
-            let stay = left.iter().filter(|other| other.replica.node != copy.replica.node);
-            let stay: Copies<'_> = stay.copied().collect();
-            let kept: SmallVec<[Rack; 4]> = stay.iter().map(|copy| copy.node.rack).collect();
-            if is_right(&copy)
-                && !placement::is_spread(&kept, racks)
-                && !planted!(self, SurplusGoesFromAnyRack)
-            {
-                continue;
-            }
-            right -= usize::from(is_right(&copy));
-            surplus -= 1;
-            left = stay;
-            let step =
-                Step::Delete { node: copy.replica.node, index: copy.replica.index, force: true };
-            plan.add(step, "there are more copies than needed");
-        }
-    }
-
     /// Racks with datanodes that take data.
     pub(crate) fn usable_racks(&self) -> usize {
         self.nodes.usable_racks()
     }
-}
-
-/// Who can send a copy: the newest that are closed, or else the best there are.
-pub(super) fn sources(container: &Container, copies: &Copies<'_>) -> SmallVec<[NodeIndex; 3]> {
-    let some_closed = copies.iter().any(|copy| copy.replica.state == ReplicaState::Closed);
-    let only_damaged = !copies.iter().any(|copy| copy.good);
-    let is_of_use = |copy: &&Held<'_>| match copy.replica.state {
-        ReplicaState::Closed => true,
-        ReplicaState::QuasiClosed => !some_closed || container.state == ContainerState::QuasiClosed,
-        ReplicaState::Unhealthy => only_damaged,
-        _ => false,
-    };
-    let able = || copies.iter().filter(|copy| copy.can_send()).filter(is_of_use);
-    let newest = able().map(|copy| copy.replica.sequence).max();
-    able()
-        .filter(|copy| Some(copy.replica.sequence) == newest)
-        .map(|copy| copy.replica.node)
-        .collect()
-}
-
-/// A damaged copy whose place a good one could take. Two copies stay in any case.
-fn spare(container: &Container, copies: &Copies<'_>) -> Option<NodeIndex> {
-    let some_right =
-        copies.iter().any(|copy| copy.good && matches_state(container.state, copy.replica.state));
-    let some_doomed = copies.iter().any(|copy| copy.doomed);
-    if copies.len() <= 2 || !some_right || some_doomed {
-        return None;
-    }
-    let damaged = copies.iter().filter(|copy| !copy.good && copy.can_go());
-    let worst =
-        damaged.min_by_key(|copy| (copy.replica.sequence, victim_rank(container, copy.node)));
-    worst.map(|copy| copy.replica.node)
-}
-
-/// All copies are damaged: nobody will report it closed.
-fn examine_closing(container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
-    let damaged = |copy: &Held<'_>| copy.replica.state == ReplicaState::Unhealthy;
-    if !copies.is_empty() && copies.iter().all(damaged) {
-        let event = match container.replication {
-            ReplicationConfig::Ec(_) => ContainerEvent::Close,
-            _ => ContainerEvent::QuasiClose,
-        };
-        plan.add_at_once(Step::Advance(event), "every copy is damaged, and none will close");
-    }
-}
-
-/// Copies of a container that is deleted. Those that hold more than it did bring it back instead: see
-/// `container/report.rs`.
-fn examine_deleted(container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
-    let is_coded = matches!(container.replication, ReplicationConfig::Ec(_));
-    let is_full = matches!(container.replication, ReplicationConfig::Ratis(_));
-    for copy in copies.iter().filter(|copy| !copy.doomed) {
-        let Replica { state, node, index, sequence, empty, .. } = *copy.replica;
-        let closed = matches!(state, ReplicaState::Closed | ReplicaState::QuasiClosed);
-        // Nobody here can tell yet whether the other parts of an erasure-coded group still need this one.
-        let force = !empty && !is_coded && is_full && closed && sequence <= container.sequence;
-        if empty || force {
-            let step = Step::Delete { node, index, force };
-            plan.add_at_once(step, "the container is deleted");
-        }
-    }
-    if container.state == ContainerState::Deleting && container.replicas.is_empty() {
-        plan.add_at_once(Step::Advance(ContainerEvent::Cleanup), "its last copy is gone");
-    }
-}
-
-/// A QUASI_CLOSED container whose copies stem from every datanode that wrote it: the freshest are right, and are closed
-/// for good (`QuasiClosedContainerHandler`).
-fn close_for_good(container: &Container, copies: &Copies<'_>, plan: &mut Plan) -> bool {
-    if container.state != ContainerState::QuasiClosed {
-        return false;
-    }
-    let mut origins: SmallVec<[NodeIndex; 4]> = SmallVec::new();
-    let (mut best, mut best_damaged) = (i64::MIN, i64::MIN);
-    for Replica { state, sequence, origin, .. } in copies.iter().map(|copy| copy.replica) {
-        match state {
-            ReplicaState::QuasiClosed => best = best.max(*sequence),
-            ReplicaState::Unhealthy => best_damaged = best_damaged.max(*sequence),
-            _ => continue,
-        }
-        if let Some(origin) = origin.filter(|origin| !origins.contains(origin)) {
-            origins.push(origin);
-        }
-    }
-    if origins.len() < container.replication.required_nodes() || best < best_damaged {
-        return false;
-    }
-    let freshest = copies.iter().filter(|copy| {
-        copy.replica.state == ReplicaState::QuasiClosed && copy.replica.sequence == best
-    });
-    for copy in freshest {
-        let step = Step::Close { node: copy.replica.node, force: true };
-        plan.add_at_once(step, "copies of all that wrote it are there, and this is the freshest");
-    }
-    true
-}
-
-/// A container without blocks, which nobody can write to any more (`EmptyContainerHandler`).
-fn examine_empty(container: &Container, copies: &Copies<'_>, plan: &mut Plan) -> bool {
-    let is_empty = |copy: &Held<'_>| {
-        copy.replica.empty
-            && matches_state(container.state, copy.replica.state)
-            && copy.node.is_alive()
-    };
-    let is_whole = |copy: &Held<'_>| copy.replica.sequence == container.sequence;
-    if copies.is_empty() || container.keys > 0 || !copies.iter().all(is_empty) {
-        return false;
-    }
-    plan.health = Health::Empty;
-    plan.urgency = SURPLUS;
-    if matches!(container.replication, ReplicationConfig::Ec(_)) || copies.iter().any(is_whole) {
-        plan.add(Step::Advance(ContainerEvent::Delete), "it holds nothing any more");
-    }
-    true
 }

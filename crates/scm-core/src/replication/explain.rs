@@ -2,8 +2,8 @@
 
 use hdds_types::ContainerId;
 
-use super::{Health, Kind, Step};
-use crate::ledger::Container;
+use super::{DeleteReason, Health, Kind, Step};
+use crate::ledger::{Container, ReplicaState};
 use crate::node::{Node, NodeIndex};
 use crate::{Core, Millis};
 
@@ -19,7 +19,7 @@ impl Core {
             container.keys,
             container.sequence
         )];
-        lines.extend(self.explain_copies(container));
+        lines.extend(self.explain_copies(container, now));
         let plan = self.examine(container, &[], now);
         lines.push(format!("It is {}", plan.health.name()));
         lines.extend(plan.obstacle.map(|obstacle| format!("What stops it: {obstacle}")));
@@ -32,6 +32,7 @@ impl Core {
                 }
                 (Kind::Copy, None) => format!("a copy to {node}"),
                 (Kind::Delete, _) => format!("the copy on {node} is being deleted"),
+                (Kind::Reconcile, _) => format!("the replica on {node} is being reconciled"),
                 (Kind::Close { .. }, _) => format!("the copy on {node} is being closed"),
             };
             lines.push(format!("Under way since {seconds} s, given up in {rest} s: {what}"));
@@ -51,17 +52,35 @@ impl Core {
         Some(lines)
     }
 
-    fn explain_copies(&self, container: &Container) -> Vec<String> {
-        let copies = self.copies_of(container);
+    fn explain_copies(&self, container: &Container, now: Millis) -> Vec<String> {
+        let copies = self.copies_of(container, now);
         let copy = |copy: &super::examine::Held<'_>| {
             let (replica, node) = (copy.replica, copy.node);
             let note = match (copy.good, copy.doomed) {
                 (_, true) => ", to be deleted",
+                (false, _) if replica.last_sequence() < container.sequence => {
+                    ", does not count: it is behind the container's sequence id"
+                }
                 (false, _) => ", does not count",
                 _ => "",
             };
+            let mut facts = format!("{} blocks", replica.keys);
+            if replica.checksum != 0 {
+                facts += &format!(", checksum {:x}", replica.checksum);
+            }
+            if replica.is_in_doubt() {
+                facts += &format!(", in doubt up to sequence id {}", replica.tail);
+            }
+            if replica.state == ReplicaState::QuasiClosed {
+                if replica.log_term > 0 {
+                    facts += &format!(", last log term {}", replica.log_term);
+                }
+                if let Some(origin) = replica.origin.and_then(|origin| self.nodes.id(origin)) {
+                    facts += &format!(", origin {origin}");
+                }
+            }
             format!(
-                "  copy on {} in {}, {} {}: {}, sequence id {}, {} bytes{note}",
+                "  copy on {} in {}, {} {}: {}, sequence id {}, {} bytes in {facts}{note}",
                 self.name(node.index),
                 node.location(),
                 node.operational,
@@ -78,7 +97,20 @@ impl Core {
         match step {
             Step::Advance(event) => format!("the event {event:?}"),
             Step::Close { node, .. } => format!("close the copy on {}", self.name(*node)),
-            Step::Delete { node, .. } => format!("delete the copy on {}", self.name(*node)),
+            Step::Restore(state) => format!("restore the container as {state}"),
+            Step::Delete(DeleteReason::Empty) => "the event Delete".to_owned(),
+            Step::Delete(DeleteReason::NoReplicaLeft) => "the event Cleanup".to_owned(),
+            Step::Delete(
+                DeleteReason::Surplus(node)
+                | DeleteReason::MakesRoom(node)
+                | DeleteReason::ContainerDeleted(node)
+                | DeleteReason::ContainerUnknown(node, _),
+            ) => format!("delete the copy on {}", self.name(*node)),
+            Step::Reconcile(reconciliation) => {
+                let targets: Vec<String> =
+                    reconciliation.targets.iter().map(|node| self.name(*node)).collect();
+                format!("reconcile the replicas on {}", targets.join(" and "))
+            }
             Step::Copy(copying) => {
                 let sources: Vec<String> =
                     copying.sources.iter().map(|node| self.name(*node)).collect();

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
-use hdds_types::{ContainerEvent, ContainerId, PipelineId};
-use rustc_hash::FxHashMap;
+use hdds_types::{ContainerId, ContainerState, PipelineId};
+use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
+use super::divergence::Attempts;
 use super::health::Book;
 use super::pending::Pending;
-use super::{Copying, Health, Kind, Order, Plan, Planned, Step};
+use super::retry::Failures;
+use super::{Copying, DeleteReason, Health, Kind, Order, Plan, Planned, Step};
 use crate::node::{Command, NodeIndex};
 use crate::placement::{Candidate, Wanted, choose};
 use crate::{Call, Core, Millis};
@@ -41,6 +43,10 @@ pub struct Manager {
     /// What became of orders.
     pub totals: Totals,
     pub(super) pending: Pending,
+    /// Quasi-closed containers whose missing origins an operator has declared lost.
+    pub(super) origins_lost: FxHashSet<ContainerId>,
+    pub(super) reconciled: FxHashMap<ContainerId, Attempts>,
+    pub(super) failures: FxHashMap<ContainerId, Failures>,
     book: Book,
     /// To be looked at soon, with the datanodes that have just reported.
     suspects: BTreeMap<ContainerId, SmallVec<[NodeIndex; 2]>>,
@@ -126,7 +132,7 @@ pub struct Totals {
 
 /// Whether the orders of a plan could be given.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Outcome {
+pub(crate) enum Outcome {
     /// All of them.
     Done,
     /// Datanodes have too much to do, or there is none that could take a copy: later.
@@ -141,6 +147,9 @@ impl Default for Manager {
             running: true,
             totals: Totals::default(),
             pending: Pending::default(),
+            origins_lost: FxHashSet::default(),
+            reconciled: FxHashMap::default(),
+            failures: FxHashMap::default(),
             book: Book::default(),
             suspects: BTreeMap::new(),
             reviews: VecDeque::new(),
@@ -312,6 +321,15 @@ impl Core {
             return self.replication.book.note(id, Health::Healthy);
         };
         let plan = self.examine(container, fresh, now);
+        if container.closed_sequence == Some(container.sequence) {
+            self.replication.origins_lost.remove(&id);
+        }
+        if !plan.steps.iter().any(|planned| matches!(planned.step, Step::Reconcile(_))) {
+            self.end_reconciliation(id);
+        }
+        if plan.steps.is_empty() && !self.is_being_copied(id) {
+            self.replication.failures.remove(&id);
+        }
         let mut waits = false;
         for planned in &plan.steps {
             waits |= !planned.at_once || self.take_step(id, planned, now) != Outcome::Done;
@@ -343,9 +361,12 @@ impl Core {
             let Some((id, orders)) = self.replication.pending.next_late(now) else { return };
             for order in orders {
                 match order.kind {
-                    Kind::Copy => self.replication.totals.copies_late += 1,
+                    Kind::Copy => {
+                        self.replication.totals.copies_late += 1;
+                        self.note_failure(id, &order);
+                    }
                     Kind::Delete => self.replication.totals.deletions_late += 1,
-                    Kind::Close { .. } => {}
+                    Kind::Close { .. } | Kind::Reconcile => {}
                 }
             }
             self.suspect(id, None);
@@ -454,11 +475,12 @@ impl Core {
     /// Everything but copying.
     fn take_step(&mut self, id: ContainerId, planned: &Planned, now: Millis) -> Outcome {
         match planned.step {
+            Step::Restore(to) => {
+                self.restore_container(id, to, planned.because);
+                Outcome::Done
+            }
             Step::Advance(event) => {
                 let sequence = self.ledger.container(id).map_or(0, |container| container.sequence);
-                if event == ContainerEvent::Delete {
-                    self.note(format!("deleting container {id}: {}", planned.because));
-                }
                 self.propose(Call::UpdateContainerState { id, event, sequence });
                 Outcome::Done
             }
@@ -473,22 +495,17 @@ impl Core {
                 let until = now + self.rules.close_resend_ms;
                 self.order(id, Order::on(node, kind, now, until), node, command, now)
             }
-            Step::Delete { node, index, force } => {
-                if self.is_ordered(id, node, Kind::Delete) {
-                    return Outcome::Done;
-                }
-                if self.replication.pending.deleting(node) >= self.rules.deletions_per_node_max {
-                    return Outcome::Later;
-                }
-                let command = Command::DeleteContainer { container: id, force, index };
-                let until = now + self.rules.order_timeout_ms;
-                let order = Order { index, ..Order::on(node, Kind::Delete, now, until) };
-                let outcome = self.order(id, order, node, command, now);
-                self.replication.totals.deletions_ordered += u64::from(outcome == Outcome::Done);
-                outcome
+            Step::Delete(reason) => self.delete(id, reason, now),
+            Step::Reconcile(ref reconciliation) => {
+                self.order_reconciliation(id, reconciliation, now)
             }
             Step::Copy(_) => Outcome::Later,
         }
+    }
+
+    fn restore_container(&mut self, id: ContainerId, to: ContainerState, because: &str) {
+        self.note(format!("restoring deleted container {id} as {to}: {because}"));
+        self.propose(Call::RestoreContainer { id, to });
     }
 
     /// A copy is on its way to another datanode.
@@ -496,13 +513,13 @@ impl Core {
         self.replication.pending.of(id).iter().any(|order| order.kind == Kind::Copy)
     }
 
-    fn is_ordered(&self, id: ContainerId, node: NodeIndex, kind: Kind) -> bool {
+    pub(super) fn is_ordered(&self, id: ContainerId, node: NodeIndex, kind: Kind) -> bool {
         let orders = self.replication.pending.of(id);
         orders.iter().any(|order| order.node == node && order.kind == kind)
     }
 
     /// Sends an order, and remembers it until its effect is reported.
-    fn order(
+    pub(super) fn order(
         &mut self,
         id: ContainerId,
         order: Order,
@@ -514,7 +531,7 @@ impl Core {
         if !self.send_timely(to, command, now) {
             return Outcome::Later;
         }
-        self.replication.pending.add(id, order);
+        self.replication.pending.add(id, Order { command: self.next_command, ..order });
         Outcome::Done
     }
 
@@ -542,16 +559,19 @@ impl Core {
         field: &[Candidate],
         now: Millis,
     ) -> Outcome {
+        if self.is_backing_off(id, now) {
+            return Outcome::Later;
+        }
+        let sources = self.preferred_sources(id, &copying.sources);
         for _ in 0..copying.count {
             if self.replication.pending.copies() >= self.replication.field.2 {
                 return Outcome::Full;
             }
-            let Some(source) = self.choose_source(&copying.sources) else { return Outcome::Later };
-            let Some(target) = self.choose_target(id, copying, field) else {
-                if let Some(node) = copying.spare {
-                    let step = Step::Delete { node, index: copying.index, force: true };
-                    let because = "it is damaged, and no other datanode can take a good copy";
-                    self.take_step(id, &Planned { step, because, at_once: false }, now);
+            let Some(source) = self.choose_source(&sources) else { return Outcome::Later };
+            let Some(target) = self.preferred_target(id, copying, field) else {
+                // What is on its way arrives first: until then the corrupt replica may be the second one of some block.
+                if let Some(node) = copying.spare.filter(|_| !self.is_being_copied(id)) {
+                    self.delete(id, DeleteReason::MakesRoom(node), now);
                 }
                 return Outcome::Later;
             };
@@ -652,18 +672,20 @@ impl Core {
         }
     }
 
-    fn choose_target(
+    pub(super) fn choose_target(
         &self,
         id: ContainerId,
         copying: &Copying,
         field: &[Candidate],
+        avoids_failed: bool,
     ) -> Option<NodeIndex> {
         let container = self.ledger.container(id)?;
         let orders = self.replication.pending.of(id);
         let room = self.room_for(id);
         let fits = |candidate: &&Candidate| {
             let is_taken = container.replica(candidate.node).is_some()
-                || orders.iter().any(|order| order.node == candidate.node);
+                || orders.iter().any(|order| order.node == candidate.node)
+                || avoids_failed && self.last_failure(id, candidate.node).is_some();
             !is_taken
                 && self.nodes.at(candidate.node).is_some_and(|node| {
                     let coming = self.replication.pending.incoming_bytes(candidate.node);
@@ -686,12 +708,6 @@ impl Core {
             compared: TARGETS_COMPARED,
         };
         choose(order, wanted).first().copied()
-    }
-}
-
-impl Order {
-    fn on(node: NodeIndex, kind: Kind, since: Millis, until: Millis) -> Self {
-        Self { kind, node, source: None, index: 0, bytes: 0, since, until }
     }
 }
 

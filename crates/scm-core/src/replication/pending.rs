@@ -16,6 +16,8 @@ pub(crate) enum Kind {
     Copy,
     /// The copy there is to go.
     Delete,
+    /// The replica there is to fetch what it lacks.
+    Reconcile,
     /// The copy there is to close.
     Close {
         /// For good.
@@ -35,9 +37,17 @@ pub(crate) struct Order {
     pub index: u8,
     /// Room that the datanode needs for it.
     pub bytes: u64,
+    /// The id of the command.
+    pub command: i64,
     pub since: Millis,
     /// Given up then.
     pub until: Millis,
+}
+
+impl Order {
+    pub(super) fn on(node: NodeIndex, kind: Kind, since: Millis, until: Millis) -> Self {
+        Self { kind, node, source: None, index: 0, bytes: 0, command: 0, since, until }
+    }
 }
 
 /// How much one datanode has to do.
@@ -45,6 +55,7 @@ pub(crate) struct Order {
 struct Load {
     sending: usize,
     deleting: usize,
+    reconciling: usize,
     incoming_bytes: u64,
 }
 
@@ -81,6 +92,17 @@ impl Pending {
         self.loads.get(&node).map_or(0, |load| load.deleting)
     }
 
+    /// Replicas that a datanode has to reconcile.
+    pub(crate) fn reconciling(&self, node: NodeIndex) -> usize {
+        self.loads.get(&node).map_or(0, |load| load.reconciling)
+    }
+
+    /// The container that a pending command is about.
+    pub(crate) fn container_of(&self, command: i64) -> Option<ContainerId> {
+        let has_it = |orders: &[Order]| orders.iter().any(|order| order.command == command);
+        self.orders.iter().find(|(_, orders)| has_it(orders)).map(|(id, _)| *id)
+    }
+
     /// Room that a datanode needs for copies on their way.
     pub(crate) fn incoming_bytes(&self, node: NodeIndex) -> u64 {
         self.loads.get(&node).map_or(0, |load| load.incoming_bytes)
@@ -113,6 +135,7 @@ impl Pending {
                 step(&mut self.deletions);
                 step(&mut self.loads.entry(order.node).or_default().deleting);
             }
+            Kind::Reconcile => step(&mut self.loads.entry(order.node).or_default().reconciling),
             Kind::Close { .. } => {}
         }
     }
@@ -174,6 +197,7 @@ mod tests {
             source: Some(NodeIndex(9)),
             index: 0,
             bytes: 10,
+            command: 0,
             since: 0,
             until,
         }

@@ -385,6 +385,7 @@ impl Cluster {
             "of the good copies of {id}, {} are left",
             left.len()
         );
+        self.check_racks_after_deletion(id);
         // Where only damaged copies are left, they count.
         if is_new(Kind::Copy) && self.good_known(id).next().is_some() {
             let coming: Vec<NodeIndex> = on(Kind::Copy).collect();
@@ -416,6 +417,25 @@ impl Cluster {
                 self.told.join("\n"),
             );
         }
+    }
+
+    /// A deletion that was just ordered does not leave all good replicas in one rack.
+    fn check_racks_after_deletion(&self, id: ContainerId) {
+        let orders = self.world.core.replication.orders(id);
+        let deletion = |node: &Node| {
+            orders.iter().find(|order| order.kind == Kind::Delete && order.node == node.index)
+        };
+        let staying = self.staying(id);
+        let left = staying.iter().filter(|node| deletion(node).is_none());
+        let racks: BTreeSet<Rack> = left.map(|node| node.rack).collect();
+        let loses_rack = staying.iter().any(|node| {
+            deletion(node).is_some_and(|order| order.since == self.world.now)
+                && !racks.contains(&node.rack)
+        });
+        assert!(
+            !loses_rack || racks.len() > 1,
+            "a deletion leaves all replicas of {id} in one rack"
+        );
     }
 
     /// What is still wrong.

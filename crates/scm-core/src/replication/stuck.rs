@@ -1,20 +1,38 @@
-//! Quasi-closed containers of which nobody can tell which copy is right, since copies of some datanode that wrote them are
-//! missing: what each of those datanodes wrote is kept by itself (`QuasiClosedStuckReplicationCheck`).
+//! Quasi-closed containers of which no replica can be closed yet, because origins are missing. Each distinct content is replicated
+//! by itself, as far as there are datanodes for it (`QuasiClosedStuckReplicationCheck`).
 
-use hdds_types::NodeHealth;
 use smallvec::SmallVec;
 
 use super::examine::{Copies, Held, victim_rank};
-use super::{Copying, Health, Kind, Plan, Step};
+use super::{Copying, DeleteReason, Health, Kind, Plan, Step};
 use crate::Core;
-use crate::ledger::{Container, ReplicaState};
+use crate::ledger::{Container, Replica};
 use crate::node::NodeIndex;
 
-/// What one datanode wrote, and its copies.
+/// Replicas with the same content, from one origin or several.
 struct Line<'a> {
-    origin: Option<NodeIndex>,
     copies: Copies<'a>,
+    /// No other line is known to have all that this one has.
+    is_best: bool,
     wanted: usize,
+}
+
+impl<'a> Line<'a> {
+    fn content(&self) -> &Replica {
+        self.copies[0].replica
+    }
+
+    /// Its replicas whose origin is not represented on a datanode that stays. The container cannot be closed without its origins.
+    fn leaving_origins(&self) -> Copies<'a> {
+        let stays = |copy: &Held<'_>| {
+            self.copies.iter().any(|other| {
+                other.replica.origin == copy.replica.origin
+                    && (other.serves() || other.rests())
+                    && !other.doomed
+            })
+        };
+        self.copies.iter().filter(|copy| !stays(copy)).copied().collect()
+    }
 }
 
 impl Core {
@@ -25,57 +43,72 @@ impl Core {
         plan: &mut Plan,
     ) {
         if copies.is_empty() {
-            plan.health = match container.keys {
-                0 => Health::Empty,
-                _ => Health::QuasiClosedStuckMissing,
-            };
+            let seems_empty = container.keys == 0 && planted!(self, StaleReplicasCount);
+            plan.health = if seems_empty { Health::Empty } else { Health::QuasiClosedStuckMissing };
+            plan.obstacle = Some("no datanode has a replica");
             return;
         }
         plan.health = Health::QuasiClosedStuck;
-        plan.obstacle = Some(
-            "copies of a datanode that wrote to it are missing, so nobody can tell which one is right",
-        );
+        plan.obstacle = Some(match copies.iter().any(|copy| copy.good) {
+            true => {
+                "origins are missing, and may have more blocks; if they will not return, run `ozone admin container close \
+                 --origins-lost`"
+            }
+            false => "every replica is corrupt or behind the container's sequence id",
+        });
         let lines = self.lines(copies);
-        let is_single = lines.len() == 1;
+        let mut free = match planted!(self, WaitsForEveryOrigin) {
+            true => usize::MAX,
+            false => self.free_datanodes(container),
+        };
         for line in &lines {
-            let lacking = self.lacking_of(line, is_single);
-            if lacking > 0 {
+            if self.replicate_line(container, copies, (line, &lines), &mut free, plan) {
                 plan.health = Health::QuasiClosedStuckUnderReplicated;
-                self.copy_line(container, copies, line, lacking, plan);
             }
         }
-        if plan.health != Health::QuasiClosedStuck {
-            return;
-        }
-        for line in &lines {
-            remove_surplus(container, line, plan);
+        if plan.health == Health::QuasiClosedStuck {
+            let mut left = copies.clone();
+            for line in &lines {
+                self.trim_line(container, &mut left, line, plan);
+            }
         }
     }
 
-    /// Grouped by who wrote them. Most copies are kept of the freshest.
+    /// The best lines come first.
     fn lines<'a>(&self, copies: &Copies<'a>) -> SmallVec<[Line<'a>; 3]> {
+        let is_same = |one: &Replica, other: &Replica| {
+            let by_origin = !one.is_sound() || planted!(self, WaitsForEveryOrigin);
+            one.is_sound() == other.is_sound()
+                && one.last_sequence() == other.last_sequence()
+                && one.covers(other)
+                && other.covers(one)
+                && !one.conflicts_with(other)
+                && (!by_origin || one.origin == other.origin)
+        };
         let mut lines: SmallVec<[Line<'a>; 3]> = SmallVec::new();
-        for copy in copies {
-            let origin = copy.replica.origin;
-            match lines.iter_mut().find(|line| line.origin == origin) {
+        for copy in copies.iter().filter(|copy| copy.replica.is_settled()) {
+            match lines.iter_mut().find(|line| is_same(line.content(), copy.replica)) {
                 Some(line) => line.copies.push(*copy),
                 None => {
-                    lines.push(Line { origin, copies: [*copy].into_iter().collect(), wanted: 0 })
+                    let copies = [*copy].into_iter().collect();
+                    lines.push(Line { copies, is_best: false, wanted: 0 });
                 }
             }
         }
-        let freshest = |copies: &Copies<'_>| {
-            let sound = copies.iter().filter(|copy| copy.replica.state != ReplicaState::Unhealthy);
-            sound.map(|copy| copy.replica.sequence).max()
-        };
-        let (best, is_single) = (freshest(copies), lines.len() == 1);
+        let is_single = lines.len() == 1;
         for line in &mut lines {
-            let is_best = is_single || best.is_some() && freshest(&line.copies) == best;
-            line.wanted = match is_best {
-                true => self.rules.stuck_best_copies,
-                false => self.rules.stuck_other_copies,
+            let own = line.content();
+            let mut sound = copies.iter().map(|copy| copy.replica).filter(|it| it.is_sound());
+            let is_covered =
+                sound.any(|other| other.covers(own) && !(own.is_sound() && own.covers(other)));
+            let wanted = match (own.is_sound() || is_single, is_covered) {
+                (true, false) => self.rules.stuck_best_copies,
+                (true, true) | (false, false) => self.rules.stuck_other_copies,
+                (false, true) => 1,
             };
+            (line.is_best, line.wanted) = (!is_covered, wanted);
         }
+        lines.sort_by_key(|line| (!line.is_best, !line.content().is_sound()));
         lines
     }
 
@@ -89,63 +122,109 @@ impl Core {
         }
     }
 
-    fn copy_line(
+    /// Plans what a line lacks on the `free` datanodes. True if the container is under-replicated for its sake: replicas that no
+    /// datanode can take do not make it so, as long as enough are in service and one of those has the line's blocks.
+    fn replicate_line(
         &self,
         container: &Container,
         copies: &Copies<'_>,
+        (line, lines): (&Line<'_>, &[Line<'_>]),
+        free: &mut usize,
+        plan: &mut Plan,
+    ) -> bool {
+        let leaving = line.leaving_origins();
+        let lacking = match self.lacking_of(line, lines.len() == 1) {
+            _ if !leaving.is_empty() => 1,
+            0 => return false,
+            lacking => lacking,
+        };
+        let of_line = |source| line.copies.iter().any(|copy| copy.replica.node == source);
+        let pending = self.replication.pending.of(container.id);
+        let coming = pending.iter().filter(|order| order.source.is_some_and(of_line)).count();
+        let count = lacking.saturating_sub(coming).min(*free);
+        *free -= count;
+        let serving = || copies.iter().filter(|copy| copy.serves() && !copy.doomed);
+        if count > 0 {
+            let from = if leaving.is_empty() { &line.copies } else { &leaving };
+            let sources: SmallVec<[NodeIndex; 3]> =
+                from.iter().filter(|copy| copy.can_send()).map(|copy| copy.replica.node).collect();
+            if !sources.is_empty() {
+                let beside = serving().map(|copy| copy.node.rack).collect();
+                let copying = Copying { sources, index: 0, count, beside, spare: None };
+                plan.add(Step::Copy(copying), "what an origin wrote has too few replicas");
+            }
+            return true;
+        }
+        if pending.iter().any(|order| matches!(order.kind, Kind::Copy | Kind::Delete)) {
+            return true;
+        }
+        if line.is_best
+            && line.content().is_sound()
+            && plan.steps.is_empty()
+            && let Some(node) = self.displaceable(container, copies, lines)
+        {
+            let step = Step::Delete(DeleteReason::MakesRoom(node));
+            plan.add(step, "no other datanode can take a replica that is more complete");
+            return true;
+        }
+        let resting = copies.iter().filter(|copy| copy.rests()).count();
+        let required = container.replication.required_nodes();
+        let holds = |copy: &Held<'_>| {
+            of_line(copy.replica.node) || copy.replica.supersedes(line.content(), container)
+        };
+        !serving().any(holds) || self.lacking(required, serving().count(), resting) > 0
+    }
+
+    /// A replica of a lesser line that is not the last of its origin.
+    fn displaceable(
+        &self,
+        container: &Container,
+        copies: &Copies<'_>,
+        lines: &[Line<'_>],
+    ) -> Option<NodeIndex> {
+        let lesser = lines.iter().filter(|line| !line.is_best).flat_map(|line| &line.copies);
+        let can_go = |copy: &&Held<'_>| {
+            let reason = DeleteReason::MakesRoom(copy.replica.node);
+            copy.can_go()
+                && !is_last_of_origin(copy, copies)
+                && self.check_deletion(container, copies, reason).is_ok()
+        };
+        let worst = lesser.filter(can_go).min_by_key(|copy| victim_rank(container, copy.node));
+        worst.map(|copy| copy.replica.node)
+    }
+
+    /// Plans the deletion of a line's surplus, and marks it in `left`.
+    fn trim_line(
+        &self,
+        container: &Container,
+        left: &mut Copies<'_>,
         line: &Line<'_>,
-        lacking: usize,
         plan: &mut Plan,
     ) {
-        let able = || line.copies.iter().filter(|copy| copy.can_send() && is_closed(copy));
-        let newest = able().map(|copy| copy.replica.sequence).max();
-        let sources: SmallVec<[NodeIndex; 3]> = able()
-            .filter(|copy| Some(copy.replica.sequence) == newest)
-            .map(|copy| copy.replica.node)
-            .collect();
-        let of_line =
-            |source: NodeIndex| line.copies.iter().any(|copy| copy.replica.node == source);
-        let orders = self.replication.pending.of(container.id).iter();
-        let coming = orders
-            .filter(|order| order.kind == Kind::Copy && order.source.is_some_and(of_line))
-            .count();
-        let count = lacking.saturating_sub(coming);
-        if count == 0 || sources.is_empty() {
-            return;
+        let mut candidates: Copies<'_> =
+            line.copies.iter().filter(|copy| copy.can_go()).copied().collect();
+        let mut surplus = candidates.len().saturating_sub(line.wanted);
+        candidates.sort_by_key(|copy| (copy.replica.sequence, victim_rank(container, copy.node)));
+        for copy in candidates {
+            let reason = DeleteReason::Surplus(copy.replica.node);
+            if surplus == 0
+                || is_last_of_origin(&copy, left)
+                || self.check_deletion(container, left, reason).is_err()
+            {
+                continue;
+            }
+            surplus -= 1;
+            left.retain(|other| other.replica.node != copy.replica.node);
+            plan.health = Health::QuasiClosedStuckOverReplicated;
+            plan.add(Step::Delete(reason), "what an origin wrote has more replicas than needed");
         }
-        let stay = copies.iter().filter(|copy| copy.serves() && !copy.doomed);
-        let beside = stay.map(|copy| copy.node.rack).collect();
-        let copying = Copying { sources, index: 0, count, beside, spare: None };
-        plan.add(
-            Step::Copy(copying),
-            "what a datanode wrote has too few copies, and it may be what counts",
-        );
     }
 }
 
-fn is_closed(copy: &Held<'_>) -> bool {
-    matches!(
-        copy.replica.state,
-        ReplicaState::QuasiClosed | ReplicaState::Closed | ReplicaState::Unhealthy
-    )
-}
-
-fn remove_surplus(container: &Container, line: &Line<'_>, plan: &mut Plan) {
-    let serving = line.copies.iter().filter(|copy| copy.serves()).count();
-    if serving <= line.wanted {
-        return;
-    }
-    plan.health = Health::QuasiClosedStuckOverReplicated;
-    let sound =
-        line.copies.iter().filter(|copy| copy.can_go() && copy.node.health == NodeHealth::Healthy);
-    let mut candidates: Copies<'_> = sound.copied().collect();
-    let surplus = candidates.len().saturating_sub(line.wanted);
-    candidates.sort_by_key(|copy| {
-        let is_sound = copy.replica.state != ReplicaState::Unhealthy;
-        (is_sound, copy.replica.sequence, victim_rank(container, copy.node))
-    });
-    for copy in candidates.iter().take(surplus) {
-        let step = Step::Delete { node: copy.replica.node, index: 0, force: true };
-        plan.add(step, "there are more copies of what a datanode wrote than needed");
-    }
+fn is_last_of_origin(copy: &Held<'_>, copies: &Copies<'_>) -> bool {
+    !copies.iter().any(|other| {
+        other.replica.node != copy.replica.node
+            && other.replica.origin == copy.replica.origin
+            && other.can_go()
+    })
 }

@@ -12,7 +12,7 @@ use crate::{Call, Rules, convert};
 const SEQUENCE: u64 = 7;
 
 /// A cluster of so many datanodes, in racks by number, in which everybody has reported.
-fn cluster(racks: &[&str]) -> World {
+pub(super) fn cluster(racks: &[&str]) -> World {
     let mut world = World::new(Rules::default());
     for (at, rack) in racks.iter().enumerate() {
         let number = at as u8 + 1;
@@ -26,7 +26,7 @@ fn cluster(racks: &[&str]) -> World {
     world
 }
 
-fn beat_all(world: &mut World) -> Vec<(u8, ScmCommandProto)> {
+pub(super) fn beat_all(world: &mut World) -> Vec<(u8, ScmCommandProto)> {
     let numbers = 1..=world.core.nodes.len() as u8;
     let silent = |world: &World, number| {
         let node = world.core.nodes.get(node_id(number)).unwrap();
@@ -60,7 +60,7 @@ fn closed(world: &mut World, id: u64, holders: &[u8]) -> ContainerId {
 }
 
 /// Lets the manager do all that it can now; returns what datanodes are told.
-fn turn(world: &mut World) -> Vec<(u8, ScmCommandProto)> {
+pub(super) fn turn(world: &mut World) -> Vec<(u8, ScmCommandProto)> {
     while world.core.replicate(world.now) {}
     world.settle();
     while world.core.replicate(world.now) {}
@@ -68,7 +68,7 @@ fn turn(world: &mut World) -> Vec<(u8, ScmCommandProto)> {
 }
 
 /// Who is told to send a copy, and to whom.
-fn copies(commands: &[(u8, ScmCommandProto)]) -> Vec<(u8, u8)> {
+pub(super) fn copies(commands: &[(u8, ScmCommandProto)]) -> Vec<(u8, u8)> {
     let copy = |(from, command): &(u8, ScmCommandProto)| {
         let copy = command.replicate_container_command_proto.as_ref()?;
         let host = &copy.target.as_ref()?.host_name;
@@ -77,12 +77,12 @@ fn copies(commands: &[(u8, ScmCommandProto)]) -> Vec<(u8, u8)> {
     commands.iter().filter_map(copy).collect()
 }
 
-fn deletions(commands: &[(u8, ScmCommandProto)]) -> Vec<u8> {
+pub(super) fn deletions(commands: &[(u8, ScmCommandProto)]) -> Vec<u8> {
     let deletes = |command: &ScmCommandProto| command.delete_container_command_proto.is_some();
     commands.iter().filter(|(_, command)| deletes(command)).map(|(node, _)| *node).collect()
 }
 
-fn kill(world: &mut World, numbers: &[u8]) {
+pub(super) fn kill(world: &mut World, numbers: &[u8]) {
     for _ in 0..3 {
         world.pass(world.core.rules.dead_after_ms / 2);
         for number in 1..=world.core.nodes.len() as u8 {
@@ -95,12 +95,12 @@ fn kill(world: &mut World, numbers: &[u8]) {
     }
 }
 
-fn host(number: u8) -> HostName {
+pub(super) fn host(number: u8) -> HostName {
     let host = format!("dn{number}");
     HostName { text: host.clone(), host, port: None, addresses: Vec::new() }
 }
 
-fn task_of(world: &World, number: u8) -> OperationalState {
+pub(super) fn task_of(world: &World, number: u8) -> OperationalState {
     world.core.nodes.get(node_id(number)).unwrap().operational
 }
 

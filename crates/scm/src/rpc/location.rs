@@ -14,6 +14,7 @@ use hdds_proto::hdds::{
 };
 use hdds_types::{ContainerId, ContainerState, PipelineId};
 use prost::Message;
+use scm_core::container::NotComparable;
 use scm_core::{Call, Core, Millis, convert};
 
 use super::{Service, class, decode, finalize, need, refused, scm_error, view};
@@ -128,8 +129,7 @@ impl LocationProtocol {
                 response.container_response = Some(Box::new(self.allocate_container(part).await?));
             }
             Type::CloseContainer => {
-                let id = container_id(need(request.scm_close_container_request)?.container_id);
-                let status = self.close_container(id)?;
+                let status = self.close_container(&need(request.scm_close_container_request)?)?;
                 response.scm_close_container_response =
                     Some(Box::new(ScmCloseContainerResponseProto { status: Some(status.into()) }));
             }
@@ -356,8 +356,19 @@ impl LocationProtocol {
         Ok(failed)
     }
 
-    fn close_container(&self, id: ContainerId) -> Result<CloseStatus, RpcError> {
+    fn close_container(
+        &self,
+        request: &ScmCloseContainerRequestProto,
+    ) -> Result<CloseStatus, RpcError> {
+        let id = container_id(request.container_id);
         self.0.shared.with(|core, now| {
+            if request.origins_lost() {
+                return match core.declare_origins_lost(id, now) {
+                    Ok(()) => Ok(CloseStatus::Ok),
+                    Err(NotComparable::Unknown) => Err(no_container(id)),
+                    Err(NotComparable::Because(text)) => Err(refused(text)),
+                };
+            }
             let state = core.ledger.container(id).ok_or_else(|| no_container(id))?.state;
             match state {
                 ContainerState::Open => core.close_container(id, now),

@@ -1,0 +1,90 @@
+//! What one replica's report proves about another replica of the same container.
+//!
+//! A BCSID that is known to be committed names a prefix of the one Raft log, so such replicas are ordered by it. A tail does not:
+//! a deposed leader's can reach higher and still lack acknowledged blocks. Tails are ordered as Raft orders logs in an election.
+
+use crate::ledger::{Container, Replica, ReplicaState};
+
+impl Replica {
+    /// It takes no more writes, so its report is final.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_sound() || self.state == ReplicaState::Unhealthy
+    }
+
+    /// It is closed or quasi-closed, and not known to be corrupt.
+    pub(crate) fn is_sound(&self) -> bool {
+        matches!(self.state, ReplicaState::Closed | ReplicaState::QuasiClosed)
+    }
+
+    /// It holds blocks of entries that are not known to be committed.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.tail > 0
+    }
+
+    /// The highest BCSID that it holds, committed or not.
+    pub(crate) fn last_sequence(&self) -> i64 {
+        self.sequence.max(self.tail)
+    }
+
+    pub(super) fn has_origin_of(&self, other: &Self) -> bool {
+        self.origin.is_some() && self.origin == other.origin
+    }
+
+    pub(super) fn has_checksum_of(&self, other: &Self) -> bool {
+        self.checksum != 0 && self.checksum == other.checksum
+    }
+
+    /// Both have a data checksum, and they differ. Deleting a block does not change the checksum.
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
+        self.checksum != 0 && other.checksum != 0 && self.checksum != other.checksum
+    }
+
+    /// It has applied every committed entry that `other` has applied.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        let (own, theirs) = (self.last_sequence(), other.last_sequence());
+        let is_more_up_to_date =
+            other.log_term > 0 && (self.log_term, own) >= (other.log_term, theirs);
+        let is_same_log = self.has_origin_of(other) || self.has_checksum_of(other);
+        theirs <= self.sequence
+            || own >= other.sequence && (is_more_up_to_date || is_same_log && own >= theirs)
+    }
+
+    /// It holds every acknowledged block that `other` holds, as far as reports can show that.
+    pub(super) fn supersedes(&self, other: &Self, container: &Container) -> bool {
+        if !self.is_settled() || !other.is_settled() {
+            return false;
+        }
+        if !self.is_sound() {
+            // Two corrupt replicas may be corrupt in different blocks.
+            return !other.is_sound() && self.checksum == other.checksum && self.covers(other);
+        }
+        let is_final = self.state == ReplicaState::Closed
+            && self.sequence >= container.sequence.max(other.sequence);
+        if !is_final && !self.covers(other) {
+            return false;
+        }
+        if other.is_in_doubt() || self.has_checksum_of(other) {
+            return true;
+        }
+        if other.is_sound() && other.sequence == self.last_sequence() {
+            return !self.conflicts_with(other) && other.keys <= self.keys;
+        }
+        // Only deletions explain more blocks in a replica that is behind or corrupt.
+        other.keys <= self.keys || container.delete_transaction > 0
+    }
+}
+
+/// A quasi-closed replica has exactly what the container was closed with.
+pub(super) fn matches_closed(container: &Container, replica: &Replica) -> bool {
+    let is_same_log = |closed: &Replica| {
+        closed.state == ReplicaState::Closed
+            && closed.sequence == container.sequence
+            && (closed.has_origin_of(replica)
+                || closed.has_checksum_of(replica)
+                || closed.log_term > 0 && closed.log_term == replica.log_term)
+    };
+    replica.state == ReplicaState::QuasiClosed
+        && container.closed_sequence == Some(container.sequence)
+        && replica.last_sequence() == container.sequence
+        && (replica.sequence == container.sequence || container.replicas.iter().any(is_same_log))
+}

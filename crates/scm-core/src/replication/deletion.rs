@@ -1,0 +1,243 @@
+//! The only place where SCM deletes a replica or marks a container as deleted. The caller states a reason, and the reason is checked
+//! against the replicas as they are known now. Plans use the same check, so a check that fails here is a bug: the data stay.
+
+use hdds_types::{ContainerEvent, ContainerId, ContainerState, ReplicationConfig};
+
+use super::examine::{Copies, Held, matches_state};
+use super::manager::Outcome;
+use super::{Kind, Order};
+use crate::ledger::{Container, Replica};
+use crate::node::{Command, NodeIndex};
+use crate::rules::UnknownContainer;
+use crate::{Call, Core, Millis};
+
+/// Replicas in service that stay when one is deleted to make room.
+const KEPT_WHILE_MAKING_ROOM: usize = 2;
+
+/// What is deleted, and why its data are safe elsewhere or unwanted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DeleteReason {
+    /// The replica on this datanode: enough others are in service, and one of them has all its blocks.
+    Surplus(NodeIndex),
+    /// The replica on this datanode: a better one in service has all its blocks, and is to be replicated in its place.
+    MakesRoom(NodeIndex),
+    /// The replica on this datanode: its container is deleted, and it is empty or holds only blocks whose deletion it missed.
+    ContainerDeleted(NodeIndex),
+    /// The replica on this datanode, with this replica index: SCM does not know its container, and the operator wants such replicas
+    /// deleted.
+    ContainerUnknown(NodeIndex, u8),
+    /// The container becomes DELETING: its replicas are complete and empty.
+    Empty,
+    /// The container becomes DELETED: it was DELETING and has no replica left.
+    NoReplicaLeft,
+}
+
+/// What a check allows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Permit {
+    /// Deleting a replica. Its datanode checks the rest: without `force` that it is empty, and that it is not ahead of `kept`.
+    Replica { node: NodeIndex, index: u8, force: bool, kept: Option<i64> },
+    /// A change of the container's state.
+    Event(ContainerEvent),
+}
+
+type Checked = Result<Permit, &'static str>;
+
+impl Core {
+    /// Checks the reason, then deletes.
+    pub(crate) fn delete(&mut self, id: ContainerId, reason: DeleteReason, now: Millis) -> Outcome {
+        let checked = match (self.ledger.container(id), reason) {
+            (Some(container), _) => {
+                self.check_deletion(container, &self.copies_of(container, now), reason)
+            }
+            (None, DeleteReason::ContainerUnknown(node, index)) if self.deletes_unknown(id) => {
+                Ok(Permit::Replica { node, index, force: true, kept: None })
+            }
+            (None, _) => Err("the container is not in scm.db"),
+        };
+        match checked {
+            Ok(Permit::Event(event)) => {
+                let sequence = self.ledger.container(id).map_or(0, |container| container.sequence);
+                if event == ContainerEvent::Delete {
+                    self.note(format!("deleting container {id}: it is empty"));
+                }
+                self.propose(Call::UpdateContainerState { id, event, sequence });
+                Outcome::Done
+            }
+            Ok(Permit::Replica { node, index, force, kept }) => {
+                let command = Command::DeleteContainer { container: id, force, index, kept };
+                self.send_deletion(id, (node, index), command, now)
+            }
+            Err(violation) => {
+                self.error(format!(
+                    "rejected a deletion in container {id} ({reason:?}): {violation}; the data are kept"
+                ));
+                Outcome::Done
+            }
+        }
+    }
+
+    fn send_deletion(
+        &mut self,
+        id: ContainerId,
+        (node, index): (NodeIndex, u8),
+        command: Command,
+        now: Millis,
+    ) -> Outcome {
+        if self.ledger.container(id).is_none() {
+            // No report would end a pending command.
+            let is_sent = self.nodes.id(node).is_some_and(|to| self.send_timely(to, command, now));
+            return if is_sent { Outcome::Done } else { Outcome::Later };
+        }
+        if self.is_ordered(id, node, Kind::Delete) {
+            return Outcome::Done;
+        }
+        if self.replication.pending.deleting(node) >= self.rules.deletions_per_node_max {
+            return Outcome::Later;
+        }
+        let until = now + self.rules.order_timeout_ms;
+        let order = Order { index, ..Order::on(node, Kind::Delete, now, until) };
+        let outcome = self.order(id, order, node, command, now);
+        self.replication.totals.deletions_ordered += u64::from(outcome == Outcome::Done);
+        outcome
+    }
+
+    /// The operator wants replicas of unknown containers deleted, and this one is neither older than the tables nor on its way
+    /// through the log.
+    pub(crate) fn deletes_unknown(&self, id: ContainerId) -> bool {
+        self.rules.unknown_container == UnknownContainer::Delete
+            && self.ledger.first_container().is_some_and(|first| first < id)
+            && !self.is_new_container(id)
+            && !self.ledger.kept.containers.contains(&id)
+    }
+
+    /// Whether the reason holds; the error names the condition that does not.
+    pub(super) fn check_deletion(
+        &self,
+        container: &Container,
+        copies: &Copies<'_>,
+        reason: DeleteReason,
+    ) -> Checked {
+        let find = |node| {
+            copies.iter().find(|copy| copy.replica.node == node).ok_or("there is no such replica")
+        };
+        let required = container.replication.required_nodes();
+        match reason {
+            DeleteReason::Surplus(node) if self.is_undecided(container, copies) => {
+                let least = self.rules.stuck_best_copies.min(self.rules.stuck_other_copies);
+                self.check_redundant(container, copies, find(node)?, least.min(required), false)
+            }
+            DeleteReason::Surplus(node) => {
+                self.check_redundant(container, copies, find(node)?, required, false)
+            }
+            DeleteReason::MakesRoom(node) => {
+                self.check_redundant(container, copies, find(node)?, KEPT_WHILE_MAKING_ROOM, true)
+            }
+            DeleteReason::ContainerDeleted(node) => {
+                self.check_unwanted(container, find(node)?.replica)
+            }
+            DeleteReason::ContainerUnknown(..) => Err("the container is known"),
+            DeleteReason::Empty => self.check_empty(container, copies),
+            DeleteReason::NoReplicaLeft
+                if container.state == ContainerState::Deleting && container.replicas.is_empty() =>
+            {
+                Ok(Permit::Event(ContainerEvent::Cleanup))
+            }
+            DeleteReason::NoReplicaLeft => Err("the container is not DELETING, or has replicas"),
+        }
+    }
+
+    /// Only replicas on healthy datanodes in service count as staying: the others may be switched off at any moment.
+    fn check_redundant(
+        &self,
+        container: &Container,
+        copies: &Copies<'_>,
+        victim: &Held<'_>,
+        least: usize,
+        needs_good: bool,
+    ) -> Checked {
+        let Replica { node, index, sequence, .. } = *victim.replica;
+        if planted!(self, StaleReplicasCount)
+            || planted!(self, DoomedCopiesCount)
+            || planted!(self, SilentCopiesCount)
+            || planted!(self, OneTooManyGoes)
+        {
+            return Ok(Permit::Replica { node, index, force: true, kept: None });
+        }
+        if !matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed)
+            || matches!(container.replication, ReplicationConfig::Ec(_))
+        {
+            return Err("the container is not closed, or is erasure coded");
+        }
+        let staying = || {
+            let others = copies.iter().filter(|copy| copy.replica.node != node);
+            others.filter(|copy| copy.can_go() && copy.replica.is_settled())
+        };
+        let supersedes = |copy: &Held<'_>| {
+            (copy.good || !needs_good) && copy.replica.supersedes(victim.replica, container)
+        };
+        let kept = staying().map(|copy| copy.replica.sequence).max();
+        if !staying().any(supersedes) || kept < Some(sequence) {
+            return Err("no replica in service is known to have all its blocks");
+        }
+        if staying().filter(|copy| copy.good || !victim.good || needs_good).count() < least {
+            return Err("too few replicas would stay in service");
+        }
+        Ok(Permit::Replica { node, index, force: true, kept })
+    }
+
+    /// The container was deleted because a replica with its sequence id was empty. That speaks for another replica only if that one
+    /// is not ahead, and missed a deletion; earlier versions and Java Ozone also delete containers whose replicas were just away.
+    fn check_unwanted(&self, container: &Container, replica: &Replica) -> Checked {
+        let Replica { node, index, .. } = *replica;
+        if !matches!(container.state, ContainerState::Deleting | ContainerState::Deleted) {
+            Err("the container is not deleted")
+        } else if replica.empty {
+            Ok(Permit::Replica { node, index, force: false, kept: None })
+        } else if planted!(self, StaleReplicasCount) && replica.is_sound() {
+            Ok(Permit::Replica { node, index, force: true, kept: None })
+        } else if replica.is_settled() && holds_only_deleted_blocks(container, replica) {
+            Ok(Permit::Replica { node, index, force: true, kept: Some(container.sequence) })
+        } else {
+            Err("the replica holds blocks that are not known to be deleted")
+        }
+    }
+
+    fn check_empty(&self, container: &Container, copies: &Copies<'_>) -> Checked {
+        let is_empty = |copy: &Held<'_>| {
+            copy.replica.empty
+                && matches_state(container.state, copy.replica.state)
+                && copy.node.is_alive()
+        };
+        let is_complete = |copy: &Held<'_>| {
+            copy.replica.sequence == container.sequence
+                || matches!(container.replication, ReplicationConfig::Ec(_))
+        };
+        if !matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed) {
+            Err("the container is not closed")
+        } else if container.keys > 0 || !copies.iter().all(is_empty) {
+            Err("a replica is not known to be empty")
+        } else if !copies.iter().any(is_complete) {
+            Err("no replica has the container's sequence id")
+        } else if self.is_undecided(container, copies)
+            && !has_majority_of_origins(container, copies)
+            && !planted!(self, StaleReplicasCount)
+        {
+            Err("most origins are missing, and may have blocks")
+        } else {
+            Ok(Permit::Event(ContainerEvent::Delete))
+        }
+    }
+}
+
+/// A replica of a deleted container was away while the last blocks were deleted.
+pub(super) fn holds_only_deleted_blocks(container: &Container, replica: &Replica) -> bool {
+    matches!(container.replication, ReplicationConfig::Ratis(_))
+        && replica.sequence <= container.sequence
+        && replica.delete_transaction < container.delete_transaction
+}
+
+fn has_majority_of_origins(container: &Container, copies: &Copies<'_>) -> bool {
+    let origins = super::force_close::origins(copies.iter().map(|copy| copy.replica));
+    2 * origins > container.replication.required_nodes()
+}

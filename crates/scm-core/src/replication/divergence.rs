@@ -1,0 +1,138 @@
+//! Replicas that each may hold blocks which the others lack. None of them can be deleted or replaced, so they are reconciled.
+
+use hdds_types::{ContainerId, ReplicationConfig};
+use smallvec::SmallVec;
+
+use super::examine::{Copies, Held};
+use super::manager::Outcome;
+use super::{Health, Kind, Order, Plan, Step};
+use crate::ledger::Container;
+use crate::node::{Command, NodeIndex};
+use crate::{Core, Millis};
+
+/// Reconciliations that a datanode runs at a time: each reads its whole replica.
+const RECONCILIATIONS_PER_NODE_MAX: usize = 4;
+/// The wait between reconciliations that do not help doubles so many times.
+const DOUBLINGS_MAX: u32 = 7;
+
+/// Replicas that fetch what they lack from others.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Reconciliation {
+    /// The datanodes that fetch.
+    pub targets: SmallVec<[NodeIndex; 3]>,
+    /// The datanodes that they fetch from. A replica in doubt is never one: its blocks would pass for committed.
+    pub peers: SmallVec<[NodeIndex; 3]>,
+}
+
+/// The reconciliations of a container that still diverges.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Attempts {
+    count: u32,
+    not_before: Millis,
+}
+
+impl Core {
+    /// Adds a reconciliation to the plan if the replicas need one.
+    pub(super) fn plan_reconciliation(
+        &self,
+        container: &Container,
+        copies: &Copies<'_>,
+        plan: &mut Plan,
+    ) {
+        if !matches!(container.replication, ReplicationConfig::Ratis(_))
+            || planted!(self, StaleReplicasCount)
+        {
+            return;
+        }
+        let able = || copies.iter().filter(|copy| copy.can_send() && copy.replica.is_settled());
+        let peers = || able().filter(|copy| !copy.replica.is_in_doubt());
+        let any_pair = |is_so: &dyn Fn(&Held<'_>, &Held<'_>) -> bool| {
+            able().any(|one| peers().any(|other| is_so(one, other)))
+        };
+        let is_twin = |one: &Held<'_>, other: &Held<'_>| {
+            one.counts
+                && other.counts
+                && !one.replica.is_in_doubt()
+                && one.replica.sequence == other.replica.sequence
+        };
+        let is_deleting = self.ledger.deleted.get(container.delete_transaction).is_some();
+        let has_more = |one: &Held<'_>, other: &Held<'_>| {
+            is_twin(one, other)
+                && one.replica.has_extra_blocks
+                && one.replica.keys > other.replica.keys
+        };
+        let is_unique = |copy: &Held<'_>| {
+            let mut better = able().filter(|it| it.good).peekable();
+            !copy.good
+                && better.peek().is_some()
+                && !better.any(|it| it.replica.supersedes(copy.replica, container))
+        };
+        let is_undecided = self.is_undecided(container, copies);
+        let cannot_be_ordered = |tail: &Held<'_>, prefix: &Held<'_>| {
+            is_undecided
+                && !tail.replica.covers(prefix.replica)
+                && !prefix.replica.covers(tail.replica)
+        };
+        let (because, may_lack_blocks) = if any_pair(&|one, other| {
+            is_twin(one, other) && one.replica.conflicts_with(other.replica)
+        }) {
+            ("replicas with the same sequence id have different checksums", true)
+        } else if peers().any(is_unique) {
+            ("a corrupt or stale replica may have blocks that the others lack", true)
+        } else if any_pair(&cannot_be_ordered) {
+            ("a replica in doubt may lack committed blocks", false)
+        } else if !is_deleting && any_pair(&has_more) {
+            let may_lack = any_pair(&|one, other| {
+                has_more(one, other) && !one.replica.has_checksum_of(other.replica)
+            });
+            ("replicas with the same sequence id have different numbers of blocks", may_lack)
+        } else {
+            return;
+        };
+        if may_lack_blocks && matches!(plan.health, Health::Healthy | Health::OverReplicated) {
+            plan.health = Health::Unhealthy;
+        }
+        let targets = able().filter(|copy| copy.counts).map(|copy| copy.replica.node).collect();
+        let peers = peers().map(|copy| copy.replica.node).collect();
+        plan.add(Step::Reconcile(Reconciliation { targets, peers }), because);
+    }
+
+    /// Datanodes do not report the end of a reconciliation: it is pending until the replicas agree or it times out.
+    pub(super) fn order_reconciliation(
+        &mut self,
+        id: ContainerId,
+        Reconciliation { targets, peers }: &Reconciliation,
+        now: Millis,
+    ) -> Outcome {
+        let attempts = self.replication.reconciled.get(&id).copied().unwrap_or_default();
+        if now < attempts.not_before {
+            return Outcome::Done;
+        }
+        let pending = &self.replication.pending;
+        if targets.iter().any(|node| pending.reconciling(*node) >= RECONCILIATIONS_PER_NODE_MAX) {
+            return Outcome::Later;
+        }
+        let timeout = self.rules.order_timeout_ms;
+        for target in targets {
+            let others = peers.iter().filter(|peer| *peer != target);
+            let others = others.filter_map(|peer| Some((*self.nodes.at(*peer)?.details).clone()));
+            let peers: Vec<_> = others.collect();
+            if !peers.is_empty() {
+                let order = Order::on(*target, Kind::Reconcile, now, now + timeout);
+                let command = Command::ReconcileContainer { container: id, peers };
+                self.order(id, order, *target, command, now);
+            }
+        }
+        let not_before = now + timeout.saturating_mul(1 << attempts.count.min(DOUBLINGS_MAX));
+        self.replication.reconciled.insert(id, Attempts { count: attempts.count + 1, not_before });
+        self.note(format!("reconciling container {id}: its replicas differ"));
+        Outcome::Done
+    }
+
+    /// The replicas of a container need no reconciliation, or no more.
+    pub(super) fn end_reconciliation(&mut self, id: ContainerId) {
+        if self.replication.reconciled.remove(&id).is_some() {
+            self.replication.pending.end(id, |order| order.kind == Kind::Reconcile);
+        }
+    }
+}

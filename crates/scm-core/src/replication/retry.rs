@@ -1,0 +1,91 @@
+//! Replicate commands that failed or timed out: the next one uses other datanodes, where there are any.
+
+use hdds_types::ContainerId;
+use smallvec::SmallVec;
+
+use super::{Copying, Kind, Order};
+use crate::node::NodeIndex;
+use crate::placement::Candidate;
+use crate::{Core, Millis};
+
+/// The wait after the second failure in a row; it doubles with each further one, up to the timeout of a command.
+const BACKOFF_MS: Millis = 5_000;
+/// Datanodes remembered for one container.
+const NODES_MAX: usize = 16;
+
+/// The failed replications of a container that still needs one.
+#[derive(Default)]
+pub(super) struct Failures {
+    count: u32,
+    /// Sources and targets, the latest last.
+    nodes: SmallVec<[NodeIndex; 4]>,
+    not_before: Millis,
+}
+
+impl Core {
+    /// A datanode reports that the replicate command with this id failed.
+    pub(crate) fn replication_failed(&mut self, command: i64, now: Millis) {
+        let Some(id) = self.replication.pending.container_of(command) else { return };
+        let is_failed = |order: &Order| order.kind == Kind::Copy && order.command == command;
+        for order in self.replication.pending.end(id, is_failed) {
+            let timeout = self.rules.order_timeout_ms;
+            let failures = self.note_failure(id, &order);
+            if let Some(doublings) = failures.count.checked_sub(2) {
+                failures.not_before = now + (BACKOFF_MS << doublings.min(16)).min(timeout);
+            }
+        }
+        self.suspect(id, None);
+    }
+
+    pub(super) fn note_failure(&mut self, id: ContainerId, order: &Order) -> &mut Failures {
+        let failures = self.replication.failures.entry(id).or_default();
+        failures.count += 1;
+        for node in order.source.into_iter().chain([order.node]) {
+            failures.nodes.retain(|other| *other != node);
+            failures.nodes.push(node);
+        }
+        let excess = failures.nodes.len().saturating_sub(NODES_MAX);
+        failures.nodes.drain(..excess);
+        failures
+    }
+
+    pub(super) fn is_backing_off(&self, id: ContainerId, now: Millis) -> bool {
+        self.replication.failures.get(&id).is_some_and(|failures| now < failures.not_before)
+    }
+
+    /// `None` if the datanode had no part in a failure; otherwise the higher, the more recent.
+    pub(super) fn last_failure(&self, id: ContainerId, node: NodeIndex) -> Option<usize> {
+        self.replication.failures.get(&id)?.nodes.iter().position(|other| *other == node)
+    }
+
+    /// A target that has not failed, unless only one that has is in a further rack.
+    pub(super) fn preferred_target(
+        &self,
+        id: ContainerId,
+        copying: &Copying,
+        field: &[Candidate],
+    ) -> Option<NodeIndex> {
+        let usual = self.choose_target(id, copying, field, false)?;
+        if self.last_failure(id, usual).is_none() {
+            return Some(usual);
+        }
+        let coming = self.coming_racks(self.ledger.container(id)?);
+        let adds_rack = |node: NodeIndex| {
+            self.nodes.at(node).is_some_and(|node| {
+                !copying.beside.contains(&node.rack) && !coming.contains(&node.rack)
+            })
+        };
+        let other = self.choose_target(id, copying, field, true);
+        Some(other.filter(|other| adds_rack(*other) || !adds_rack(usual)).unwrap_or(usual))
+    }
+
+    /// The sources that have not failed, or else the one that failed longest ago.
+    pub(super) fn preferred_sources(
+        &self,
+        id: ContainerId,
+        sources: &[NodeIndex],
+    ) -> SmallVec<[NodeIndex; 3]> {
+        let least = sources.iter().map(|node| self.last_failure(id, *node)).min();
+        sources.iter().copied().filter(|node| Some(self.last_failure(id, *node)) == least).collect()
+    }
+}
