@@ -132,6 +132,12 @@ impl ContainerStore {
             if left == 0 {
                 break;
             }
+            // The tree records what is deleted, for replicas that are away. A full disk must not prevent the deletion.
+            if container.data_checksum().is_none()
+                && let Err(error) = self.plant_tree(&container)
+            {
+                tracing::warn!(container = %container.id(), %error, "failed to write the checksum tree");
+            }
             match self.delete_blocks_of(&container, left) {
                 Ok(done) => {
                     round += done;

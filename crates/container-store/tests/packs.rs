@@ -147,6 +147,23 @@ fn a_deletion_that_names_a_block_again_and_again_costs_no_other() {
 }
 
 #[test]
+fn a_replica_that_missed_a_deletion_learns_it_from_the_tree_of_a_peer() {
+    let (node, away) = (Node::new(), Node::new());
+    let (store, late_store) = (start(&node), start(&away));
+    let (container, late) = (filled(&store, ID), filled(&late_store, ID));
+    delete(&store, &container, 1, vec![3, 4]);
+    delete(&store, &container, 2, vec![5]);
+    delete(&late_store, &late, 2, vec![5]);
+    let tree = store.tree(&container).unwrap();
+    assert_eq!(tree.data_checksum, late_store.tree(&late).unwrap().data_checksum);
+    assert_eq!(late_store.accept_deletions_of_peer(&late, &tree).unwrap(), 2);
+    late_store.delete_blocks(&|_| true);
+    assert_whole(&late_store, &late, (1..=BLOCKS).filter(|id| !(3..=5).contains(id)));
+    assert_eq!(container_store::report::replica(&late).unwrap().delete_transaction_id, Some(2));
+    assert_eq!(late_store.accept_deletions_of_peer(&late, &tree).unwrap(), 0);
+}
+
+#[test]
 fn copies_are_in_the_form_of_java_and_each_side_keeps_its_own() {
     let (from, to, back) = (Node::new(), Node::new(), Node::new());
     let source = start(&from);

@@ -1,6 +1,9 @@
 //! What another replica of a container has and this one lacks.
 
 use hdds_proto::datanode::{BlockMerkleTree, ChunkMerkleTree, ContainerMerkleTree};
+use hdds_proto::hdds::DeletedBlocksTransaction;
+
+use crate::{Container, ContainerStore, StoreError};
 
 /// What a replica lacks of a block.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,6 +51,37 @@ impl Lack {
             lacks.extend(missing.map(|missing| Self { local_id, missing }));
         }
         lacks
+    }
+}
+
+impl ContainerStore {
+    /// Queues the blocks for deletion that a peer has deleted and this replica still holds. A tree marks a block as deleted only
+    /// after SCM asked for it, and SCM does not repeat that for a replica that was away. Returns their number.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn accept_deletions_of_peer(
+        &self,
+        container: &Container,
+        peer: &ContainerMerkleTree,
+    ) -> Result<usize, StoreError> {
+        let rows = container.rows()?;
+        let mut local_id = Vec::new();
+        // The rows decide, not the tree: deleted blocks keep their checksums, and earlier versions marked blocks without deleting them.
+        for block in peer.block_merkle_tree.iter().filter(|block| block.deleted()) {
+            if rows.block(block.block_id())?.is_some() {
+                local_id.push(block.block_id());
+            }
+        }
+        let (Some(first), count) = (local_id.first(), local_id.len()) else { return Ok(0) };
+        self.accept_deletion(&DeletedBlocksTransaction {
+            // Negative, so that it is none of SCM's and leaves the replica's delete transaction id as it is.
+            tx_id: -first.saturating_abs().max(1),
+            container_id: container.id().0.cast_signed(),
+            local_id,
+            ..DeletedBlocksTransaction::default()
+        })?;
+        Ok(count)
     }
 }
 

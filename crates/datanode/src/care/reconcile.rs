@@ -137,6 +137,7 @@ impl Repair<'_> {
     fn run(&self) -> anyhow::Result<u64> {
         let bcsid = self.peer_bcsid()?;
         let (theirs, own) = (self.peer_tree()?, self.store.tree(self.container)?);
+        self.store.accept_deletions_of_peer(self.container, &theirs)?;
         let (mut removed, mut chunks) = (Vec::new(), 0);
         for Lack { local_id, missing } in Lack::between(&own, &theirs) {
             match missing {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hdds_proto::hdds::{
-    DatanodeDetailsProto, ReplicateContainerCommandProto, ReplicationCommandPriority,
+    CommandStatus, DatanodeDetailsProto, ReplicateContainerCommandProto,
+    ReplicationCommandPriority, command_status, scm_command_proto,
 };
 use hdds_types::{ContainerId, OperationalState};
 use ozone_metrics::{Counter, Records, Timer};
@@ -178,6 +179,15 @@ impl Copies {
             Some(target) => self.push(node, services, id, target).await.map(Some),
             None => self.pull(node, services, id, &order.command.sources).await,
         };
+        if copied.is_err() {
+            // SCM would otherwise wait for the command to time out.
+            node.outbox.command_done(&CommandStatus {
+                cmd_id: order.command.cmd_id,
+                status: command_status::Status::Failed.into(),
+                r#type: scm_command_proto::Type::ReplicateContainerCommand.into(),
+                ..CommandStatus::default()
+            });
+        }
         match copied {
             Ok(Some(bytes)) => {
                 let took = began.elapsed();

@@ -206,6 +206,9 @@ impl Endpoint {
         request.datanode_details = reports::details(&self.node, Some(services));
         request.node_report = node.then(|| reports::node_report(&self.node, services));
         request.container_report = containers.then(|| reports::container_report(services));
+        if node && !containers {
+            request.incremental_container_report.extend(reports::open_containers(services));
+        }
         request.pipeline_reports = pipelines.then(|| reports::pipeline_report(services));
         request.data_node_layout_version = Some(reports::layout(services));
         request.command_queue_report =

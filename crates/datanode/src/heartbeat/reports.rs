@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use hdds_proto::convert;
 use hdds_proto::hdds::{
-    ContainerReportsProto, DatanodeDetailsProto, LayoutVersionProto, MetadataStorageReportProto,
-    NodeReportProto, PipelineReport, PipelineReportsProto, Port, StorageTypeProto,
+    ContainerReportsProto, DatanodeDetailsProto, IncrementalContainerReportProto,
+    LayoutVersionProto, MetadataStorageReportProto, NodeReportProto, PipelineReport,
+    PipelineReportsProto, Port, StorageTypeProto, container_replica_proto,
 };
 use hdds_types::PipelineId;
 use multiraft::Role;
@@ -96,6 +97,13 @@ fn millis(time: Duration) -> u64 {
 /// Every container.
 pub fn container_report(services: &Services) -> ContainerReportsProto {
     ContainerReportsProto { reports: services.store.container_reports() }
+}
+
+/// The open containers, if there are any. SCM closes one whose bytes are mostly deleted, and cannot wait for a full report to know.
+pub fn open_containers(services: &Services) -> Option<IncrementalContainerReportProto> {
+    let mut report = services.store.container_reports();
+    report.retain(|replica| replica.state() == container_replica_proto::State::Open);
+    (!report.is_empty()).then_some(IncrementalContainerReportProto { report })
 }
 
 /// Every pipeline and whether we lead it.
