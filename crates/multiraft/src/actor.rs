@@ -230,9 +230,6 @@ impl Actor {
         }
         self.carry_out();
         self.look_at_applied();
-        if self.settings.own_thread {
-            self.group.lease.store(self.core.lease(), Ordering::Relaxed);
-        }
         // After commits and replies too: the entries of the last burst would stay while the group rests.
         self.evict();
         self.log.work();
@@ -264,6 +261,7 @@ impl Actor {
                 self.read_waits.insert((index, id.0), waiter);
                 self.serve_reads();
             }
+            Event::RenewLease => self.core.renew_lease(now),
             Event::Snapshot(gap, waiter) => self.applier.push(Job::Snapshot(gap, Some(waiter))),
             Event::SetConfiguration(peers, listeners, waiter) => {
                 let id = self.next_request();
@@ -429,6 +427,7 @@ impl Actor {
 
     fn stop_here(&mut self, reason: String) {
         self.broken = Some(reason);
+        self.group.lease.publish(0);
         let term = self.group.leadership.borrow().term;
         let stopped = crate::types::Leadership {
             group: self.group.id,

@@ -13,6 +13,9 @@ impl Actor {
     /// Carries out the core's effects, until none are left or one must wait for the disk.
     pub fn carry_out(&mut self) {
         loop {
+            if self.broken.is_none() {
+                self.group.lease.publish(self.core.lease());
+            }
             self.deferred.extend(self.core.take_effects());
             if self.deferred.is_empty() || self.barrier.is_some() {
                 return;
@@ -48,6 +51,8 @@ impl Actor {
                 self.commit = Some(index);
                 self.changed = true;
                 self.hand_to_applier();
+                // After the applier: where that works on this thread, readers never find it behind.
+                self.group.lease.committed(index);
                 self.serve_watches();
             }
             Effect::Leadership(leadership) => self.leadership(leadership),

@@ -66,7 +66,7 @@ pub(crate) struct Engine {
 /// The engine: all Raft groups of one process. Clones share it.
 #[derive(Clone)]
 pub struct MultiRaft {
-    engine: Arc<Engine>,
+    pub(crate) engine: Arc<Engine>,
     addresses: (SocketAddr, SocketAddr, SocketAddr),
 }
 
@@ -263,13 +263,6 @@ impl MultiRaft {
         let group = self.engine.group(id)?;
         group.check_leader()?;
         group.ask(Event::Read).await?
-    }
-
-    /// Whether this member leads for certain, so that a read of what is applied here is up to date. False says
-    /// nothing; only groups with a thread of their own ever have it.
-    pub fn has_lease(&self, id: GroupId) -> bool {
-        let until = self.engine.group(id).map_or(0, |group| group.lease.load(Ordering::Relaxed));
-        self.engine.clock.now() < until
     }
 
     /// As [`Self::read_barrier`] on any member: a follower asks the leader how far to wait.

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::RaftError;
 use crate::gate::Gate;
+use crate::lease::Lease;
 use crate::metrics::GroupMetrics;
 use crate::retry_cache::{Key, Known, Outcome, RetryCache, Waiter};
 use crate::snapshots::SnapshotWaiter;
@@ -40,6 +41,8 @@ pub(crate) enum Event {
     Read(oneshot::Sender<Result<u64, RaftError>>),
     /// A reader that may ask any member waits for an index to be applied.
     ReadAt(u64, oneshot::Sender<Result<u64, RaftError>>),
+    /// Readers want the leader lease extended.
+    RenewLease,
     /// Take a snapshot if that much was applied since the last.
     Snapshot(u64, SnapshotWaiter),
     /// Change the peers.
@@ -196,9 +199,7 @@ pub(crate) struct Group {
     applied: AtomicU64,
     /// The loop waits for entries to be applied.
     awaits_applied: AtomicBool,
-    /// Until when this member leads for certain, in the engine's milliseconds; kept by loops with a thread of
-    /// their own.
-    pub lease: AtomicU64,
+    pub lease: Lease,
 }
 
 impl Group {
@@ -230,7 +231,7 @@ impl Group {
             commit: AtomicU64::new(NONE),
             applied: AtomicU64::new(NONE),
             awaits_applied: AtomicBool::new(false),
-            lease: AtomicU64::new(0),
+            lease: Lease::default(),
         }
     }
 
@@ -290,6 +291,11 @@ impl Group {
     /// How far the state machine is; with `wake`, the loop is woken when it goes on.
     pub fn look_at_applied(&self, wake: bool) -> Option<u64> {
         self.awaits_applied.store(wake, Ordering::SeqCst);
+        self.applied()
+    }
+
+    /// How far the state machine is.
+    pub fn applied(&self) -> Option<u64> {
         Some(self.applied.load(Ordering::SeqCst)).filter(|index| *index != NONE)
     }
 

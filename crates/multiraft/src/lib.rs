@@ -39,6 +39,7 @@ mod give_way;
 mod group;
 mod handlers;
 mod info;
+mod lease;
 mod links;
 mod look;
 mod metrics;

@@ -30,6 +30,8 @@ pub struct RaftSettings {
     /// As leader, this member lets the others hear from it this often, and tells them so: they miss it after five of
     /// them, if that is sooner than their election timeout. Members of Java Ratis wait for that.
     pub promised_heartbeat: Option<Duration>,
+    /// Length of the leader lease, under which reads need no round of heartbeats; zero for none. Elections wait for it.
+    pub lease: Duration,
     /// A follower to which nothing else goes hears so late that entries are committed. Zero where clients wait until
     /// all replicas have committed.
     pub commit_news_delay: Duration,
@@ -93,6 +95,10 @@ impl RaftSettings {
     /// 1.5 s. Many groups on one machine would cost it too much.
     pub const HEARTBEAT: Duration = Duration::from_millis(300);
 
+    /// The [`Self::lease`] of a service with linearizable reads. It is as long as the shortest wait before an election
+    /// whose leader was killed, and therefore does not delay that.
+    pub const LEASE: Duration = Duration::from_millis(50);
+
     /// What Ozone sets for datanodes, on ports that the system picks.
     pub fn new(id: PeerId, storage: Vec<PathBuf>) -> Self {
         Self {
@@ -105,6 +111,7 @@ impl RaftSettings {
             election_timeout_min: Duration::from_secs(5),
             election_timeout_max: Duration::from_millis(5_200),
             promised_heartbeat: None,
+            lease: Duration::ZERO,
             commit_news_delay: Duration::ZERO,
             pace: Duration::ZERO,
             request_timeout: Duration::from_secs(60),

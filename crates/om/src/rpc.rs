@@ -210,7 +210,7 @@ impl Service {
         }
         // What may wait for something is boxed: the others do not pay for its size.
         match self.check_leader() {
-            Ok(()) if self.raft.has_lease(self.group) => {}
+            Ok(()) if self.raft.can_read_locally(self.group) => {}
             led => Box::pin(self.catch_up(request, led)).await?,
         }
         if ADMINISTRATION.contains(&request.cmd_type()) {

@@ -41,10 +41,20 @@ pub(crate) enum Bug {
     TornTailAccepted,
     /// A repeated request is not recognised (planted in the engine).
     RepetitionNotKnown,
+    /// A follower whose connections to the leader are refused takes its lease for ended.
+    LeaseEndsWhenRefused,
+    /// A member that starts does not assume that it granted a lease (planted in the engine).
+    LeaseForgottenAtRestart,
+    /// A follower votes during a lease that it granted.
+    VoteIgnoresLease,
+    /// A follower campaigns on request during a lease that it granted.
+    TransferIgnoresLease,
+    /// A read under a lease does not wait for the commit index (planted in the engine).
+    LeaseReadBeforeApply,
 }
 
 impl Bug {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::VoteTwice,
         Self::VoteNotSaved,
         Self::VoteForOldLog,
@@ -64,5 +74,10 @@ impl Bug {
         Self::VoteFileLost,
         Self::TornTailAccepted,
         Self::RepetitionNotKnown,
+        Self::LeaseEndsWhenRefused,
+        Self::LeaseForgottenAtRestart,
+        Self::VoteIgnoresLease,
+        Self::TransferIgnoresLease,
+        Self::LeaseReadBeforeApply,
     ];
 }

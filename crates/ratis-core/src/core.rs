@@ -96,6 +96,8 @@ pub struct Core {
     pub(crate) leader: Option<PeerId>,
     /// What the last leader promised.
     pub(crate) promised_heartbeat: Option<Millis>,
+    /// The last lease that this member granted expires then.
+    pub(crate) granted_until: Millis,
     /// A leader was seen since the start.
     pub(crate) met_leader: bool,
     /// The leader is known to be gone: elections come quickly until then.
@@ -179,6 +181,7 @@ impl Core {
             role: RoleState::Follower(Following::new(now, timeout)),
             leader: None,
             promised_heartbeat: None,
+            granted_until: 0,
             met_leader: false,
             hurry_until: 0,
             hurried_elections: 0,
@@ -203,6 +206,7 @@ impl Core {
             #[cfg(test)]
             planted: None,
         };
+        core.assume_lease_granted();
         let timeout = core.next_election_timeout();
         core.role = RoleState::Follower(Following::new(now, timeout));
         core.announced = core.leadership();

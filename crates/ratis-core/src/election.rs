@@ -337,6 +337,9 @@ impl Core {
         if !self.initialized {
             return false;
         }
+        if self.is_bound_by_lease() && !planted!(self, VoteIgnoresLease) {
+            return false;
+        }
         if phase == Phase::Election {
             if self.hard.term > term {
                 return false;

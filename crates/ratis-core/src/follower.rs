@@ -76,7 +76,7 @@ impl Core {
     // ---- time ---------------------------------------------------------------------------------
 
     pub(crate) fn tick_follower(&mut self) {
-        let may_campaign = self.may_campaign();
+        let may_campaign = self.may_campaign() && !self.is_bound_by_lease();
         let busy = !self.pending_replies.is_empty() || self.installation.running;
         let (now, slowness) = (self.now, self.settings.slowness_timeout);
         let RoleState::Follower(following) = &mut self.role else { return };
@@ -97,7 +97,8 @@ impl Core {
         let due = following
             .last_contact
             .saturating_add(following.timeout)
-            .max(following.campaign_not_before.unwrap_or(0));
+            .max(following.campaign_not_before.unwrap_or(0))
+            .max(self.granted_until);
         let busy = !self.pending_replies.is_empty() || self.installation.running;
         if due > self.now || (self.may_campaign() && !busy) {
             return due;
@@ -134,13 +135,16 @@ impl Core {
         }
     }
 
-    /// The leader's process is gone for certain, e.g. because its port refuses connections: this node
-    /// follows nobody, and asks around (pre-vote) shortly instead of after an election timeout. Where
-    /// the leader lives after all, its next heartbeat ends this.
+    /// The leader's port refuses connections, so its process has probably ended: this node follows nobody, and
+    /// starts a pre-vote shortly instead of after an election timeout. The leader may be alive, so a lease that
+    /// it was granted still holds, and its next heartbeat ends this.
     pub fn leader_gone(&mut self, now: Millis, leader: &PeerId) {
         self.advance_clock(now);
         if self.leader.as_ref() != Some(leader) || !matches!(self.role, RoleState::Follower(_)) {
             return;
+        }
+        if planted!(self, LeaseEndsWhenRefused) {
+            self.granted_until = 0;
         }
         self.leader = None;
         self.hurry_until = self.now.saturating_add(self.settings.election_timeout_max);
@@ -171,6 +175,7 @@ impl Core {
             follower_commit: to_wire(self.commit),
             match_index: to_wire(None),
             is_hearbeat: is_heartbeat,
+            lease_granted: 0,
         };
         if !self.recognize_leader(&leader, request.leader_term) {
             reply.server_reply = self.reply_header(&header, false);
@@ -180,6 +185,7 @@ impl Core {
         self.promised_heartbeat =
             Some(Millis::from(request.promised_heartbeat)).filter(|each| *each > 0);
         self.follow(&leader, request.leader_term);
+        reply.lease_granted = self.grant_lease(request.lease_requested);
         if !request.initializing {
             self.initialize();
         }

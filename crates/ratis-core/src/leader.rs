@@ -231,6 +231,7 @@ impl Core {
     pub(crate) fn leader_deadline(&self, leading: &Leading) -> Millis {
         let settings = &self.settings;
         let check = self.now.saturating_add(settings.heartbeat_interval());
+        let check = check.min(self.transfer_deadline(leading));
         leading.progress.iter().fold(check, |deadline, (id, peer)| {
             let heartbeat = peer.last_reply.saturating_add(settings.heartbeat_after_reply()).max(
                 peer.last_heartbeat
@@ -464,6 +465,7 @@ impl Core {
             leader_commit: to_wire(commit),
             initializing: self.peer(id).is_some_and(|peer| !peer.caught_up),
             commit_infos: if gossip { self.commit_infos() } else { Vec::new() },
+            lease_requested: self.lease_to_request(),
             promised_heartbeat: self
                 .settings
                 .promised_heartbeat
@@ -501,7 +503,7 @@ impl Core {
             };
             peer.acked_call = peer.acked_call.max(call);
             let sent_at = request.map(|it| it.sent_at).or(heartbeat.map(|it| it.sent_at));
-            peer.followed_at = peer.followed_at.max(sent_at.unwrap_or(0));
+            peer.lease_granted(sent_at, now, reply.lease_granted.into());
         }
         match result {
             Ok(AppendResult::Success) => self.succeeded(from, reply),

@@ -47,6 +47,7 @@ pub mod effect;
 mod election;
 mod follower;
 mod leader;
+mod lease;
 mod log;
 mod membership;
 mod pacing;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::lease::Grant;
 use crate::pacing::Pacing;
 use crate::types::{Millis, after};
 
@@ -56,8 +57,7 @@ pub(crate) struct Progress {
     /// Newest call that was sent and newest that was answered by a follower of this leader.
     pub(crate) sent_call: u64,
     pub(crate) acked_call: u64,
-    /// When the newest request was sent that it answered as a follower of this leader.
-    pub(crate) followed_at: Millis,
+    pub(crate) grant: Grant,
     /// Nothing is sent before.
     pub(crate) retry_at: Millis,
     pub(crate) slow_reported: bool,
@@ -88,7 +88,7 @@ impl Progress {
             gossiped_at: None,
             sent_call: 0,
             acked_call: 0,
-            followed_at: 0,
+            grant: Grant::default(),
             retry_at: 0,
             slow_reported: false,
             silent_since: None,

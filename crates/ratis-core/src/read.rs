@@ -1,9 +1,7 @@
 //! Linearizable reads: where the leader stood when a read came in, confirmed by a majority that still
 //! follows it (`readIndex`).
 //!
-//! For a moment after such an answer nobody else can lead, because who follows a leader helps nobody else for an
-//! election timeout: that is the lease. It is short, since a leader whose port refuses connections is given up
-//! at once, and some networks refuse in its name.
+//! Under a leader lease (`lease.rs`) no confirmation is needed.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +19,8 @@ pub(crate) enum Reader {
     Here(RequestId),
     /// A follower's.
     There(ReplyTo, Box<RaftRpcRequestProto>),
+    /// No read: only its round of heartbeats is wanted.
+    Renewal,
 }
 
 /// A read that waits for the first entry of the term, or for a round of heartbeats.
@@ -57,30 +57,11 @@ impl ForwardedReads {
     }
 }
 
-/// The longest lease.
-const LEASE_MAX: Millis = 500;
-
 impl Core {
-    /// Until when nobody else can lead: before, a read need ask nobody. 0 without a lease.
-    pub fn lease(&self) -> Millis {
-        let Some(leading) = self.leading() else { return 0 };
-        // Who was asked to take over does not wait for an election timeout.
-        if !leading.ready || leading.transfer.is_some() || self.now < leading.yield_not_before {
-            return 0;
-        }
-        let (me, conf) = (&self.settings.id, self.conf());
-        let followed_at = |id: &PeerId| leading.progress.get(id).map_or(0, |peer| peer.followed_at);
-        if conf.has_majority(|id| id == me) {
-            return Millis::MAX;
-        }
-        let mut moments: Vec<Millis> = leading.progress.keys().map(followed_at).collect();
-        moments.sort_unstable_by(|a, b| b.cmp(a));
-        let held = moments
-            .into_iter()
-            .find(|moment| conf.has_majority(|id| id == me || followed_at(id) >= *moment));
-        let patience = self.settings.patience(self.settings.promised_heartbeat);
-        let length = LEASE_MAX.min(patience / 2);
-        held.filter(|moment| *moment > 0).map_or(0, |moment| moment.saturating_add(length))
+    /// Sends a round of heartbeats, whose replies extend the lease.
+    pub fn renew_lease(&mut self, now: Millis) {
+        self.advance_clock(now);
+        self.await_confirmation(Reader::Renewal);
     }
 
     /// Asks for the index up to which a linearizable read must wait; answered by [`Effect::Read`], on a
@@ -129,9 +110,7 @@ impl Core {
             peer.serves_read(now);
         }
         let reader = Reader::There(to, Box::new(header));
-        if self.now < self.lease() {
-            self.end_read(reader, self.commit);
-        } else if matches!(self.role, RoleState::Leader(_)) {
+        if matches!(self.role, RoleState::Leader(_)) {
             self.start_read(reader);
         } else {
             self.end_read(reader, None);
@@ -186,6 +165,14 @@ impl Core {
     }
 
     fn start_read(&mut self, reader: Reader) {
+        if self.now < self.lease() {
+            self.end_read(reader, self.commit);
+        } else {
+            self.await_confirmation(reader);
+        }
+    }
+
+    fn await_confirmation(&mut self, reader: Reader) {
         let commit = self.commit;
         let at_once = planted!(self, ReadBeforeReady);
         let Some(leading) = self.leading_mut() else { return };
@@ -242,6 +229,7 @@ impl Core {
     fn end_read(&mut self, reader: Reader, index: Option<u64>) {
         match reader {
             Reader::Here(id) => self.push(Effect::Read(id, index)),
+            Reader::Renewal => {}
             Reader::There(to, header) => {
                 let reply = ReadIndexReplyProto {
                     server_reply: self.reply_header(&header, index.is_some()),

@@ -23,6 +23,9 @@ pub struct Settings {
     /// A leader lets its followers hear from it this often, and tells them so: a follower then misses it after
     /// [`HEARTBEATS_MISSED`] of them, if that is sooner than its own election timeout. `None` promises nothing.
     pub promised_heartbeat: Option<Millis>,
+    /// Length of the leader lease that this member requests as a leader and grants as a follower; 0 for none. An election
+    /// after the leader's death, a leadership transfer and the first vote after a start wait for at most this long.
+    pub lease: Millis,
     /// A follower to which nothing else goes hears so late that entries are committed: each such message costs as much
     /// as one with entries. A read there asks for it.
     pub commit_news_delay: Millis,
@@ -60,6 +63,7 @@ impl Settings {
             election_timeout_min: 5_000,
             election_timeout_max: 5_200,
             promised_heartbeat: None,
+            lease: 0,
             commit_news_delay: 0,
             pace: 0,
             first_election_delay: Some(50),

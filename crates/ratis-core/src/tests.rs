@@ -3,6 +3,7 @@
 mod elections;
 mod following;
 mod leading;
+mod leases;
 mod members;
 
 use bytes::Bytes;
@@ -266,6 +267,7 @@ impl Member {
             follower_commit: to_wire(None),
             match_index: to_wire(matched),
             is_hearbeat: matched.is_none() && result == AppendResult::Success,
+            lease_granted: 0,
         };
         let from = PeerId::from(from);
         self.act(|core, now| core.append_reply(now, &from, &reply))

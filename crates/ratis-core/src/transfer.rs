@@ -4,6 +4,7 @@ use ratis_proto::common::{StartLeaderElectionReplyProto, StartLeaderElectionRequ
 
 use crate::core::{Core, ProposeError, RoleState};
 use crate::effect::{Effect, Message, Outcome, Reply, ReplyTo, RequestId};
+use crate::leader::Leading;
 use crate::types::{Millis, PeerId, TermIndex, last_from_wire};
 
 /// A transfer under way on the leader; no proposals are taken meanwhile.
@@ -72,9 +73,12 @@ impl Core {
         self.push_transfer();
     }
 
-    /// Asks the chosen follower to campaign once it has everything.
+    /// Asks the chosen follower to campaign once it has everything, and the followers are free to vote.
     pub(crate) fn push_transfer(&mut self) {
         let now = self.now;
+        if self.leading().is_none_or(|leading| self.transfer_deadline(leading) != Millis::MAX) {
+            return;
+        }
         let again = self.settings.heartbeat_interval();
         let last = self.log.last();
         let Some(leading) = self.leading_mut() else { return };
@@ -92,6 +96,12 @@ impl Core {
             leader_last_entry: last.map(Into::into),
         };
         self.push(Effect::Send(to, Message::StartElection(request)));
+    }
+
+    /// When a transfer that waits for leases to expire can go on; `Millis::MAX` if none waits.
+    pub(crate) fn transfer_deadline(&self, leading: &Leading) -> Millis {
+        let expiry = leading.transfer.as_ref().map(|_| self.grants_expired_at());
+        expiry.filter(|at| self.now < *at).unwrap_or(Millis::MAX)
     }
 
     pub(crate) fn tick_transfer(&mut self) {
@@ -169,6 +179,7 @@ impl Core {
         let willing = theirs.is_some_and(|last| self.recognize_leader(&leader, last.term))
             && matches!(self.role, RoleState::Follower(_))
             && self.may_campaign()
+            && (!self.is_bound_by_lease() || planted!(self, TransferIgnoresLease))
             && self.log.last() >= theirs;
         let reply =
             StartLeaderElectionReplyProto { server_reply: self.reply_header(header, willing) };

@@ -177,6 +177,7 @@ impl ScmSettings {
             election_timeout_min: self.election_timeout,
             election_timeout_max: self.election_timeout + Duration::from_millis(200),
             promised_heartbeat: self.promised_heartbeat,
+            lease: RaftSettings::LEASE,
             request_timeout: self.request_timeout,
             retry_cache_expiry: self.retry_cache,
             slowness_timeout: self.failure_timeout,

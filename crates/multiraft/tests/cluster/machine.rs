@@ -28,6 +28,8 @@ pub struct Seen {
     pub gate: Arc<tokio::sync::Notify>,
     /// Where snapshots wait for the disk.
     pub disk: Arc<SlowDisk>,
+    /// Where entries wait before they are applied.
+    pub applying: Arc<SlowDisk>,
     pub last: Option<TermIndex>,
 }
 
@@ -142,6 +144,8 @@ impl StateMachine for Machine {
     }
 
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>> {
+        let applying = self.seen.lock().applying.clone();
+        applying.pass();
         let mut seen = self.seen.lock();
         entries
             .into_iter()

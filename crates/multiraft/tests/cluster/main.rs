@@ -1,6 +1,7 @@
 //! Clusters of one and three members in one process, over real sockets and disks.
 
 mod crash;
+mod lease;
 mod machine;
 mod node;
 mod one;

@@ -86,6 +86,7 @@ impl Tuning {
             election_timeout_min: self.election_timeout,
             election_timeout_max: self.election_timeout + ELECTION_SPREAD,
             promised_heartbeat: self.promised_heartbeat,
+            lease: RaftSettings::LEASE,
             commit_news_delay: self.commit_news_delay,
             pace: self.commit_news_delay,
             segment_bytes_max: self.segment_bytes,

@@ -38,6 +38,9 @@ pub(crate) struct Plan {
     pub(crate) first_election_delay: Option<u64>,
     /// Of each node that is not of Java.
     pub(crate) promised_heartbeat: Option<u64>,
+    pub(crate) lease: u64,
+    /// The last node behaves as one of Java Ratis.
+    mixed: bool,
     client_interval: u64,
     crash: u64,
     partition: u64,
@@ -74,6 +77,8 @@ impl Plan {
                 .collect(),
             duration: rng.range(1_000, 6_000),
             promised_heartbeat: None,
+            lease: *rng.pick(&[0, 20, 50, 90, 250]).unwrap_or(&0),
+            mixed: rng.chance(500),
             recovery: 12_000,
             sync_max: *rng.pick(&[0, 5, 20, 60]).unwrap_or(&5),
             entries_max: usize::try_from(rng.range(1, 6)).unwrap_or(1),
@@ -93,6 +98,11 @@ impl Plan {
             zeros_bytes: *rng.pick(&[0, 600, 2_000]).unwrap_or(&600),
         };
         Self { promised_heartbeat: plan.duration.is_multiple_of(2).then_some(18), ..plan }
+    }
+
+    /// Whether a node neither promises heartbeats nor grants leases.
+    pub(crate) fn is_java(&self, node: usize) -> bool {
+        self.mixed && node + 1 == self.nodes
     }
 
     pub(crate) fn starts_as_member(&self, node: usize) -> bool {
@@ -144,14 +154,28 @@ impl World {
             && let Some(node) = self.somebody(false)
         {
             let read = self.request();
-            let floor = self.checks.acknowledged;
+            let floor = self.checks.observed;
             self.nodes[node].reads.insert(read.0, floor);
             self.with_core(node, |core, now| core.read(now, read))?;
-            // Who has a lease need not ask, and reads what is applied.
-            let held = |core: &mut Core, now| (now < core.lease(), core.status().applied);
-            let (has_lease, applied) = self.with_core(node, held)?;
-            if has_lease {
-                self.checks.reads(floor, applied.unwrap_or_default())?;
+        }
+        if self.rng.chance(200)
+            && let Some(node) = self.somebody(true)
+        {
+            self.with_core(node, |core, now| core.renew_lease(now))?;
+        }
+        self.read_under_leases()
+    }
+
+    /// Every member that the engine would let read locally does so.
+    pub(crate) fn read_under_leases(&mut self) -> Result<(), String> {
+        for node in 0..self.nodes.len() {
+            let it = &self.nodes[node];
+            let has_lease = it.core.as_ref().is_some_and(|core| self.clock(node) < core.lease());
+            let has_applied =
+                it.applied >= it.commit || self.bug == Some(Bug::LeaseReadBeforeApply);
+            if has_lease && has_applied {
+                self.summary.lease_reads += 1;
+                self.checks.reads(self.checks.observed, it.applied.unwrap_or_default())?;
             }
         }
         Ok(())

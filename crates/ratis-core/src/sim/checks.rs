@@ -28,8 +28,8 @@ pub(crate) struct Checks {
     calls: BTreeMap<u64, u64>,
     /// Calls that were acknowledged, and where.
     pub(crate) acknowledged_calls: BTreeMap<u64, u64>,
-    /// The highest index that a client was told.
-    pub(crate) acknowledged: Option<u64>,
+    /// The highest index that a client has seen, by a write or by a read.
+    pub(crate) observed: Option<u64>,
 }
 
 impl Checks {
@@ -145,15 +145,18 @@ impl Checks {
     /// A client has its answer.
     pub(crate) fn acknowledges(&mut self, call: u64, index: u64) {
         self.acknowledged_calls.insert(call, index);
-        self.acknowledged = self.acknowledged.max(Some(index));
+        self.observed = self.observed.max(Some(index));
     }
 
-    /// Linearizable reads: a read sees everything that was acknowledged before it began.
+    /// A read is served at this index: no later read may return less.
+    pub(crate) fn serves_read(&mut self, index: u64) {
+        self.observed = self.observed.max(Some(index));
+    }
+
+    /// Linearizable reads: a read sees everything that was acknowledged or read before it began.
     pub(crate) fn reads(&self, floor: Option<u64>, index: u64) -> Result<(), String> {
         if floor > Some(index) {
-            return Err(format!(
-                "linearizable reads: read at {index} misses acknowledged {floor:?}"
-            ));
+            return Err(format!("linearizable reads: read at {index} misses {floor:?}"));
         }
         Ok(())
     }

@@ -42,6 +42,7 @@ struct Summary {
     acknowledged: u64,
     repetitions: u64,
     reads: u64,
+    lease_reads: u64,
     changes: u64,
     transfers: u64,
     installs: u64,
@@ -59,6 +60,7 @@ impl Summary {
         self.acknowledged += other.acknowledged;
         self.repetitions += other.repetitions;
         self.reads += other.reads;
+        self.lease_reads += other.lease_reads;
         self.changes += other.changes;
         self.transfers += other.transfers;
         self.installs += other.installs;
@@ -123,7 +125,7 @@ fn groups_stay_safe_and_recover_under_faults() {
     }
     println!("{runs} runs: {total:?}");
     assert!(
-        total.acknowledged > runs && total.elections > runs,
+        total.acknowledged > runs && total.elections > runs && total.lease_reads > runs,
         "the runs do something: {total:?}"
     );
 }
@@ -154,6 +156,14 @@ fn hunt(bug: Bug, runs: u64) -> Option<(u64, String)> {
 fn coarse_planted_bugs_are_found_at_once() {
     for bug in [Bug::VoteNotSaved, Bug::VoteForOldLog, Bug::MinorityWins, Bug::PreviousNotChecked] {
         assert!(hunt(bug, RUNS).is_some(), "{bug:?} was not found in {RUNS} runs");
+    }
+}
+
+#[test]
+fn stale_reads_under_a_lease_are_found() {
+    for bug in [Bug::LeaseEndsWhenRefused, Bug::LeaseReadBeforeApply] {
+        let (_, violation) = hunt(bug, RUNS).unwrap_or_else(|| panic!("{bug:?} was not found"));
+        assert!(violation.starts_with("linearizable reads"), "{bug:?}: {violation}");
     }
 }
 

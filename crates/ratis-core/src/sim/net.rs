@@ -40,6 +40,8 @@ pub(crate) struct Net {
     pub(crate) delay_max: u64,
     /// Of 1000 lost requests this many are noticed.
     pub(crate) noticed: u64,
+    /// A cut link refuses connections, as a firewall's REJECT does, although the node behind it is alive.
+    pub(crate) refuses: bool,
     pub(crate) cut: BTreeSet<(usize, usize)>,
 }
 
@@ -56,6 +58,7 @@ impl Net {
             },
             delay_max: rng.range(1, 40),
             noticed: rng.range(0, 1000),
+            refuses: rng.chance(500),
             cut: BTreeSet::new(),
         }
     }

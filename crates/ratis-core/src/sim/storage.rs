@@ -196,6 +196,11 @@ impl World {
             it.disk.killed();
         }
         it.lose_memory();
+        if !power_cut {
+            for other in (0..self.nodes.len()).filter(|other| *other != node) {
+                self.refuse_connections(other, node);
+            }
+        }
     }
 
     /// What the disk gives back; `None` if it fails while it is read, which leaves the node down.

@@ -39,6 +39,9 @@ impl World {
         if to >= self.nodes.len() {
             return Ok(());
         }
+        if self.net.refuses && self.net.is_cut(to, from) {
+            self.refuse_connections(to, from);
+        }
         if self.net.is_cut(from, to) || self.rng.chance(self.net.loss) {
             if matches!(request, Request::Vote(_)) || self.rng.chance(self.net.noticed) {
                 let delay = self.rng.range(1, 100);
@@ -50,6 +53,24 @@ impl World {
         let to_life = self.nodes[to].life;
         self.transmit(from, to, Packet::Request { life, to_life, request });
         Ok(())
+    }
+
+    /// `node` soon finds that the port of `peer` refuses connections.
+    pub(crate) fn refuse_connections(&mut self, node: usize, peer: usize) {
+        let (delay, life) = (self.rng.range(0, 5), self.nodes[node].life);
+        self.at(delay, Event::Refused { node, life, peer });
+    }
+
+    /// As the engine does, it takes the peer's process for gone, whether it is or not.
+    pub(crate) fn refused(&mut self, node: usize, life: u64, peer: usize) -> Result<(), String> {
+        if !self.alive(node, life) {
+            return Ok(());
+        }
+        trace!(self, "n{node} is refused by n{peer}");
+        self.with_core(node, |core, now| {
+            core.leader_gone(now, &id(peer));
+            core.follower_gone(now, &id(peer));
+        })
     }
 
     pub(crate) fn transmit(&mut self, from: usize, to: usize, packet: Packet) {

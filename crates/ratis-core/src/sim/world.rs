@@ -60,6 +60,12 @@ pub(crate) enum Event {
         leader: usize,
         first: u64,
     },
+    /// A connection from `node` to `peer` is refused.
+    Refused {
+        node: usize,
+        life: u64,
+        peer: usize,
+    },
     Client,
     Chaos,
     /// A new leader is to fall.
@@ -266,7 +272,7 @@ impl World {
         Ok(())
     }
 
-    fn alive(&self, node: usize, life: u64) -> bool {
+    pub(crate) fn alive(&self, node: usize, life: u64) -> bool {
         self.nodes[node].life == life && self.nodes[node].core.is_some()
     }
 
@@ -322,6 +328,7 @@ impl World {
                 }
                 self.install(node, leader, first)
             }
+            Event::Refused { node, life, peer } => self.refused(node, life, peer),
             Event::Client => self.client(),
             Event::Chaos => self.chaos(),
             Event::Topple { node, life } => {
@@ -340,8 +347,8 @@ impl World {
         let settings = Settings {
             election_timeout_min: 100,
             election_timeout_max: 200,
-            // The last node makes a mixed ring.
-            promised_heartbeat: self.plan.promised_heartbeat.filter(|_| node + 1 < self.plan.nodes),
+            promised_heartbeat: self.plan.promised_heartbeat.filter(|_| !self.plan.is_java(node)),
+            lease: if self.plan.is_java(node) { 0 } else { self.plan.lease },
             pace: if self.plan.duration % 7 < 2 { 10 } else { 0 },
             commit_news_delay: if self.plan.duration.is_multiple_of(3) { 15 } else { 0 },
             first_election_delay: self.plan.first_election_delay,
@@ -361,6 +368,9 @@ impl World {
         let Some(recovered) = self.recover(node)? else { return Ok(()) };
         let mut core = Core::new(settings, recovered, now);
         core.planted = self.bug;
+        if self.bug == Some(Bug::LeaseForgottenAtRestart) {
+            core.granted_until = 0;
+        }
         self.nodes[node].core = Some(core);
         self.with_core(node, |_, _| ())
     }
@@ -499,6 +509,7 @@ impl World {
                 if let (Some(floor), Some(index)) = (floor, index) {
                     self.summary.reads += 1;
                     self.checks.reads(floor, index)?;
+                    self.checks.serves_read(index);
                 }
             }
             Effect::Finished(_, outcome) => {
@@ -558,6 +569,7 @@ impl World {
             }
         }
         self.schedule_apply(node);
+        self.read_under_leases()?;
         match self.nodes[node].applied {
             Some(applied) => self.with_core(node, |core, now| core.applied(now, applied)),
             None => Ok(()),

@@ -8,7 +8,7 @@ use crate::{ProposeError, Role};
 const ABC: [&str; 3] = ["a", "b", "c"];
 
 /// A leader whose first entry (0) is committed and applied.
-fn ready() -> Member {
+pub(super) fn ready() -> Member {
     let mut a = Member::of(&ABC).lead();
     let first = a.did.clone();
     a.flush();
@@ -256,41 +256,6 @@ fn a_read_waits_for_a_majority_that_answers_after_it_came() {
     let (later, _) = a.appends_to("b").remove(0);
     a.replied("b", &later, AppendResult::Success, None, 1);
     assert!(a.did.contains(&Effect::Read(RequestId(5), Some(0))), "{:?}", a.did);
-}
-
-#[test]
-fn a_lease_counts_from_the_question_that_a_majority_answered_and_ends_with_a_transfer() {
-    let mut a = ready();
-    a.wait(50);
-    let (question, _) = a.appends_to("b").remove(0);
-    let asked_at = a.now;
-    a.now += 20;
-    a.replied("b", &question, AppendResult::Success, None, 1);
-    assert_eq!(a.core.lease(), asked_at + 50, "half of the shortest election timeout");
-    let to = Some(PeerId::from("b"));
-    a.act(|core, now| core.transfer(now, RequestId(1), to, 1_000).unwrap());
-    assert_eq!(a.core.lease(), 0);
-    assert_eq!(Member::of(&["a"]).core.lease(), 0, "nobody leads yet");
-}
-
-#[test]
-fn a_follower_may_read_at_once_while_the_lease_lasts() {
-    let mut a = ready();
-    a.wait(50);
-    let (question, _) = a.appends_to("b").remove(0);
-    let ask = |a: &mut Member, call: u64| {
-        let request =
-            ReadIndexRequestProto { server_request: header("a", call), client_request: None };
-        a.act(|core, now| core.read_index_request(now, ReplyTo(call), request));
-        let answered =
-            |effect: &Effect| matches!(effect, Effect::Reply(ReplyTo(to), _) if *to == call);
-        a.did.iter().any(answered)
-    };
-    assert!(!ask(&mut a, 7), "nobody has confirmed that it leads");
-    a.replied("b", &question, AppendResult::Success, None, 1);
-    assert!(ask(&mut a, 8), "{:?}", a.did);
-    a.now += 50;
-    assert!(!ask(&mut a, 9));
 }
 
 #[test]

@@ -66,7 +66,7 @@ impl Protocol for BlockProtocol {
             security.check_blocks(kind, &context)?;
         }
         let call = self.0.calls.block.begin(request.cmd_type);
-        self.0.require_leader(ScmPort::BlockClient).inspect_err(|_| call.fail())?;
+        self.0.require_leader(ScmPort::BlockClient).await.inspect_err(|_| call.fail())?;
         let mut response = ScmBlockLocationResponse {
             cmd_type: request.cmd_type,
             trace_id: request.trace_id.clone(),

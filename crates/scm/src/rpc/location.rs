@@ -63,7 +63,7 @@ impl Protocol for LocationProtocol {
         }
         let _call = self.0.calls.location.begin(request.cmd_type);
         if !WITHOUT_LEADER.contains(&kind) {
-            self.0.require_leader(ScmPort::Client)?;
+            self.0.require_leader(ScmPort::Client).await?;
         }
         let mut response = ScmContainerLocationResponse {
             cmd_type: request.cmd_type,

@@ -101,14 +101,16 @@ impl Default for Calls {
 }
 
 impl Service {
-    /// Refuses with the genuine words when this SCM does not lead; `port` is that of the protocol.
-    fn require_leader(&self, port: ScmPort) -> Result<(), RpcError> {
-        if self.shared.read(|core| core.leader_term.is_some()) {
-            return Ok(());
-        }
-        Err(self.not_leader(port))
+    /// Rejects a request unless this SCM is the leader and has applied everything that is committed: it may have been
+    /// replaced without noticing. `port` is that of the protocol.
+    async fn require_leader(&self, port: ScmPort) -> Result<(), RpcError> {
+        let (raft, group) = (self.ring.raft(), self.ring.group());
+        let is_leader = self.shared.read(|core| core.leader_term.is_some())
+            && (raft.can_read_locally(group) || raft.read_barrier(group).await.is_ok());
+        if is_leader { Ok(()) } else { Err(self.not_leader(port)) }
     }
 
+    /// In the words of Java Ozone, which its clients parse.
     fn not_leader(&self, port: ScmPort) -> RpcError {
         let id = self.shared.read(|core| core.identity.scm_id.clone());
         let leader = match self.ring.leader(port) {

@@ -135,7 +135,7 @@ impl Protocol for CertificateProtocol {
         let is_about_this_one = request.cmd_type() == Type::GetAllRootCaCertificates
             && request.get_all_root_ca_certificates_request_proto.is_some_and(|asked| asked.own());
         if !is_about_this_one {
-            self.service.require_leader(ScmPort::Security)?;
+            self.service.require_leader(ScmPort::Security).await?;
         }
         let mut response = ScmSecurityResponse {
             cmd_type: request.cmd_type,
@@ -296,7 +296,7 @@ impl Protocol for SecretKeyProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let request: ScmSecretKeyRequest = decode(request)?;
-        self.service.require_leader(ScmPort::Security)?;
+        self.service.require_leader(ScmPort::Security).await?;
         let mut response = ScmSecretKeyResponse {
             cmd_type: request.cmd_type,
             trace_id: request.trace_id.clone(),

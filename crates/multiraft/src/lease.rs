@@ -1,0 +1,52 @@
+//! A group's leader lease, as readers on other threads see it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ratis_core::Millis;
+
+use crate::group::Event;
+use crate::{GroupId, MultiRaft};
+
+/// Published by the group's loop.
+#[derive(Default)]
+pub(crate) struct Lease {
+    /// When it expires, in the engine's milliseconds.
+    until: AtomicU64,
+    /// The commit index. A follower may have served it, so a read here must not return anything older.
+    commit: AtomicU64,
+    /// The expiry for which a renewal was requested last.
+    renewed: AtomicU64,
+}
+
+impl Lease {
+    /// Must precede every effect that follows from the same input: a vote ends the lease before it is sent.
+    pub fn publish(&self, until: Millis) {
+        self.until.store(until, Ordering::SeqCst);
+    }
+
+    /// Must precede every message that carries this commit index.
+    pub fn committed(&self, index: u64) {
+        self.commit.store(index, Ordering::SeqCst);
+    }
+}
+
+impl MultiRaft {
+    /// Whether a read of what is applied here is linearizable now: this member holds the leader lease and has applied
+    /// everything that is committed. If not, [`Self::read_barrier`] decides. Calls renew the lease before it expires.
+    pub fn can_read_locally(&self, id: GroupId) -> bool {
+        let Ok(group) = self.engine.group(id) else { return false };
+        let lease = &group.lease;
+        let until = lease.until.load(Ordering::SeqCst);
+        let left = until.saturating_sub(self.engine.clock.now());
+        if left == 0 {
+            return false;
+        }
+        if u128::from(left) < self.engine.settings.lease.as_millis() / 2
+            && lease.renewed.swap(until, Ordering::Relaxed) != until
+        {
+            group.send(Event::RenewLease);
+        }
+        let commit = lease.commit.load(Ordering::SeqCst);
+        group.applied() >= Some(commit)
+    }
+}
