@@ -9,7 +9,7 @@ use super::rng::Rng;
 use super::world::{Event, World, id, node_of, peer, trace};
 use crate::bugs::Bug;
 use crate::types::{HardState, TermIndex};
-use crate::{Core, PeerId, RequestId, Role};
+use crate::{PeerId, RequestId, Role};
 
 /// Entries of a leader that are not committed, at most; an engine has such a bound, too.
 const PENDING_MAX: u64 = 40;
@@ -164,6 +164,20 @@ impl World {
             self.with_core(node, |core, now| core.renew_lease(now))?;
         }
         self.read_under_leases()
+    }
+
+    /// No leader of an earlier term holds a lease when `node` is elected.
+    pub(crate) fn check_leases(&self, node: usize, term: u64) -> Result<(), String> {
+        let holds_lease = |other: &usize| {
+            let core = self.nodes[*other].core.as_ref();
+            core.is_some_and(|it| it.leadership().term < term && self.clock(*other) < it.lease())
+        };
+        match (0..self.nodes.len()).find(holds_lease) {
+            Some(old) => Err(format!(
+                "linearizable reads: n{node} is elected in term {term} during the lease of n{old}"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Every member that the engine would let read locally does so.

@@ -491,6 +491,7 @@ impl World {
                     && self.checks.leads(node, leadership.term)?
                 {
                     self.summary.elections += 1;
+                    self.check_leases(node, leadership.term)?;
                     if self.rng.chance(self.plan.topple) {
                         let delay = self.rng.range(0, 80);
                         self.at(delay, Event::Topple { node, life });

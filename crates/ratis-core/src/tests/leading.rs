@@ -1,6 +1,6 @@
 //! Replication, commits, watches and reads of a leader.
 
-use ratis_proto::common::{ReadIndexRequestProto, ReplicationLevel};
+use ratis_proto::common::ReplicationLevel;
 
 use super::*;
 use crate::{ProposeError, Role};
