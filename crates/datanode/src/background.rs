@@ -8,12 +8,18 @@ use container_store::Container;
 use hdds_proto::hdds::close_pipeline_info::Reason;
 use hdds_types::PipelineId;
 use ozone_daemon::stop;
+use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval_at};
 
+use crate::heartbeat::capacity::{Capacity, Thresholds};
+use crate::heartbeat::reports;
 use crate::node::{Node, Services};
 
 /// How often it is looked whether a disk was given up.
 const LOSS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often free space is compared with the thresholds of SCM.
+const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Databases of single containers that nobody used for so long are closed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,9 +61,27 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, LOSS_INTERVAL, move |node, services| {
         leave_slow_logs(node, services, slow)
     });
+    report_capacity_changes(node, services);
     every(node, services, IDLE_INTERVAL, |_, services| services.store.close_idle_databases());
     every(node, services, settings.usage_refresh_interval, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.measure_used());
+    });
+}
+
+/// Sends a node report as soon as a disk fills up or has room again.
+fn report_capacity_changes(node: &Arc<Node>, services: &Arc<Services>) {
+    let settings = &node.settings;
+    let thresholds = Thresholds {
+        container_bytes: settings.store.container_bytes_max,
+        log_free_bytes_min: settings.log_free_bytes_min,
+        log_delay_max_ms: settings.peers.slow_write().as_millis() as u64,
+    };
+    let reported = Mutex::new(None);
+    every(node, services, CAPACITY_INTERVAL, move |node, services| {
+        let capacity = Capacity::of(&reports::node_report(node, services), thresholds);
+        if reported.lock().replace(capacity.clone()) != Some(capacity) {
+            node.outbox.report_node_now();
+        }
     });
 }
 

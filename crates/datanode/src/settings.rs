@@ -80,6 +80,8 @@ pub struct DatanodeSettings {
     pub recon_interval: Duration,
     /// `hdds.node.report.interval`, 60 s.
     pub node_report_interval: Duration,
+    /// `ozone.scm.datanode.ratis.volume.free-space.min`, 1 GB: with less room for Raft logs, SCM creates no pipeline here.
+    pub log_free_bytes_min: u64,
     /// `hdds.container.report.interval`, 60 min.
     pub container_report_interval: Duration,
     /// `hdds.pipeline.report.interval`, 60 s.
@@ -191,6 +193,8 @@ impl DatanodeSettings {
             heartbeat_initial_interval: ms("hdds.heartbeat.initial-interval", seconds(2))?,
             recon_interval: ms("hdds.heartbeat.recon.interval", seconds(60))?,
             node_report_interval: ms("hdds.node.report.interval", seconds(60))?,
+            log_free_bytes_min: conf
+                .size("ozone.scm.datanode.ratis.volume.free-space.min", 1 << 30)?,
             container_report_interval: ms("hdds.container.report.interval", seconds(3600))?,
             pipeline_report_interval: ms("hdds.pipeline.report.interval", seconds(60))?,
             container_actions_max: conf.integer("hdds.container.action.max.limit", 20)?,

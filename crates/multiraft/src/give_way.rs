@@ -50,6 +50,11 @@ impl MultiRaft {
         }
     }
 
+    /// Whether leadership could go to another member.
+    pub fn has_other_voters(&self, id: GroupId) -> bool {
+        self.voters(id).iter().any(|voter| voter != self.id())
+    }
+
     /// If this member leads, another voter. They are taken in a circle, so that two that are unfit do not keep it from a third.
     fn successor(&self, id: GroupId, attempts: usize) -> Option<PeerId> {
         let info = self.info(id)?;

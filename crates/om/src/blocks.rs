@@ -58,8 +58,8 @@ pub struct BlockPool {
 #[derive(Default)]
 struct Pool {
     shelf: Mutex<Shelf>,
-    /// Held by the one who asks SCM, so that a burst asks once.
-    asking: tokio::sync::Mutex<()>,
+    /// Held by the one who asks SCM, so that a burst asks once; with the last failure and when it came.
+    asking: tokio::sync::Mutex<Option<(Instant, ScmError)>>,
     /// A task is about to ask, or does.
     is_refilled: AtomicBool,
 }
@@ -153,11 +153,19 @@ impl BlockPool {
         };
         let (mut blocks, mut running_low) = take(count, Demand::New);
         if blocks.len() < count {
-            let _asking = pool.asking.lock().await;
+            let waits_since = Instant::now();
+            let mut failure = pool.asking.lock().await;
             let (more, _) = take(count - blocks.len(), Demand::Again);
             blocks.extend(more);
             if blocks.len() < count {
-                self.fetch(replication, count - blocks.len() + pool.ahead(), &pool).await?;
+                // Requests that queued behind a failure share it, instead of each waiting for SCM in turn.
+                if let Some((_, error)) = failure.as_ref().filter(|(at, _)| *at > waits_since) {
+                    return Err(error.clone());
+                }
+                let fetched = self.fetch(replication, count - blocks.len() + pool.ahead(), &pool);
+                fetched
+                    .await
+                    .inspect_err(|error| *failure = Some((Instant::now(), error.clone())))?;
                 let (more, _) = take(count - blocks.len(), Demand::Whatever);
                 blocks.extend(more);
             }

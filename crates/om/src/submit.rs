@@ -8,6 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
+use hdds_client::scm::ScmError;
 use multiraft::{ClientRequest, RaftError, Role};
 use om_core::OmError;
 use om_core::command::server::delegation_token;
@@ -61,7 +62,13 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         self.check_leader()?;
         if let Err(reason) = self.buffer.check() {
-            return Ok(refusal(&request, OmError::new(Status::InternalError, reason)));
+            if self.raft.has_other_voters(self.group) {
+                // Leadership is being transferred: clients fail over.
+                let node = &self.settings.node;
+                let message = format!("{} {reason}", not_leader_message(node, None));
+                return Err(RpcError::new(NOT_LEADER, message));
+            }
+            return Ok(refusal(&request, OmError::new(Status::MetadataError, reason)));
         }
         if let Some(abort) = Abort::from_request(&request) {
             return Box::pin(self.abort(&context.user, &request, abort)).await;
@@ -210,13 +217,7 @@ impl Service {
             command::provide(request, vec![reserved.location.clone()]);
         } else if let Some(wanted) = wanted {
             let session = session_that_writes(request).unwrap_or(0);
-            let mut blocks = self.blocks.take(&wanted, session).await.map_err(|error| {
-                if error.is_safe_mode() {
-                    OmError::new(Status::ScmInSafeMode, error.to_string())
-                } else {
-                    OmError::new(Status::InternalError, error.to_string())
-                }
-            })?;
+            let mut blocks = self.blocks.take(&wanted, session).await.map_err(allocation_error)?;
             if let Some(secured) = &self.security {
                 secured.security.let_write(user, &mut blocks);
             }
@@ -307,6 +308,19 @@ impl Service {
     }
 }
 
+/// What a client gets when SCM allocates no block. `SCM_IN_SAFE_MODE` is the only status on which Java clients wait and
+/// retry, so it also stands for a missing pipeline, and the message names the cause.
+fn allocation_error(error: ScmError) -> OmError {
+    let is_no_pipeline = error.is_no_pipeline();
+    match error {
+        ScmError::Refused { message, .. } if is_no_pipeline => {
+            OmError::new(Status::ScmInSafeMode, message)
+        }
+        _ if error.is_safe_mode() => OmError::new(Status::ScmInSafeMode, error.to_string()),
+        _ => OmError::new(Status::InternalError, error.to_string()),
+    }
+}
+
 /// The answer to a request that is refused.
 pub(crate) fn refusal(request: &OmRequest, error: OmError) -> Bytes {
     let mut reply = command::reply_to(request);
@@ -357,13 +371,16 @@ pub(crate) fn is_refusal(reply: &Bytes) -> bool {
 }
 
 fn not_leader(node: &str, suggested: Option<&str>) -> RpcError {
-    let message = match suggested {
+    RpcError::new(NOT_LEADER, not_leader_message(node, suggested))
+}
+
+fn not_leader_message(node: &str, suggested: Option<&str>) -> String {
+    match suggested {
         Some(leader) => {
             format!("OM:{node} is not the leader. Suggested leader is {leader}.")
         }
         None => format!("OM:{node} is not the leader. Could not determine the leader node."),
-    };
-    RpcError::new(NOT_LEADER, message)
+    }
 }
 
 pub(crate) fn encode(reply: &OmResponse) -> Bytes {

@@ -406,6 +406,29 @@ async fn many_clients_write_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_pipeline_gets_the_status_that_clients_retry_from_any_scm() {
+    use hdds_proto::block::Status as Scm;
+    let directory = tempfile::tempdir().unwrap();
+    let scm = FakeScm::start().await;
+    let (om, client) = start(directory.path(), &scm).await;
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
+    let no_container = "Unable to allocate a container to the block of size: 5. 1 out of space";
+    for (status, message) in [
+        (Scm::SafeModeException, no_container),
+        (Scm::InternalError, no_container),
+        (Scm::FailedToFindSuitableNode, "Required 3. Found 2"),
+    ] {
+        scm.fail_allocations(status, message);
+        let reply = client.send(create_key("key", 5)).await;
+        assert_eq!((reply.status(), reply.message()), (Status::ScmInSafeMode, message));
+    }
+    scm.fail_allocations(Scm::InvalidBlockSize, "Unsupported block size");
+    assert_ne!(client.send(create_key("key", 5)).await.status(), Status::ScmInSafeMode);
+    om.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn safe_mode_and_services_are_told_as_they_are() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;

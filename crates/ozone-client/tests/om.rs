@@ -537,3 +537,22 @@ async fn a_host_that_nobody_knows_is_told_at_once() {
     assert!(error.starts_with(&format!("Cannot resolve OM host {name} in the URI\n")), "{error}");
     assert!(error.ends_with("no service of ozone.om.service.ids (svc) has this name"), "{error}");
 }
+
+#[tokio::test]
+async fn a_missing_pipeline_is_reported_with_its_cause_and_retried_until_the_timeout() {
+    const CAUSE: &str = "Datanodes: 3 required, 2 of 3 available, 1 out of space";
+    let (_, server) = om(|_, nth| {
+        let status = if nth == 2 { Status::Ok } else { Status::ScmInSafeMode };
+        Ok(OmResponse { status: status.into(), message: Some(CAUSE.into()), ..ok(Type::CreateKey) })
+    })
+    .await;
+    let (client, reasons) = (client(&[&server]), Arc::new(Mutex::new(Vec::new())));
+    let observed = Arc::clone(&reasons);
+    client.om().observe(Arc::new(move |reason| observed.lock().push(reason.to_owned())));
+    let request = OmRequest { cmd_type: Type::CreateKey.into(), ..Default::default() };
+    client.om().submit_patiently(request.clone()).await.unwrap();
+    assert_eq!(*reasons.lock(), [CAUSE]);
+    client.om().set_pipeline_timeout(std::time::Duration::ZERO);
+    let error = client.om().submit_patiently(request).await.unwrap_err();
+    assert!(error.to_string().ends_with(CAUSE), "{error}");
+}

@@ -1,8 +1,14 @@
 //! What Ozone says, in the words of S3.
 
+use std::time::Duration;
+
 use om_proto::Status;
 use ozone_client::ClientError;
 use s3s::{S3Error, S3ErrorCode};
+
+/// How long a write waits for a pipeline before it fails with 503 and the cause. It is below the read timeouts of AWS
+/// SDKs (30 to 60 s), which retry a 503 themselves.
+pub const PIPELINE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The S3 error of a failure.
 pub fn of(error: ClientError) -> S3Error {
@@ -60,9 +66,10 @@ fn code_of(status: Status) -> S3ErrorCode {
         Status::NotSupportedOperation
         | Status::NotSupportedOperationPriorFinalization
         | Status::FeatureNotEnabled => S3ErrorCode::NotImplemented,
-        Status::ScmInSafeMode | Status::Timeout | Status::NotSupportedOperationWhenPrepared => {
-            S3ErrorCode::ServiceUnavailable
-        }
+        Status::ScmInSafeMode
+        | Status::MetadataError
+        | Status::Timeout
+        | Status::NotSupportedOperationWhenPrepared => S3ErrorCode::ServiceUnavailable,
         _ => S3ErrorCode::InternalError,
     }
 }

@@ -302,6 +302,7 @@ impl Core {
             Call::AddContainer(info) => self.check_new_container(info, now),
             Call::UpdateContainerState { id, event, .. } => {
                 if *event == ContainerEvent::Finalize {
+                    self.release_reservation(*id);
                     self.lease(*id, now);
                 }
                 self.suspect(*id, None);

@@ -258,7 +258,7 @@ impl World {
                     return blocks;
                 }
                 Allocation::Wait(_) => self.settle(),
-                Allocation::Refused(error) => panic!("{error}"),
+                Allocation::Refused(error) | Allocation::NoPipeline(error) => panic!("{error}"),
             }
         }
         panic!("still waiting");

@@ -222,6 +222,53 @@ async fn without_init_it_says_what_to_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_datanode_is_named_with_a_retryable_status_and_gets_pipelines_with_its_next_report()
+{
+    let directory = tempfile::tempdir().unwrap();
+    let conf = configuration(directory.path());
+    init(&conf).unwrap();
+    let (scm, mut nodes) = start(&conf).await;
+    let (blocks, _) = clients(&scm);
+    beat_until_writable(&scm, &mut nodes).await;
+    let report = async |remaining| {
+        let remaining = Some(remaining);
+        let node_report = hdds::NodeReportProto {
+            storage_report: vec![hdds::StorageReportProto { remaining, ..Default::default() }],
+            metadata_storage_report: vec![hdds::MetadataStorageReportProto {
+                remaining,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let request = hdds::ScmHeartbeatRequestProto {
+            datanode_details: nodes[0].details(),
+            node_report: Some(node_report),
+            ..Default::default()
+        };
+        nodes[0].client.send_heartbeat(request).await.unwrap().commands
+    };
+    report(0).await;
+    let error = blocks.allocate_blocks(three_blocks()).await.unwrap_err();
+    assert_eq!(error.status(), Some(hdds_proto::block::Status::SafeModeException));
+    assert!(error.is_no_pipeline() && !error.is_safe_mode(), "{error}");
+    assert!(error.to_string().ends_with("2 of 3 available, 1 out of space"), "{error}");
+
+    scm.shared.with(scm_core::Core::close_all_pipelines);
+    let is_closed = |state| state == hdds_types::PipelineState::Closed;
+    let mut changes = scm.shared.changes();
+    while !scm.shared.read(|core| {
+        let mut own = core.ledger.pipelines_of(nodes[0].id);
+        own.all(|pipeline| is_closed(pipeline.state))
+    }) {
+        changes.changed().await.unwrap();
+    }
+    report(0).await;
+    let commands = report(100 << 30).await;
+    assert!(commands.iter().any(|command| command.create_pipeline_command_proto.is_some()));
+    scm.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_datanodes_make_a_writable_cluster_that_survives_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let conf = configuration(directory.path());

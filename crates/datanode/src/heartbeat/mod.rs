@@ -9,6 +9,7 @@
 //! back what was not delivered. Reports that are snapshots (node, containers, pipelines) are made at
 //! the moment they are sent.
 
+pub mod capacity;
 pub mod commands;
 pub mod endpoint;
 mod leadership;

@@ -125,17 +125,21 @@ impl Outbox {
         self.each(true, |mail| mail.changes.push_back(replica.clone()));
     }
 
-    /// Asks SCM to close a container: goes out at once.
+    /// Asks SCM to close a container: goes out at once, with a node report, as the cause may be a full disk.
     pub fn close_container(&self, id: ContainerId, reason: container_action::Reason) {
         let action = ContainerAction {
             container_id: id.0.cast_signed(),
             action: container_action::Action::Close.into(),
             reason: Some(reason.into()),
         };
-        self.each(true, |mail| mail.container_actions.push_back(action));
+        self.each(true, |mail| {
+            mail.container_actions.push_back(action);
+            mail.node_due = true;
+        });
     }
 
-    /// Asks SCM to close a pipeline: goes out at once, and once.
+    /// Asks SCM to close a pipeline: goes out at once, and once. The node report beside it keeps SCM from
+    /// placing the next pipeline on a full disk.
     pub fn close_pipeline(
         &self,
         id: PipelineId,
@@ -158,6 +162,7 @@ impl Outbox {
             };
             if !mail.pipeline_actions.iter().any(same) {
                 mail.pipeline_actions.push_back(action.clone());
+                mail.node_due = true;
             }
         });
     }

@@ -48,11 +48,27 @@ impl ScmError {
     /// SCM is still in safe mode: nothing is allocated before it leaves it.
     pub fn is_safe_mode(&self) -> bool {
         match self {
-            Self::Refused { status, .. } => *status == Status::SafeModeException,
+            Self::Refused { status, .. } => {
+                *status == Status::SafeModeException && !self.is_no_pipeline()
+            }
             // The location protocol has no codes; the message is SafeModePrecheck's.
             Self::Remote { message, .. } => message.contains("SafeModePrecheck failed"),
             _ => false,
         }
+    }
+
+    /// No pipeline takes blocks at the moment, for lack of healthy datanodes or of space: a later retry can succeed.
+    pub fn is_no_pipeline(&self) -> bool {
+        let Self::Refused { status, message } = self else { return false };
+        // Java's SCM sends this message with INTERNAL_ERROR, Ozonide's with SAFE_MODE_EXCEPTION.
+        message.contains("Unable to allocate a container to the block")
+            || matches!(
+                status,
+                Status::FailedToFindHealthyNodes
+                    | Status::FailedToFindNodesWithSpace
+                    | Status::FailedToFindSuitableNode
+                    | Status::FailedToFindActivePipeline
+            )
     }
 
     /// The Java class, for passing the failure on.

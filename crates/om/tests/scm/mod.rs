@@ -30,6 +30,7 @@ use uuid::Uuid;
 struct State {
     next_block: AtomicI64,
     safe_mode: AtomicBool,
+    allocation_error: Mutex<Option<(block::Status, String)>>,
     /// Set while the next question for containers is answered as in a safe mode that ends right after.
     leaving_safe_mode: AtomicBool,
     deleted: Mutex<Vec<BlockId>>,
@@ -92,6 +93,10 @@ impl FakeScm {
         self.state.leaving_safe_mode.store(true, Ordering::SeqCst);
     }
 
+    pub fn fail_allocations(&self, status: block::Status, message: &str) {
+        *self.state.allocation_error.lock() = Some((status, message.to_owned()));
+    }
+
     pub fn set_safe_mode(&self, on: bool) {
         self.state.safe_mode.store(on, Ordering::SeqCst);
     }
@@ -125,6 +130,10 @@ impl Protocol for Blocks {
                 reply.status = block::Status::SafeModeException.into();
                 reply.success = Some(false);
                 reply.message = Some("SafeModePrecheck failed for allocateBlock".into());
+            } else if let Some((status, message)) = self.0.allocation_error.lock().clone() {
+                reply.status = status.into();
+                reply.success = Some(false);
+                reply.message = Some(message);
             } else {
                 let blocks = (0..allocate.num_blocks).map(|_| AllocateBlockResponse {
                     container_block_id: Some(ContainerBlockId {

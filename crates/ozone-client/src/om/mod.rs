@@ -47,11 +47,10 @@ impl Method {
 }
 /// `ClientVersion.BUCKET_LAYOUT_SUPPORT`, the current one.
 const CLIENT_VERSION: u32 = 3;
-/// How often a create or allocate is repeated while SCM is in safe mode, once per
-/// [`SAFE_MODE_WAIT`].
-const SAFE_MODE_RETRIES_MAX: u32 = 90;
-/// Wait between these.
-const SAFE_MODE_WAIT: Duration = Duration::from_secs(1);
+/// How long a create or allocate is retried while SCM is in safe mode or has no pipeline, as by Java's client.
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(90);
+/// Wait between these retries.
+const ALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Shorter waits are not worth a word.
 const WAIT_TOLD: Duration = Duration::from_millis(500);
@@ -105,6 +104,8 @@ struct Inner {
     name: String,
     settings: FailoverSettings,
     observer: RwLock<Option<Observer>>,
+    /// How long an allocation is retried while there is no pipeline.
+    pipeline_timeout: RwLock<Duration>,
 }
 
 impl OmClient {
@@ -164,6 +165,7 @@ impl OmClient {
                 name: format!("client-{:012X}", rand::random::<u64>() & 0xffff_ffff_ffff),
                 settings: settings.clone(),
                 observer: RwLock::new(None),
+                pipeline_timeout: RwLock::new(ALLOCATION_TIMEOUT),
             }),
             s3: None,
         })
@@ -172,6 +174,11 @@ impl OmClient {
     /// Calls `observer` whenever a call has to wait before it is tried again.
     pub fn observe(&self, observer: Observer) {
         *self.inner.observer.write() = Some(observer);
+    }
+
+    /// Sets how long this client and its clones retry a write while SCM has no pipeline; 90 seconds by default.
+    pub fn set_pipeline_timeout(&self, timeout: Duration) {
+        *self.inner.pipeline_timeout.write() = timeout;
     }
 
     /// The Ozone Managers this client goes to.
@@ -213,24 +220,28 @@ impl OmClient {
         }
     }
 
-    /// As [`Self::submit`], but waits while SCM is in safe mode, up to 90 seconds: for requests
-    /// that allocate blocks.
+    /// As [`Self::submit`], but retries while SCM is in safe mode or has no pipeline, for up to 90 seconds: for
+    /// requests that allocate blocks. Both have the status `SCM_IN_SAFE_MODE`; the message names the cause.
     ///
     /// # Errors
     /// See [`Self::submit`].
     pub async fn submit_patiently(&self, request: OmRequest) -> Result<OmResponse, ClientError> {
-        let mut retries = 0;
+        let mut waits_since = None;
         loop {
-            match self.submit(request.clone()).await {
-                Err(ClientError::Om(error))
-                    if error.status == Status::ScmInSafeMode && retries < SAFE_MODE_RETRIES_MAX =>
-                {
-                    retries += 1;
-                    self.tell("SCM is in safe mode: not enough datanodes have reported yet");
-                    tokio::time::sleep(SAFE_MODE_WAIT).await;
-                }
+            let error = match self.submit(request.clone()).await {
+                Err(ClientError::Om(error)) if error.status == Status::ScmInSafeMode => error,
                 other => return other,
+            };
+            let (reason, timeout) = if error.message.contains("SafeModePrecheck") {
+                ("SCM is in safe mode: not enough datanodes have reported yet", ALLOCATION_TIMEOUT)
+            } else {
+                (&*error.message, *self.inner.pipeline_timeout.read())
+            };
+            if waits_since.get_or_insert_with(tokio::time::Instant::now).elapsed() >= timeout {
+                return Err(error.into());
             }
+            self.tell(reason);
+            tokio::time::sleep(ALLOCATION_RETRY_INTERVAL).await;
         }
     }
 

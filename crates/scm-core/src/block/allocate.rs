@@ -9,6 +9,8 @@ use hdds_types::{ContainerId, DatanodeId, PipelineId, PipelineState, Replication
 
 use crate::container::Choice;
 use crate::ledger::{Pipeline, sequence};
+use crate::node::Node;
+use crate::pipeline::PlacementError;
 use crate::{Core, Millis, ScmError};
 
 /// Of two pipelines one is passed over if writes wait there so many times as long as in the other, and so many milliseconds more.
@@ -57,6 +59,8 @@ pub enum Allocation {
     /// Something was ordered (ids, a container, a pipeline): try again when the state has changed.
     /// The text says what is missing.
     Wait(String),
+    /// No pipeline takes blocks, and none can be created until the cause in the error is removed.
+    NoPipeline(ScmError),
     /// Trying again does not help.
     Refused(ScmError),
 }
@@ -163,6 +167,9 @@ impl Core {
         {
             pipeline = other;
         }
+        if self.has_full_member(pipeline) {
+            return None;
+        }
         let (owner, excluded) = (&request.owner, &request.excluded_containers);
         match self.choose_container(pipeline, owner, request.size, excluded, now) {
             Choice::Container(id) => Some((id, pipeline)),
@@ -177,21 +184,31 @@ impl Core {
         nodes.map(|node| node.intake.at(now) / node.healthy_volumes().max(1) as u64).sum()
     }
 
-    /// OPEN pipelines without what is excluded; if that leaves none, all of them.
+    /// Whether a member would reject writes to any container, or soon will.
+    fn has_full_member(&self, pipeline: PipelineId) -> bool {
+        let members = self.ledger.pipeline(pipeline).into_iter().flat_map(|record| &record.members);
+        members.filter_map(|id| self.nodes.get(*id)).any(Node::is_full)
+    }
+
+    /// OPEN pipelines without a full member and without what is excluded; if that leaves none, the excluded ones too.
     fn candidate_pipelines(&self, request: &BlockRequest) -> Vec<PipelineId> {
-        let open = self.ledger.open_pipelines(request.replication);
+        let mut open = self.ledger.open_pipelines(request.replication).to_vec();
+        open.retain(|id| !self.has_full_member(*id));
         let allowed = |id: &&PipelineId| {
             let members = self.ledger.pipeline(**id).map(|pipeline| &pipeline.members);
             !request.excluded_pipelines.contains(*id)
                 && members.is_some_and(|m| !m.iter().any(|m| request.excluded_nodes.contains(m)))
         };
         let candidates: Vec<_> = open.iter().filter(allowed).copied().collect();
-        if candidates.is_empty() { open.to_vec() } else { candidates }
+        if candidates.is_empty() { open } else { candidates }
     }
 
     /// No pipeline is open: one that is being made will do, else make one.
     fn order_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
         let replication = request.replication;
+        if let Some(shortage) = self.datanode_shortage(replication, now) {
+            return Allocation::NoPipeline(no_container(request, shortage));
+        }
         let underway = self.is_pipeline_coming(replication)
             || self.ledger.pipelines().any(|pipeline| {
                 pipeline.state == PipelineState::Allocated && pipeline.replication == replication
@@ -201,18 +218,19 @@ impl Core {
         }
         match self.create_pipeline(replication, now) {
             Ok(_) => Allocation::Wait(format!("a {replication} pipeline is being made")),
-            Err(error) => Allocation::Refused(no_container(request, &error.to_string())),
+            Err(error @ PlacementError::Unsupported(_)) => Allocation::Refused((&error).into()),
+            Err(error) => Allocation::NoPipeline(no_container(request, (&error).into())),
         }
     }
 }
 
-/// The error of the genuine provider, which callers show to users.
-pub(crate) fn no_container(request: &BlockRequest, reason: &str) -> ScmError {
+/// The message begins as that of Java Ozone's provider: Ozone Managers recognize both by it.
+fn no_container(request: &BlockRequest, cause: ScmError) -> ScmError {
     ScmError::new(
-        Status::InternalError,
+        cause.code,
         format!(
-            "Unable to allocate a container to the block of size: {}, replicationConfig: {}. {reason}",
-            request.size, request.replication
+            "Unable to allocate a container to the block of size: {}, replicationConfig: {}. {}",
+            request.size, request.replication, cause.message
         ),
     )
 }
@@ -220,6 +238,7 @@ pub(crate) fn no_container(request: &BlockRequest, reason: &str) -> ScmError {
 impl BlockRequest {
     /// The error when what was waited for did not come in time.
     pub fn timed_out(&self, missing: &str) -> ScmError {
-        no_container(self, &format!("Waited too long: {missing}"))
+        let cause = format!("Timed out while {missing}");
+        no_container(self, ScmError::new(Status::FailedToFindActivePipeline, cause))
     }
 }

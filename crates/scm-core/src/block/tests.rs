@@ -130,7 +130,7 @@ fn safe_mode_and_oversized_blocks_are_refused() {
         .core
         .allocate_blocks(request, blocks, world.now)
     {
-        Allocation::Refused(error) => error,
+        Allocation::Refused(error) | Allocation::NoPipeline(error) => error,
         other => panic!("{other:?}"),
     };
     let error = refuse(&mut world, &block_request(1), &mut blocks);

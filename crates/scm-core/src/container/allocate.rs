@@ -126,6 +126,17 @@ impl Core {
         }
     }
 
+    /// The container gets no more blocks: if it was never written, it needs no room.
+    pub(crate) fn release_reservation(&mut self, id: ContainerId) {
+        let pipeline = self.ledger.container(id).and_then(|container| container.pipeline);
+        let Some(record) = pipeline.and_then(|id| self.ledger.pipeline(id)) else { return };
+        for member in &record.members {
+            if let Some(node) = self.nodes.get_mut(*member) {
+                node.pending.remove(&id);
+            }
+        }
+    }
+
     /// A container on any open pipeline of a replication, for a caller who replicates the call itself.
     /// `None`: an id or a pipeline was ordered, try again when the state has changed.
     ///

@@ -26,7 +26,7 @@ pub struct HeartbeatAnswer {
 impl Core {
     /// Takes a heartbeat in, but for its full container report, which comes before through
     /// [`Core::drop_unnamed_replicas`] and [`Core::take_replicas`]. The commands are fetched with [`Core::take_commands`], which may be done
-    /// later for a datanode that waits for its first pipeline. `false` when it is not registered.
+    /// later for a datanode that waits for a pipeline. `false` when it is not registered.
     pub fn heartbeat(&mut self, request: &ScmHeartbeatRequestProto, now: Millis) -> bool {
         let Some(id) = convert::datanode_id(&request.datanode_details) else { return false };
         if !self.touch(id, request, now) {
@@ -66,13 +66,13 @@ impl Core {
         HeartbeatAnswer { commands: node.queue.take(limit, term), term, unknown: false }
     }
 
-    /// The datanode has nothing to do yet and pipelines are about to be made: its heartbeat may be
-    /// answered a little later, so that the first command need not wait for the next one.
-    pub fn awaits_first_pipeline(&self, id: DatanodeId) -> bool {
+    /// A pipeline is about to be created for the datanode: its heartbeat may be answered a little later,
+    /// so that the command need not wait for the next one.
+    pub fn awaits_pipeline(&self, id: DatanodeId) -> bool {
         let Some(node) = self.nodes.get(id) else { return false };
         let idle = node.queue.is_empty() && self.ledger.pipelines_of(id).next().is_none();
-        let pending = idle || self.is_pipeline_coming_to(id);
-        self.safe_mode.is_active() && self.leader_term.is_some() && node.is_usable() && pending
+        let pending = idle && self.safe_mode.is_active() || self.is_pipeline_coming_to(id);
+        self.leader_term.is_some() && node.is_usable() && pending
     }
 
     /// Life sign, layout and operational state.
@@ -131,8 +131,12 @@ impl Core {
             let before = node.sent.replace(sent).unwrap_or(sent);
             self.bytes_sent += sent.saturating_sub(before);
         }
+        let had_disks = node.has_disks_for_pipeline(&self.rules);
         node.storage.clone_from(&report.storage_report);
         node.metadata_storage.clone_from(&report.metadata_storage_report);
+        if !had_disks && node.has_disks_for_pipeline(&self.rules) && self.lacks_pipelines(id) {
+            self.want_pipelines();
+        }
     }
 
     fn take_container_actions(&mut self, actions: &ContainerActionsProto, now: Millis) {

@@ -19,7 +19,7 @@ use hdds_proto::hdds::{DatanodeDetailsProto, MetadataStorageReportProto, Storage
 use hdds_types::{ContainerId, DatanodeId, NodeHealth, OperationalState};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::{Millis, convert};
+use crate::{Millis, Rules, convert};
 
 pub use hdds_types::network::DEFAULT_RACK;
 pub use heartbeat::HeartbeatAnswer;
@@ -149,6 +149,20 @@ impl Node {
             volume.failed != Some(true) && volume.remaining.unwrap_or(0) > metadata_bytes
         });
         data && metadata
+    }
+
+    /// Its disks allow another pipeline: they have room, and are not too slow.
+    pub fn has_disks_for_pipeline(&self, rules: &Rules) -> bool {
+        self.has_space(rules.container_bytes, rules.metadata_free_bytes_min)
+            && self.log_delay() < rules.log_delay_max_ms
+    }
+
+    /// Every data volume has failed or is down to the space that it must keep free.
+    pub fn is_full(&self) -> bool {
+        let is_full = |volume: &StorageReportProto| {
+            volume.failed() || volume.remaining() <= volume.free_space_to_spare()
+        };
+        !self.storage.is_empty() && self.storage.iter().all(is_full)
     }
 
     /// Bytes that its data volumes can still take.

@@ -71,15 +71,13 @@ impl Core {
                 }
             }
         }
-        let (data, metadata) = (self.rules.container_bytes, self.rules.metadata_free_bytes_min);
         let limits = self.limits();
         let mut racks = SmallVec::<[_; 8]>::new();
         let chance = &mut self.rng;
         for node in self.nodes.iter() {
             let part = census.of(node.index);
             part.carried.join(self.ledger.carried_by(node.id));
-            let is_slow = node.log_delay() >= self.rules.log_delay_max_ms;
-            if !node.is_usable() || !node.has_space(data, metadata) || is_slow {
+            if !node.is_usable() || !node.has_disks_for_pipeline(&self.rules) {
                 continue;
             }
             part.limit = limits.of(node);

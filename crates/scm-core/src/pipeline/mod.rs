@@ -11,6 +11,7 @@ mod close;
 mod create;
 mod explain;
 mod report;
+mod shortage;
 #[cfg(test)]
 mod tests;
 mod tuning;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hdds_client::addresses::{HostPort, ScmNode, ScmPort};
-use multiraft::{GroupId, GroupInfo, MultiRaft};
+use multiraft::{GroupId, GroupInfo, MultiRaft, Role};
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
 /// An SCM of the configuration.
@@ -78,6 +78,16 @@ impl Ring {
     /// Whether this SCM has been taken in.
     pub fn is_member(&self) -> bool {
         self.peers().iter().any(|peer| peer.id == self.own_id.as_bytes())
+    }
+
+    /// Whether this SCM believes that it leads.
+    pub fn is_leader(&self) -> bool {
+        self.info().is_some_and(|info| matches!(info.leadership.role, Role::Leader { .. }))
+    }
+
+    /// Whether another SCM could lead.
+    pub fn has_other_voters(&self) -> bool {
+        self.raft.has_other_voters(self.group)
     }
 
     /// The member at an address of the Raft group.

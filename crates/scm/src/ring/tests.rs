@@ -210,3 +210,21 @@ async fn nobody_joins_a_cluster_that_is_not_there() {
     let refusal = bootstrap(&tests::configuration(directory.path())).await.unwrap_err();
     assert!(refusal.to_string().contains("lists no other SCM to join"), "{refusal}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_quorum_answers_no_read_after_its_lease() {
+    let service = Service::new();
+    let [first, second, third] = service.start().await;
+    let settings =
+        ScmClientSettings { retry_timeout: Duration::ZERO, retries_min: 0, ..Default::default() };
+    let nodes = hdds_client::addresses::scm_nodes(&service.conf(0)).unwrap();
+    let client = ScmClient::new(vec![nodes[0].client.clone().unwrap()], settings, "admin");
+    client.list_pipelines().await.unwrap();
+    second.shutdown().await.unwrap();
+    third.shutdown().await.unwrap();
+    let ring = first.ring();
+    wait_until("the end of the lease", || !ring.raft().can_read_locally(ring.group())).await;
+    let error = client.list_pipelines().await.unwrap_err();
+    assert!(error.to_string().contains("is not the leader"), "{error}");
+    first.shutdown().await.unwrap();
+}

@@ -1,6 +1,7 @@
 //! Port 9863: blocks for OM (`ScmBlockLocationProtocol`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -26,6 +27,9 @@ use super::{Service, class, decode, need, refused};
 /// Blocks in one request; OM asks for a few.
 const BLOCKS_PER_REQUEST_MAX: u32 = 10_000;
 
+/// An allocation waits at most so long for a pipeline. Then the client learns why, and retries.
+const ALLOCATION_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// Serves OM.
 pub struct BlockProtocol(pub Service);
 
@@ -45,6 +49,13 @@ impl From<ScmError> for Failure {
     fn from(error: ScmError) -> Self {
         Self::Scm(error)
     }
+}
+
+/// `SAFE_MODE_EXCEPTION` is the only status that a Java Ozone Manager passes on as one that clients retry; any other
+/// becomes `INTERNAL_ERROR`. The specific status leads the message.
+fn retryable(error: &ScmError) -> ScmError {
+    let message = format!("{}: {}", error.code.as_str_name(), error.message);
+    ScmError::new(Status::SafeModeException, message)
 }
 
 #[async_trait]
@@ -156,7 +167,7 @@ impl BlockProtocol {
     ) -> Result<AllocateScmBlockResponseProto, Failure> {
         let rack = self.0.racks.of(request.client.as_deref().unwrap_or_default()).await;
         let request = block_request(request, rack)?;
-        let deadline = Instant::now() + self.0.pipeline_wait;
+        let deadline = Instant::now() + self.0.pipeline_wait.min(ALLOCATION_WAIT_MAX);
         let mut changes = self.0.shared.changes();
         let mut blocks = Vec::with_capacity(request.count);
         loop {
@@ -165,9 +176,13 @@ impl BlockProtocol {
             match outcome {
                 Allocation::Done => break,
                 Allocation::Refused(error) => return Err(error.into()),
+                Allocation::NoPipeline(error) => return Err(retryable(&error).into()),
                 Allocation::Wait(missing) => {
-                    if timeout_at(deadline, changes.changed()).await.is_err() {
-                        return Err(request.timed_out(&missing).into());
+                    let timed_out = timeout_at(deadline, changes.changed()).await.is_err();
+                    // Only the leader can supply what is missing.
+                    self.0.require_leader(ScmPort::BlockClient).await?;
+                    if timed_out {
+                        return Err(retryable(&request.timed_out(&missing)).into());
                     }
                 }
             }

@@ -20,9 +20,9 @@ use super::{Service, decode, need, refused};
 
 /// Version of the answer to GetVersion.
 const SOFTWARE_VERSION: u32 = 1;
-/// A datanode that waits for its first pipeline is answered at the latest after this; well below the
+/// A datanode that waits for a pipeline is answered at the latest after this; well below the
 /// 5 s that datanodes wait for an answer.
-const FIRST_PIPELINE_WAIT: Duration = Duration::from_secs(1);
+const PIPELINE_WAIT: Duration = Duration::from_secs(1);
 
 /// Reports beyond this size are worked off in a task of their own.
 const LONG_REPORT_BYTES: usize = 64 << 10;
@@ -136,7 +136,7 @@ impl DatanodeProtocol {
         }
         self.0.shared.with(|core, now| core.heartbeat(&request, now));
         drop(request);
-        self.wait_for_first_pipeline(id).await;
+        self.wait_for_pipeline(id).await;
         let mut answer = self.0.shared.with(|core, _| core.take_commands(id));
         if let Some(security) = &self.0.security {
             // A Java datanode shows it to the leader of the pipeline.
@@ -164,19 +164,19 @@ impl DatanodeProtocol {
         self.0.calls.container_reports.inc();
     }
 
-    /// A new cluster is ready sooner when the first answer already brings the pipelines that are made
-    /// once enough datanodes are there.
-    async fn wait_for_first_pipeline(&self, id: DatanodeId) {
+    /// Writes begin or resume sooner when the response already carries the pipelines that this heartbeat made
+    /// possible. One member suffices: it adds the Raft group to the others.
+    async fn wait_for_pipeline(&self, id: DatanodeId) {
         let mut changes = self.0.shared.changes();
         let wait = async {
-            while self.0.shared.read(|core| core.awaits_first_pipeline(id)) {
+            while self.0.shared.read(|core| core.awaits_pipeline(id)) {
                 if changes.changed().await.is_err() {
                     return;
                 }
             }
         };
         // Out of time is as good an end as any: the next heartbeat brings the commands.
-        let _ = tokio::time::timeout(FIRST_PIPELINE_WAIT, wait).await;
+        let _ = tokio::time::timeout(PIPELINE_WAIT, wait).await;
     }
 }
 

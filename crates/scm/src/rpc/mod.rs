@@ -113,7 +113,7 @@ impl Service {
     /// In the words of Java Ozone, which its clients parse.
     fn not_leader(&self, port: ScmPort) -> RpcError {
         let id = self.shared.read(|core| core.identity.scm_id.clone());
-        let leader = match self.ring.leader(port) {
+        let leader = match self.ring.leader(port).filter(|_| !self.ring.is_leader()) {
             Some(leader) => format!("Suggested leader is Server:{leader}."),
             None => "Could not determine the leader node.".to_owned(),
         };
@@ -124,6 +124,12 @@ impl Service {
     /// Replicates a call for a caller.
     pub(crate) async fn submit(&self, call: Call) -> Result<Answer, RpcError> {
         self.shared.submit(&*self.replicator, call).await.map_err(|error| match error {
+            // The database has failed, and leadership is being transferred.
+            SubmitError::Refused { class, .. }
+                if class == class::RETRY_HERE && self.ring.has_other_voters() =>
+            {
+                self.not_leader(ScmPort::Client)
+            }
             SubmitError::Refused { class, message } => RpcError::new(class, message),
             SubmitError::NotLeader(_) => self.not_leader(ScmPort::Client),
             SubmitError::Unavailable(message) => RpcError::new(class::RETRY_HERE, message),

@@ -1,0 +1,174 @@
+//! Why too few datanodes are available for a pipeline, for the clients that wait for one.
+
+use std::collections::BTreeMap;
+
+use hdds_proto::block::Status;
+use hdds_types::{NodeHealth, OperationalState, ReplicationConfig};
+
+use crate::node::Node;
+use crate::{Core, Millis, ScmError};
+
+/// Why a datanode takes no new data.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    OutOfSpace,
+    FailedVolumes,
+    SlowLog,
+    StaleOrDead,
+    NotFinalized,
+    NotInService,
+}
+
+impl Cause {
+    fn text(self) -> &'static str {
+        match self {
+            Self::OutOfSpace => "out of space",
+            Self::FailedVolumes => "without a healthy volume",
+            Self::SlowLog => "too slow to write the Raft log",
+            Self::StaleOrDead => "stale or dead",
+            Self::NotFinalized => "read-only until finalized",
+            Self::NotInService => "in decommissioning or maintenance",
+        }
+    }
+}
+
+impl Core {
+    /// The error that counts unavailable datanodes by cause; `None` if enough are available for `replication`.
+    pub(crate) fn datanode_shortage(
+        &self,
+        replication: ReplicationConfig,
+        now: Millis,
+    ) -> Option<ScmError> {
+        let mut causes = BTreeMap::<Cause, usize>::new();
+        for cause in self.nodes.iter().filter_map(|node| self.why_unavailable(node, now)) {
+            *causes.entry(cause).or_default() += 1;
+        }
+        let (required, registered) = (replication.required_nodes(), self.nodes.len());
+        let available = registered - causes.values().sum::<usize>();
+        if available >= required {
+            return None;
+        }
+        let mut text =
+            format!("Datanodes: {required} required, {available} of {registered} available");
+        for (cause, count) in &causes {
+            text += &format!(", {count} {}", cause.text());
+        }
+        let code = if causes.contains_key(&Cause::OutOfSpace) {
+            Status::FailedToFindNodesWithSpace
+        } else {
+            Status::FailedToFindHealthyNodes
+        };
+        Some(ScmError::new(code, text))
+    }
+
+    fn why_unavailable(&self, node: &Node, now: Millis) -> Option<Cause> {
+        let (bytes, log_bytes) = (self.rules.container_bytes, self.rules.metadata_free_bytes_min);
+        let forget_before = now.saturating_sub(self.rules.pending_container_ms);
+        if node.operational != OperationalState::InService {
+            Some(Cause::NotInService)
+        } else if node.health == NodeHealth::HealthyReadonly {
+            Some(Cause::NotFinalized)
+        } else if !node.is_alive() {
+            Some(Cause::StaleOrDead)
+        } else if node.healthy_volumes() == 0 || node.healthy_log_volumes() == 0 {
+            Some(Cause::FailedVolumes)
+        } else if !node.has_space(bytes, log_bytes)
+            || !node.has_room_for_container(bytes, forget_before)
+        {
+            Some(Cause::OutOfSpace)
+        } else {
+            (!node.has_disks_for_pipeline(&self.rules)).then_some(Cause::SlowLog)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hdds_proto::hdds::scm_command_proto::Type;
+    use hdds_proto::hdds::{NodeReportProto, ScmCommandProto};
+    use hdds_types::PipelineState;
+
+    use super::*;
+    use crate::block::Allocation;
+    use crate::test_world::{World, block_request, kinds, node_id, node_report};
+
+    const PLENTY: u64 = 1 << 40;
+
+    fn report(world: &mut World, number: u8, report: NodeReportProto) -> Vec<ScmCommandProto> {
+        let mut heartbeat = world.heartbeat(number);
+        heartbeat.node_report = Some(report);
+        world.beat(&heartbeat)
+    }
+
+    fn close_pipelines(world: &mut World) {
+        for id in world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Open) {
+            world.core.close_pipeline(id, world.now);
+        }
+        world.settle();
+    }
+
+    fn rejection(world: &mut World) -> ScmError {
+        match world.core.allocate_blocks(&block_request(1), &mut Vec::new(), world.now) {
+            Allocation::NoPipeline(error) => error,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn open_containers_of_a_full_datanode_get_no_blocks_until_it_has_space_again() {
+        let mut world = World::ready(3);
+        world.allocate(20);
+        report(&mut world, 2, node_report(0));
+        let error = rejection(&mut world);
+        assert_eq!(error.code, Status::FailedToFindNodesWithSpace);
+        let cause = "Datanodes: 3 required, 2 of 3 available, 1 out of space";
+        assert!(error.message.ends_with(cause), "{error}");
+        report(&mut world, 2, node_report(PLENTY));
+        assert_eq!(world.allocate(1).len(), 1);
+    }
+
+    #[test]
+    fn blocks_go_to_the_pipelines_without_the_full_datanode() {
+        let mut world = World::ready(6);
+        world.allocate(50);
+        report(&mut world, 2, node_report(0));
+        for block in world.allocate(50) {
+            let mut members = block.pipeline.members.iter().map(crate::convert::datanode_id);
+            assert!(members.all(|member| member != Some(node_id(2))));
+        }
+    }
+
+    #[test]
+    fn failed_volumes_and_stale_datanodes_are_counted_by_cause() {
+        let mut world = World::ready(3);
+        let mut failed = node_report(PLENTY);
+        failed.storage_report[0].failed = Some(true);
+        report(&mut world, 1, failed);
+        world.core.nodes.get_mut(node_id(3)).unwrap().health = NodeHealth::Stale;
+        close_pipelines(&mut world);
+        let error = rejection(&mut world);
+        assert_eq!(error.code, Status::FailedToFindHealthyNodes);
+        let cause = "1 of 3 available, 1 without a healthy volume, 1 stale or dead";
+        assert!(error.message.ends_with(cause), "{error}");
+    }
+
+    #[test]
+    fn the_heartbeat_that_reports_free_space_is_answered_with_new_pipelines() {
+        let mut world = World::ready(3);
+        report(&mut world, 2, node_report(0));
+        close_pipelines(&mut world);
+        let commands = report(&mut world, 2, node_report(PLENTY));
+        assert!(kinds(&commands).contains(&Type::CreatePipelineCommand), "{commands:?}");
+    }
+
+    #[test]
+    fn containers_that_close_before_their_first_write_reserve_no_space() {
+        let mut world = World::ready(3);
+        world.allocate(20);
+        let room = node_report(world.core.rules.container_bytes + 1);
+        report(&mut world, 2, room);
+        close_pipelines(&mut world);
+        world.open_pipelines();
+        assert_eq!(world.allocate(1).len(), 1);
+    }
+}
