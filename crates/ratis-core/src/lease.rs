@@ -21,7 +21,7 @@ const DRIFT_SHARE: Millis = 10;
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Grant {
     /// The follower certainly does not vote before this time.
-    valid_until: Millis,
+    pub(crate) valid_until: Millis,
     /// From this time on the follower can vote again.
     expired_at: Millis,
 }

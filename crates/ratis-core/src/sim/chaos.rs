@@ -180,6 +180,23 @@ impl World {
         }
     }
 
+    /// No leader of an earlier term counts on a grant of `node` when that votes. One that was wiped cannot know.
+    pub(crate) fn check_grants(&self, node: usize, vote: &HardState) -> Result<(), String> {
+        let counts_on_it = |other: &usize| {
+            let core = self.nodes[*other].core.as_ref();
+            let earlier = core.filter(|core| core.leadership().term < vote.term);
+            let peer = earlier.and_then(|core| core.peer(&id(node)));
+            peer.is_some_and(|peer| self.clock(*other) < peer.grant.valid_until)
+        };
+        let is_bound = vote.voted_for.is_some() && self.nodes[node].wiped_in == 0;
+        match (0..self.nodes.len()).find(counts_on_it).filter(|_| is_bound) {
+            Some(old) => {
+                Err(format!("linearizable reads: n{node} votes during its grant to n{old}"))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Every member that the engine would let read locally does so.
     pub(crate) fn read_under_leases(&mut self) -> Result<(), String> {
         for node in 0..self.nodes.len() {

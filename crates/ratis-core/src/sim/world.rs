@@ -412,6 +412,7 @@ impl World {
             trace!(self, "n{node} {}", describe::effect(effect));
             if let Effect::SaveVote(vote) = effect {
                 let vote = vote.clone();
+                self.check_grants(node, &vote)?;
                 self.save_vote(node, vote);
                 return Ok(());
             }
