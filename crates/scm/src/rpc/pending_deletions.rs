@@ -53,7 +53,7 @@ impl Protocol for WithPendingDeletions {
             // For administrators, as the tokens are that fsck needs next.
             security.check_client(Type::GetContainerToken, &context)?;
         }
-        service.require_leader(ScmPort::Client)?;
+        service.require_leader(ScmPort::Client).await?;
         let request: GetFailedDeletedBlocksTxnRequestProto = decode(request)?;
         let after = request.start_tx_id().saturating_sub(1);
         let deleted_blocks_transactions = service.shared.read(|core| page(core, after));
