@@ -1,7 +1,8 @@
 //! Blocks that are taken back (`DeletedBlockLogImpl`, `SCMBlockDeletingService`).
 //!
 //! A transaction names blocks of one container. Its datanodes are told, and when every one that holds
-//! a copy has confirmed, the transaction is forgotten. No datanode waits for another: one that is in maintenance gets the
+//! a copy has confirmed, the transaction is forgotten. One of them must be complete: a replica that is behind confirms
+//! blocks that it never had, while the one that has them may be away. No datanode waits for another: one that is in maintenance gets the
 //! transaction when it is back.
 
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use super::reclaim::Reclaim;
-use crate::ledger::{Container, DeletedBlocks, sequence};
+use crate::ledger::{Container, DeletedBlocks, Replica, ReplicaState, sequence};
 use crate::node::{Command, Node};
 use crate::{Call, Core, Millis};
 
@@ -44,6 +45,8 @@ pub struct DeletedKeyBlock {
 pub struct Deletion {
     /// Datanodes that confirmed, by transaction.
     acknowledged: FxHashMap<i64, SmallVec<[DatanodeId; 3]>>,
+    /// The transactions in `acknowledged`, by container.
+    by_container: FxHashMap<ContainerId, SmallVec<[i64; 2]>>,
     /// When a transaction went to a datanode.
     sent: FxHashMap<(i64, DatanodeId), Millis>,
     /// Transactions confirmed by all, on their way out.
@@ -61,6 +64,13 @@ impl Deletion {
         self.sent.retain(|(_, sent_to), _| *sent_to != node);
     }
 
+    /// A datanode's confirmations were for the replica that it had: one that it gets later may have the blocks.
+    pub(crate) fn forget_replica(&mut self, container: ContainerId, node: DatanodeId) {
+        for id in self.by_container.get(&container).into_iter().flatten() {
+            self.acknowledged.entry(*id).and_modify(|nodes| nodes.retain(|it| *it != node));
+        }
+    }
+
     pub(crate) fn forget(&mut self, ids: &[i64]) {
         let gone: FxHashSet<i64> = ids.iter().copied().collect();
         for id in &gone {
@@ -68,6 +78,10 @@ impl Deletion {
             self.finished.remove(id);
         }
         self.sent.retain(|(id, _), _| !gone.contains(id));
+        self.by_container.retain(|_, ids| {
+            ids.retain(|id| !gone.contains(id));
+            !ids.is_empty()
+        });
     }
 
     pub(crate) fn reset(&mut self) {
@@ -177,7 +191,7 @@ impl Core {
             }
             let Some(targets) = self.deletion_targets(container) else { continue };
             if self.deletion.is_acknowledged_by(transaction.tx_id, &targets) {
-                needless.push(transaction.tx_id);
+                needless.extend(has_complete_replica(container).then_some(transaction.tx_id));
                 continue;
             }
             for target in targets {
@@ -285,20 +299,22 @@ impl Core {
     fn acknowledge(&mut self, id: i64, node: DatanodeId) -> bool {
         let Some(transaction) = self.ledger.deleted.get(id) else { return false };
         let container = ContainerId(transaction.container_id.max(0).cast_unsigned());
-        let is_being_copied = self.is_being_copied(container);
-        let acknowledged = self.deletion.acknowledged.entry(id).or_default();
+        let Some(container) = self.ledger.container(container) else { return true };
+        // A confirmation may arrive after the report that its replica is gone.
+        if !container.replicas.iter().any(|replica| self.nodes.id(replica.node) == Some(node)) {
+            return false;
+        }
+        let acknowledged = self.deletion.acknowledged.entry(id).or_insert_with(|| {
+            self.deletion.by_container.entry(container.id).or_default().push(id);
+            SmallVec::new()
+        });
         if !acknowledged.contains(&node) {
             acknowledged.push(node);
         }
-        let Some(container) = self.ledger.container(container) else { return true };
-        if is_being_copied {
-            // The copy may have the blocks. The next rounds ask its datanode, or find that nobody is left to ask.
-            return false;
-        }
-        container.replicas.len().min(acknowledged.len()) >= container.replication.required_nodes()
-            && container.replicas.iter().all(|replica| {
-                self.nodes.id(replica.node).is_some_and(|id| acknowledged.contains(&id))
-            })
+        // While a replica is being made, the next rounds ask its datanode, or find that nobody is left to ask.
+        let targets = self.deletion_targets(container);
+        targets.is_some_and(|targets| self.deletion.is_acknowledged_by(id, &targets))
+            && has_complete_replica(container)
     }
 
     fn finish_transactions(&mut self, ids: Vec<i64>) {
@@ -313,6 +329,16 @@ impl Core {
         let sized = self.ledger.layout_version() >= SIZES_LAYOUT;
         self.propose(Call::RemoveTransactions { ids, summary: sized.then_some(summary) });
     }
+}
+
+/// Whether the container is closed, and one of its replicas has all that it was closed with.
+fn has_complete_replica(container: &Container) -> bool {
+    let is_complete = |replica: &Replica| {
+        matches!(replica.state, ReplicaState::Closed | ReplicaState::Unhealthy)
+            && (replica.sequence >= container.sequence || replica.index > 0)
+    };
+    matches!(container.state, ContainerState::Closed | ContainerState::Deleting)
+        && container.replicas.iter().any(is_complete)
 }
 
 /// Not confirmed, and not under way for less than the timeout.

@@ -43,6 +43,7 @@ impl Core {
         }
         if let Some(node) = self.nodes.at_mut(node) {
             node.containers.remove(&container);
+            self.deletion.forget_replica(container, node.id);
         }
         self.copy_is_gone(container, node);
     }
