@@ -17,9 +17,11 @@ use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
 
 use crate::care::tree;
-use crate::rows::{Deletion, Rows};
+use crate::rows::{Deletion, Rows, UNCOMMITTED_TRANSACTION};
 use crate::tables::{self, DELETE_TXNS};
-use crate::{ChunkLayout, Code, Container, ContainerStore, ReplicaState, StoreError, block};
+use crate::{
+    ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, block,
+};
 
 /// Transactions of one container (in schema 1: blocks) that one round takes on.
 const TRANSACTIONS_PER_ROUND_MAX: usize = 1000;
@@ -113,6 +115,27 @@ impl ContainerStore {
         counters.pending_deletes.store(pending, Ordering::Release);
         counters.pending_delete_bytes.store(pending_bytes, Ordering::Release);
         Ok(DeleteOutcome::Accepted)
+    }
+
+    /// A replica is closed for good: chunks that no commit followed belong to no block. SCM may have sent their deletion while
+    /// this datanode was away.
+    pub(crate) fn delete_uncommitted(&self, container: &Container) -> Result<(), StoreError> {
+        // Parts of an erasure-coded group are closed by force, whatever their writers do.
+        if container.replica_index() > 0 || container.schema() == Schema::One {
+            return Ok(());
+        }
+        let local_id = container.uncommitted_blocks()?;
+        if local_id.is_empty() {
+            return Ok(());
+        }
+        let (tx_id, container_id) = (UNCOMMITTED_TRANSACTION, container.id().0.cast_signed());
+        self.accept_deletion(&DeletedBlocksTransaction {
+            tx_id,
+            container_id,
+            local_id,
+            ..Default::default()
+        })?;
+        self.sync_rows(container)
     }
 
     /// Removes what was noted, in closed containers that `may_delete` allows, up to the round's
@@ -213,6 +236,10 @@ impl ContainerStore {
                 continue;
             }
             let block = rows.doomed_block(*local_id)?;
+            if block.is_some() && deletion.is_of_uncommitted() {
+                // A reconciliation has brought its commit.
+                continue;
+            }
             let place =
                 rows.place(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed);
             removed.files += usize::from(place.is_none());

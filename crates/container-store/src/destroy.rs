@@ -73,7 +73,18 @@ impl ContainerStore {
         container.set_presence(gone(format!("ContainerID {id} does not exist")));
         self.changed(container);
         self.witness.removed(id)?;
+        self.serve_shadowed(id);
         empty_trash_of(container, &trash)
+    }
+
+    /// A second replica of a deleted container is reported, so that SCM decides about it as about any other.
+    fn serve_shadowed(&self, id: ContainerId) {
+        let is_next = |it: &mut Arc<Container>| it.id() == id && !it.volume().is_failed();
+        let next = self.shadowed.lock().extract_if(.., is_next).next();
+        if let Some(container) = next {
+            self.containers.write().entry(id).or_insert_with(|| container.clone());
+            self.changed(&container);
+        }
     }
 
     /// Whether the reason for a deletion holds, as far as this datanode can see.

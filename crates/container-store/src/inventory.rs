@@ -11,8 +11,9 @@ use hdds_proto::datanode::{BlockData, DatanodeBlockId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::block::stored_block;
-use crate::rows::Rows;
-use crate::tables::BLOCK_DATA;
+use crate::rows::{Rows, UNCOMMITTED_TRANSACTION};
+use crate::tables::DELETE_TXNS;
+
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError, pack};
 
 /// Block files without a row that one inventory reports at most.
@@ -64,12 +65,17 @@ impl ContainerStore {
     ) -> Result<Vec<InventoryBlock>, StoreError> {
         let rows = container.rows()?;
         // Before the rows: a block that is removed meanwhile loses its file first, and must not look damaged.
-        let pending = rows.pending_deletions()?;
+        let mut pending = rows.pending_deletions()?;
+        let uncommitted =
+            if start.is_none() { container.uncommitted_blocks()? } else { Vec::new() };
+        if rows.has(DELETE_TXNS, UNCOMMITTED_TRANSACTION)? {
+            pending.extend(&uncommitted);
+        }
         let listed = self.list_blocks(container, start, count)?;
         let mut inventory = Inventory { container, rows, pending, packs: FxHashMap::default() };
         let mut blocks = Vec::with_capacity(listed.len());
         if start.is_none() {
-            for local_id in inventory.unlisted()? {
+            for local_id in uncommitted.into_iter().take(UNLISTED_MAX) {
                 let container_id = container.id().0.cast_signed();
                 let block_id = DatanodeBlockId { container_id, local_id, ..Default::default() };
                 let block = stored_block(&inventory.rows, local_id)?;
@@ -86,27 +92,6 @@ impl ContainerStore {
 }
 
 impl Inventory<'_> {
-    /// Local ids of block files without a row: chunks that no PutBlock followed.
-    fn unlisted(&self) -> Result<Vec<i64>, StoreError> {
-        let directory = self.container.chunks_dir();
-        let entries = match fs::read_dir(&directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(|error| failed(&directory, &error))?,
-        };
-        let mut unlisted = Vec::new();
-        for entry in entries {
-            let name = entry.map_err(|error| failed(&directory, &error))?.file_name();
-            let local_id = name.to_str().and_then(|name| name.strip_suffix(".block")?.parse().ok());
-            if let Some(local_id) = local_id
-                && unlisted.len() < UNLISTED_MAX
-                && !self.rows.has(BLOCK_DATA, local_id)?
-            {
-                unlisted.push(local_id);
-            }
-        }
-        Ok(unlisted)
-    }
-
     fn examine(&mut self, block: &BlockData) -> Result<InventoryBlock, StoreError> {
         let local_id = block.block_id.local_id;
         let committed = block.chunks.iter().fold(0_u64, |sum, chunk| sum.saturating_add(chunk.len));

@@ -65,6 +65,9 @@ impl ContainerStore {
         if from.takes_writes() && next(from)?.is_closed() {
             self.make_durable(container, event)?;
         }
+        if from != ReplicaState::Closed && next(from)? == ReplicaState::Closed {
+            self.delete_uncommitted(container)?;
+        }
         let mut descriptor = container.descriptor.lock();
         let from = container.state();
         let to = next(from)?;

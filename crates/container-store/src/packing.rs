@@ -169,7 +169,7 @@ impl ContainerStore {
             sizes.map(|found| Ok(found?.len)).collect::<io::Result<_>>().map_err(fail)?;
         let live = container.counters.packed_bytes.load(Ordering::Acquire);
         let dead = sizes.iter().sum::<u64>().cast_signed() - live;
-        if live > 0 && dead < DEAD_BYTES_MIN.max(live / 4) {
+        if live > 0 && container.blocks() > 0 && dead < DEAD_BYTES_MIN.max(live / 4) {
             return Ok(());
         }
         // Whatever is counted, a block that has a row is copied.

@@ -40,7 +40,9 @@ fn line(container: &Container, state: State) -> ContainerReplicaProto {
         delete_transaction_id: Some(counters.delete_transaction.load(Ordering::Relaxed)),
         block_commit_sequence_id: Some(container.committed_bcsid()),
         tail_sequence_id: container.tail_bcsid(),
-        last_log_term: container.last_log_term().filter(|_| state == State::QuasiClosed),
+        last_log_term: container
+            .last_log_term()
+            .filter(|_| matches!(state, State::QuasiClosed | State::Unhealthy)),
         origin_node_id: Some(container.origin_node().to_owned()),
         replica_index: Some(container.replica_index().cast_signed()),
         // What only seems empty, for want of its rows, is not.

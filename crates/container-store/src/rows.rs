@@ -43,6 +43,16 @@ pub(crate) struct Deletion {
     pub bytes: Option<i64>,
 }
 
+/// The id of the transaction that a replica makes itself when it is closed, of block files that no commit followed.
+pub(crate) const UNCOMMITTED_TRANSACTION: i64 = i64::MIN;
+
+impl Deletion {
+    /// It is for files alone: a block that has a row by now stays.
+    pub fn is_of_uncommitted(&self) -> bool {
+        self.transaction == Some(UNCOMMITTED_TRANSACTION)
+    }
+}
+
 impl Database<'_> {
     fn store(&self) -> &dyn Store {
         match self {
@@ -260,7 +270,8 @@ impl Rows<'_> {
 
     /// All blocks that wait for their deletion. Their files go before their rows.
     pub(crate) fn pending_deletions(&self) -> Result<FxHashSet<i64>, StoreError> {
-        Ok(self.deletions(usize::MAX)?.into_iter().flat_map(|deletion| deletion.blocks).collect())
+        let deletions = self.deletions(usize::MAX)?.into_iter();
+        Ok(deletions.filter(|it| !it.is_of_uncommitted()).flat_map(|it| it.blocks).collect())
     }
 
     /// A block that waits for its removal.
@@ -276,7 +287,7 @@ impl Rows<'_> {
 
     /// Removes the rows of blocks whose files are gone, and of the transaction that listed them.
     pub(crate) fn forget(&self, batch: &mut Batch, deletion: &Deletion) {
-        for local_id in &deletion.blocks {
+        for local_id in deletion.blocks.iter().filter(|_| !deletion.is_of_uncommitted()) {
             if let (Schema::One, Some(at)) = (self.keys.schema, self.keys.table(BLOCK_DATA)) {
                 batch.delete(at, Keys::deleting(*local_id));
                 continue;

@@ -144,7 +144,7 @@ fn load_container(
     Ok(Some(container))
 }
 
-/// Of two replicas on different disks the more useful one counts; the other is left alone. Copies of an erasure coded
+/// Of two replicas on different disks the more useful one counts; the other waits until that is deleted. Copies of an erasure coded
 /// group cannot be compared: the first one stays (`ContainerReader.resolveDuplicate`).
 fn enter(store: &ContainerStore, container: Container) {
     let rank = |c: &Container| {
@@ -169,9 +169,10 @@ fn enter(store: &ContainerStore, container: Container) {
         let first_stays = is_coded || rank(other) >= rank(&container);
         let (kept, left) = if first_stays { (other, &container) } else { (&container, other) };
         tracing::error!(
-            container = %container.id(), kept = %kept.dir().display(), left = %left.dir().display(),
-            "a container is on two disks"
+                    container = %container.id(), kept = %kept.dir().display(), left = %left.dir().display(),
+                    "a container is on two disks"
         );
+        store.shadowed.lock().push(left.clone());
         if first_stays {
             return;
         }

@@ -121,6 +121,21 @@ impl ContainerStore {
         Ok(())
     }
 
+    /// An UNHEALTHY replica passes over a commit whose chunks it lacks. Its tail still shows how far its log went.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn skip_commit(&self, container: &Container, index: u64) -> Result<(), StoreError> {
+        if !container.salvaging.load(Ordering::Acquire) {
+            self.begin_replay(container)?;
+        }
+        container.check_writable()?;
+        self.mark_in_doubt(container)?;
+        container.put_counter(tables::BCSID, container.bcsid().max(index))?;
+        container.counters.bcsid.fetch_max(index, Ordering::AcqRel);
+        Ok(())
+    }
+
     /// Makes a replica durable and quasi-closes it. `last_term` is given if it has taken every entry of the log.
     ///
     /// # Errors
@@ -130,19 +145,23 @@ impl ContainerStore {
         container: &Container,
         last_term: Option<u64>,
     ) -> Result<(), StoreError> {
-        if container.salvaging.swap(false, Ordering::AcqRel) {
-            self.sync_data(container)?;
-            return self.sync_rows(container);
+        let is_salvaged = container.salvaging.swap(false, Ordering::AcqRel);
+        if !is_salvaged {
+            if !container.state().takes_writes() || !container.is_on_disk() {
+                return Ok(());
+            }
+            self.mark_closing(container)?;
         }
-        if !container.state().takes_writes() || !container.is_on_disk() {
-            return Ok(());
-        }
-        self.mark_closing(container)?;
+        // The seal must not reach the disk before the data.
+        self.sync_data(container)?;
         if let Some(term) = last_term {
-            // The seal must not reach the disk before the data.
-            self.sync_data(container)?;
             container.put_counter(tables::LAST_LOG_TERM, term)?;
-            container.log_end.lock().last_term = Some(term);
+        }
+        self.sync_rows(container)?;
+        container.log_end.lock().last_term = last_term;
+        if is_salvaged {
+            self.changed(container);
+            return Ok(());
         }
         self.quasi_close(container)
     }

@@ -51,6 +51,8 @@ pub struct ContainerStore {
     buffers: Buffers,
     pub(crate) databases: Arc<OwnDatabases>,
     pub(crate) open_database: OpenDatabase,
+    /// Second replicas of a container, on a volume that was away while the first was imported. Each is served once the first is deleted.
+    pub(crate) shadowed: Mutex<Vec<Arc<Container>>>,
     /// Containers whose copies are arriving.
     pub(crate) arriving: Mutex<FxHashSet<ContainerId>>,
     layout: AtomicU32,
@@ -93,6 +95,7 @@ impl ContainerStore {
             databases: OwnDatabases::new(open_database.clone()),
             open_database: open_database.clone(),
             arriving: Mutex::default(),
+            shadowed: Mutex::default(),
             layout: AtomicU32::new(LAYOUT_NEWEST),
             packs: AtomicBool::new(false),
             suspects: Mutex::default(),

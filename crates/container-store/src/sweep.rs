@@ -130,8 +130,7 @@ fn small_files(container: &Container) -> io::Result<Vec<i64>> {
     let host = container.host();
     for entry in host.read_dir(&container.chunks_dir())? {
         if host.metadata(&entry.path).is_ok_and(|file| file.len <= PACKED_BYTES_MAX as u64) {
-            let name = entry.name().strip_suffix(".block");
-            blocks.extend(name.and_then(|name| name.parse::<i64>().ok()));
+            blocks.extend(crate::care::block_of(&entry));
         }
     }
     blocks.sort_unstable();

@@ -6,6 +6,7 @@
 //! ```
 //! A crash at any point leaves something that the next start removes: nobody counts on the copy yet.
 
+use std::cell::Cell;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,6 +45,8 @@ pub(super) struct Arrival<'a> {
     promised: i64,
     /// Small blocks among what has come, in a pack already.
     packed: FxHashMap<i64, Place>,
+    /// Bytes of those records that rows name; the others are chunks that were never committed.
+    packed_bytes: Cell<i64>,
     /// When it began, by the syncs of the file system.
     began: Epoch,
     /// That pack.
@@ -125,7 +128,17 @@ impl ContainerStore {
         let dir = volume.copies_dir().join(format!("in-{id}"));
         let packed = FxHashMap::default();
         let began = volume.file_system_sync.epoch();
-        Arrival { store: self, id, began, volume, dir, promised, packed, pack: None }
+        Arrival {
+            store: self,
+            id,
+            began,
+            packed_bytes: Cell::new(0),
+            volume,
+            dir,
+            promised,
+            packed,
+            pack: None,
+        }
     }
 
     /// Its rows are loaded, and everything fits its checksums.
@@ -186,7 +199,7 @@ impl ContainerStore {
         }
         let mut last = Batch::default();
         if arrival.pack.is_some() {
-            let packed = arrival.packed.values().map(|place| place.record_bytes()).sum();
+            let packed = arrival.packed_bytes.get();
             let key = tables::key(arrival.id, tables::PACKED_BYTES);
             last.put(tables::METADATA, key, tables::counter(packed));
         }
@@ -290,6 +303,7 @@ impl Arrival<'_> {
                 let mut row = without_place(value)?;
                 if let Some(place) = tables::number_of(key).and_then(|id| self.packed.get(&id)) {
                     place.append_to(&mut row);
+                    self.packed_bytes.set(self.packed_bytes.get() + place.record_bytes());
                 }
                 Ok(Some(row))
             }

@@ -12,4 +12,5 @@ mod scan;
 pub(crate) mod tree;
 
 pub use diff::{Lack, Missing};
+pub(crate) use recount::block_of;
 pub use scan::{Scanned, is_corruption};

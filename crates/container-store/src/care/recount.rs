@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use ozone_host::Kind;
+use ozone_host::{Entry, Kind};
 use rustc_hash::FxHashMap;
 
 use crate::pack::{self, Place};
 use crate::rows::decode;
-use crate::tables::BLOCK_DATA;
+use crate::tables::{BLOCK_DATA, LAST_CHUNK_INFO};
 use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, StoreError};
 
 /// The result of the comparison.
@@ -27,6 +27,11 @@ struct Sizes {
     packs: FxHashMap<u32, u64>,
 }
 
+/// The block whose file this is.
+pub(crate) fn block_of(entry: &Entry) -> Option<i64> {
+    entry.name().strip_suffix(".block")?.parse().ok()
+}
+
 impl Container {
     fn file_sizes(&self) -> Result<Sizes, StoreError> {
         let (host, chunks, mut sizes) = (self.host(), self.chunks_dir(), Sizes::default());
@@ -37,8 +42,7 @@ impl Container {
         };
         for entry in entries.iter().filter(|entry| entry.kind != Kind::Directory) {
             let len = host.metadata(&entry.path).map_err(failed)?.len;
-            let block = entry.name().strip_suffix(".block").and_then(|id| id.parse().ok());
-            sizes.blocks.extend(block.map(|local_id: i64| (local_id, len)));
+            sizes.blocks.extend(block_of(entry).map(|local_id| (local_id, len)));
             sizes.packs.extend(pack::number_of(&entry.path).map(|number| (number, len)));
         }
         Ok(sizes)
@@ -47,6 +51,20 @@ impl Container {
     /// Bytes in block files, committed or not.
     pub(crate) fn block_file_bytes(&self) -> Result<u64, StoreError> {
         Ok(self.file_sizes()?.blocks.values().sum())
+    }
+
+    /// The blocks that have a file and no row.
+    pub(crate) fn uncommitted_blocks(&self) -> Result<Vec<i64>, StoreError> {
+        let (rows, mut uncommitted) = (self.rows()?, Vec::new());
+        for entry in self.host().entries(&self.chunks_dir()) {
+            if let Some(local_id) = block_of(&entry)
+                && !rows.has(BLOCK_DATA, local_id)?
+                && !rows.has(LAST_CHUNK_INFO, local_id)?
+            {
+                uncommitted.push(local_id);
+            }
+        }
+        Ok(uncommitted)
     }
 
     /// Whether its packs are smaller than the records that its rows place in them.

@@ -85,16 +85,19 @@ impl Drain<'_> {
             self.ended.insert(id);
             return;
         }
+        let (store, index) = (&self.dispatcher.store, entry.at.index);
         let applied = self.prepare(&request, &entry, is_committed).and_then(|()| {
             self.machine.apply(vec![entry]);
             self.machine.take_failure(id).map_or(Ok(()), Err)
         });
-        match applied {
+        let applied = applied.or_else(|error| match error.code {
             // The log cannot restore a chunk. The replica is UNHEALTHY, and still takes the other blocks.
-            Err(error) if error.code == Code::UnableToFindChunk => self.salvage(&request),
-            Err(error) => drop(self.incomplete.insert(id, error)),
-            Ok(()) => {}
-        }
+            Code::UnableToFindChunk => {
+                store.skip_commit(&*store.require(dispatch::container_id(&request)?)?, index)
+            }
+            _ => Err(error),
+        });
+        self.incomplete.extend(applied.err().map(|error| (id, error)));
     }
 
     /// Before an entry that commits a block.
@@ -140,15 +143,5 @@ impl Drain<'_> {
             }
             _ => None,
         }
-    }
-
-    fn salvage(&mut self, request: &Request) {
-        let store = &self.dispatcher.store;
-        let container = dispatch::container_id(request).and_then(|id| store.require(id));
-        let salvaging = container.and_then(|container| match container.accepts_writes() {
-            true => Ok(()),
-            false => store.begin_replay(&container),
-        });
-        self.incomplete.extend(salvaging.err().map(|error| (request.container_id, error)));
     }
 }
