@@ -15,6 +15,7 @@ mod model;
 mod multipart;
 mod old_rows;
 mod open_keys;
+mod references;
 mod reserved;
 mod rights;
 mod server;

@@ -5,7 +5,7 @@ fn delete_bucket(bucket: &str) -> OmRequest {
     OmRequest { delete_bucket_request: Some(Box::new(delete)), ..kind(Type::DeleteBucket) }
 }
 
-fn link(name: &str, to: &str) -> OmRequest {
+pub(super) fn link(name: &str, to: &str) -> OmRequest {
     let mut request = create_bucket("vol", name, BucketLayoutProto::ObjectStore);
     let info = &mut request.create_bucket_request.as_mut().unwrap().bucket_info;
     info.source_volume = Some("vol".into());
