@@ -64,7 +64,7 @@ impl ContainerStore {
         count: usize,
     ) -> Result<Vec<InventoryBlock>, StoreError> {
         let rows = container.rows()?;
-        // Before the rows: a block that is removed meanwhile loses its file first, and must not look damaged.
+        // Before the rows: a block that is removed meanwhile loses its file first, and must not look corrupt.
         let mut pending = rows.pending_deletions()?;
         let uncommitted =
             if start.is_none() { container.uncommitted_blocks()? } else { Vec::new() };

@@ -202,7 +202,9 @@ impl<C: Cluster> Check<'_, C> {
         };
         let Confirmed { needs, keys } = match self.scan(visit).await {
             // The path was deleted meanwhile.
-            Err(FsckError::NotFound(_)) => Confirmed::default(),
+            Err(FsckError::NotFound(_)) if !self.options.scope.volume.is_empty() => {
+                Confirmed::default()
+            }
             confirmed => confirmed?,
         };
         if !unreferenced.is_empty() {

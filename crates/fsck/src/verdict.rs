@@ -79,7 +79,7 @@ pub(crate) fn judge(holdings: &Holdings, local_id: i64, need: Need) -> Option<Ve
         }
         _ => (replication.required_nodes(), 1),
     };
-    // Each replica with its fault, and with what tells it from the others.
+    // Each replica with its fault, and with its EC replica index or else its position.
     let examined = holdings.replicas.iter().enumerate().filter_map(|(at, replica)| {
         let (unit, length) = match replication {
             ReplicationConfig::Ec(ec) => {

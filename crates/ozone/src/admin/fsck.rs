@@ -1,5 +1,6 @@
 //! `ozone admin fsck`: compares the namespace with the datanodes.
 
+use std::cell::RefCell;
 use std::io::{self, BufWriter, Write};
 use std::time::Duration;
 
@@ -67,7 +68,7 @@ pub(super) fn run(session: &Session, args: &FsckArgs) -> Result<(), Failure> {
     options.scope = Scope { volume: address.volume, bucket: address.bucket, key: address.key };
     options.reclaim = args.reclaim;
 
-    let bar = Bar::new();
+    let bar = Bar::default();
     let report = session.block_on_transfer(async {
         let checked = fsck::check(&client, &scm, &conf, &options, &|at| bar.show(at)).await;
         checked.map_err(|error| match error {
@@ -75,7 +76,7 @@ pub(super) fn run(session: &Session, args: &FsckArgs) -> Result<(), Failure> {
             error => Failure::new(error.to_string()),
         })
     });
-    bar.bar.finish_and_clear();
+    bar.clear();
     let report = report?;
     // The exit code counts even if the reader of the output has gone.
     match (print(&report, args.json).map_err(Failure::from), report.outcome()) {
@@ -97,34 +98,36 @@ fn print(report: &Report, json: bool) -> io::Result<()> {
     out.flush()
 }
 
-/// On stderr; indicatif hides it unless that is a terminal.
-struct Bar {
-    bar: ProgressBar,
-}
+/// The bar of the current phase, on stderr; indicatif hides it unless that is a terminal.
+#[derive(Default)]
+struct Bar(RefCell<Option<ProgressBar>>);
 
 impl Bar {
-    fn new() -> Self {
-        Self { bar: ProgressBar::no_length() }
-    }
-
     fn show(&self, progress: Progress) {
-        if self.bar.is_hidden() {
-            return;
-        }
         if progress.done == 0 {
-            let template = match progress.total {
-                Some(_) => "{msg} [{bar:30}] {human_pos}/{human_len} {eta}",
-                None => "{msg} {spinner} {human_pos}",
+            self.clear();
+            let (bar, template) = match progress.total {
+                Some(total) => {
+                    (ProgressBar::new(total), "{msg} [{bar:30}] {human_pos}/{human_len} {eta}")
+                }
+                None => (ProgressBar::no_length(), "{msg} {spinner} {human_pos}"),
             };
             if let Ok(style) = ProgressStyle::with_template(template) {
-                self.bar.set_style(style.progress_chars("=> "));
+                bar.set_style(style.progress_chars("=> "));
             }
             let verb = if progress.is_recheck { "Rechecking" } else { "Checking" };
-            self.bar.reset();
-            self.bar.set_length(progress.total.unwrap_or(0));
-            self.bar.set_message(format!("{verb} {}", progress.unit));
-            self.bar.enable_steady_tick(TICK);
+            bar.set_message(format!("{verb} {}", progress.unit));
+            bar.enable_steady_tick(TICK);
+            self.0.replace(Some(bar));
         }
-        self.bar.set_position(progress.done);
+        if let Some(bar) = &*self.0.borrow() {
+            bar.set_position(progress.done);
+        }
+    }
+
+    fn clear(&self) {
+        if let Some(bar) = self.0.take() {
+            bar.finish_and_clear();
+        }
     }
 }
