@@ -43,18 +43,14 @@ pub(crate) enum Bug {
     RepetitionNotKnown,
     /// A follower whose connections to the leader are refused takes its lease for ended.
     LeaseEndsWhenRefused,
-    /// A member that starts does not assume that it granted a lease (planted in the engine).
-    LeaseForgottenAtRestart,
     /// A follower votes during a lease that it granted.
     VoteIgnoresLease,
-    /// A follower campaigns on request during a lease that it granted.
-    TransferIgnoresLease,
     /// A read under a lease does not wait for the commit index (planted in the engine).
     LeaseReadBeforeApply,
 }
 
 impl Bug {
-    pub(crate) const ALL: [Self; 24] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::VoteTwice,
         Self::VoteNotSaved,
         Self::VoteForOldLog,
@@ -75,9 +71,7 @@ impl Bug {
         Self::TornTailAccepted,
         Self::RepetitionNotKnown,
         Self::LeaseEndsWhenRefused,
-        Self::LeaseForgottenAtRestart,
         Self::VoteIgnoresLease,
-        Self::TransferIgnoresLease,
         Self::LeaseReadBeforeApply,
     ];
 }

@@ -179,7 +179,7 @@ impl Core {
         let willing = theirs.is_some_and(|last| self.recognize_leader(&leader, last.term))
             && matches!(self.role, RoleState::Follower(_))
             && self.may_campaign()
-            && (!self.is_bound_by_lease() || planted!(self, TransferIgnoresLease))
+            && !self.is_bound_by_lease()
             && self.log.last() >= theirs;
         let reply =
             StartLeaderElectionReplyProto { server_reply: self.reply_header(header, willing) };

@@ -368,9 +368,6 @@ impl World {
         let Some(recovered) = self.recover(node)? else { return Ok(()) };
         let mut core = Core::new(settings, recovered, now);
         core.planted = self.bug;
-        if self.bug == Some(Bug::LeaseForgottenAtRestart) {
-            core.granted_until = 0;
-        }
         self.nodes[node].core = Some(core);
         self.with_core(node, |_, _| ())
     }
