@@ -212,6 +212,24 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     (
+        "hdds-sim",
+        &[
+            "chunk-checksum",
+            "container-store",
+            "datanode",
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "multiraft",
+            "ozone-db",
+            "ozone-host",
+            "ratis-core",
+            "ratis-log",
+            "ratis-proto",
+            "scm-core",
+        ],
+    ),
+    (
         "fuzz-targets",
         &[
             "ozone-host",

@@ -1,0 +1,222 @@
+//! Clients: they allocate blocks, write them in every way that the protocol has, and delete some.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use chunk_checksum::Algorithm;
+use datanode::pipeline::message;
+use hdds_client::command::BlockCommands;
+use hdds_proto::convert;
+use hdds_proto::datanode::{
+    ChunkInfo, ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
+    PutBlockRequestProto, PutSmallFileRequestProto, Result as Code, Type,
+};
+use hdds_types::{BlockId, ContainerId, LocalId, ReplicationConfig};
+use multiraft::GroupId;
+use prost::Message;
+use ratis_core::TermIndex;
+use scm_core::block::{Allocation, BlockRequest, DeletedKeyBlock};
+
+use crate::oracle::BlockKey;
+use crate::random::Random;
+use crate::world::{Event, World, node_number};
+
+/// The largest block, in bytes.
+const BLOCK_BYTES_MAX: u64 = 2_000;
+
+/// A request of a writer.
+struct Step {
+    message: Bytes,
+    /// The length of the block that it commits.
+    commits: Option<usize>,
+}
+
+/// A block that is being written, through one leader in one term: the requests of a client keep their order.
+struct Writing {
+    block: BlockKey,
+    group: GroupId,
+    leader: (usize, u64),
+    unsent: VecDeque<Step>,
+    sent: Vec<(TermIndex, Option<usize>)>,
+    /// Turns after the last request until the client gives up.
+    patience: u32,
+}
+
+/// A client.
+#[derive(Default)]
+pub struct Writer(Option<Writing>);
+
+/// The requests that write `data` as a block.
+fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
+    let block = BlockId { container: block.0, local: LocalId(block.1.cast_unsigned()), bcsid: 0 };
+    let commands = BlockCommands { block, replica_index: 0, node: String::new(), token: None };
+    let chunk_bytes = if random.percent(60) { data.len() } else { data.len().div_ceil(3) };
+    let (mut steps, mut chunks, mut end) = (VecDeque::new(), Vec::new(), 0);
+    for data_of_chunk in data.chunks(chunk_bytes) {
+        let chunk = ChunkInfo {
+            chunk_name: format!("{}_chunk_{}", block.local, chunks.len() + 1),
+            offset: end as u64,
+            len: data_of_chunk.len() as u64,
+            checksum_data: chunk_checksum::compute(Algorithm::Crc32c, 512, data_of_chunk),
+            ..ChunkInfo::default()
+        };
+        chunks.push(chunk.clone());
+        end += data_of_chunk.len();
+        let is_last = end == data.len();
+        let put = PutBlockRequestProto {
+            block_data: commands.block_data(chunks.clone()),
+            eof: Some(is_last),
+        };
+        let mut push = |request: &Request, bulk: &[u8], commits| {
+            steps.push_back(Step { message: message::encode(request, bulk), commits });
+        };
+        // A commit before the end is an hsync.
+        let commits = (is_last || random.percent(40)).then_some(end);
+        if chunks.len() == 1 && is_last && random.percent(15) {
+            let small =
+                PutSmallFileRequestProto { block: put, chunk_info: chunk, data: Bytes::new() };
+            let request = Request {
+                cmd_type: Type::PutSmallFile.into(),
+                put_small_file: Some(Box::new(small)),
+                get_block: None,
+                ..commands.get_block()
+            };
+            push(&request, data_of_chunk, commits);
+        } else if commits.is_some() && random.percent(60) {
+            push(&commands.write_chunk(chunk, Some(put)), data_of_chunk, commits);
+        } else {
+            push(&commands.write_chunk(chunk, None), data_of_chunk, None);
+            if commits.is_some() {
+                push(&commands.put_block(chunks.clone(), is_last), &[], commits);
+            }
+        }
+    }
+    steps
+}
+
+impl World {
+    /// The turn of a client.
+    pub fn write(&mut self, writer: usize) {
+        let writing = self.writers[writer].0.take();
+        let writing = match writing {
+            Some(writing) => self.continue_block(writing),
+            None if !self.is_turbulent => return,
+            None if self.random.percent(12) => {
+                let block = self.random.choose(self.oracle.finished_blocks());
+                self.delete_blocks(block.as_slice());
+                None
+            }
+            None => self.begin_block(),
+        };
+        let longest = match &writing {
+            Some(writing) if writing.unsent.is_empty() => 400,
+            Some(_) => 20,
+            None => 2_500,
+        };
+        self.writers[writer].0 = writing;
+        let pause = self.random.within(1..=longest);
+        self.after(pause, Event::Writer(writer));
+    }
+
+    fn begin_block(&mut self) -> Option<Writing> {
+        let request = BlockRequest {
+            size: BLOCK_BYTES_MAX,
+            count: 1,
+            replication: ReplicationConfig::DEFAULT,
+            owner: "om".to_owned(),
+            excluded_nodes: Vec::new(),
+            excluded_containers: Vec::new(),
+            excluded_pipelines: Vec::new(),
+            client: None,
+            client_rack: scm_core::node::DEFAULT_RACK.into(),
+        };
+        let (mut blocks, now) = (Vec::new(), self.now);
+        let allocation =
+            self.scms.lead(now, |core| core.allocate_blocks(&request, &mut blocks, now));
+        let allocated = blocks.pop().filter(|_| matches!(allocation, Allocation::Done))?;
+        let group = convert::pipeline_id(&allocated.pipeline.id)?.0;
+        // Any member that takes itself for the leader, also one that is cut off from the others.
+        let leaders = allocated.pipeline.members.iter().filter_map(|details| {
+            let node = node_number(details.uuid());
+            let core = &self.nodes[node].process.as_ref()?.members.get(&group)?.core;
+            core.check_leader().is_ok().then(|| (node, core.leadership().term))
+        });
+        let leader = self.random.choose(leaders)?;
+        let len = self.random.within(1..=BLOCK_BYTES_MAX);
+        let mut data: Vec<u8> =
+            (0..len.div_ceil(8)).flat_map(|_| self.random.number().to_le_bytes()).collect();
+        data.truncate(len as usize);
+        let block = (allocated.container, allocated.local);
+        let unsent = plan(block, &data, &mut self.random);
+        self.oracle.block_is_allocated(block, data);
+        Some(Writing { block, group, leader, unsent, sent: Vec::new(), patience: 8 })
+    }
+
+    fn continue_block(&mut self, mut writing: Writing) -> Option<Writing> {
+        let ((node, term), now) = (writing.leader, self.now);
+        let Some(step) = writing.unsent.pop_front() else {
+            writing.patience -= 1;
+            if writing.sent.is_empty() || writing.patience == 0 {
+                self.oracle.block_is_finished(writing.block);
+                return None;
+            }
+            return Some(writing);
+        };
+        let member =
+            self.nodes[node].process.as_mut().and_then(|it| it.members.get_mut(&writing.group));
+        let member = member.filter(|member| member.core.leadership().term == term);
+        let Some(member) = member else {
+            writing.unsent.clear();
+            return Some(writing);
+        };
+        match member.propose(now, step.message) {
+            Some(at) => writing.sent.push((at, step.commits)),
+            None => writing.unsent.clear(),
+        }
+        self.follow_up(node);
+        Some(writing)
+    }
+
+    /// A leader has applied an entry.
+    pub fn answer(&mut self, node: usize, group: GroupId, at: TermIndex, reply: Option<Bytes>) {
+        let mut writings = self.writers.iter_mut().filter_map(|writer| writer.0.as_mut());
+        let is_waiting = |it: &&mut Writing| {
+            (it.group, it.leader.0) == (group, node)
+                && it.sent.first().is_some_and(|sent| sent.0 == at)
+        };
+        let Some(writing) = writings.find(is_waiting) else { return };
+        let (block, (_, commits)) = (writing.block, writing.sent.remove(0));
+        let response = reply.and_then(|reply| Response::decode(reply).ok());
+        if response.is_none_or(|response| response.result() != Code::Success) {
+            writing.unsent.clear();
+            return writing.sent.clear();
+        }
+        if let Some(len) = commits {
+            self.acknowledge(block, len, group, at);
+        }
+    }
+
+    /// Hands blocks to SCM for deletion, as the Ozone Manager does. False if SCM cannot take them now.
+    pub fn delete_blocks(&mut self, blocks: &[BlockKey]) -> bool {
+        let wire = |&(container, local): &(ContainerId, i64)| DeletedKeyBlock {
+            container,
+            local,
+            sizes: None,
+        };
+        let (deleted, now): (Vec<_>, _) = (blocks.iter().map(wire).collect(), self.now);
+        if deleted.is_empty() {
+            return true;
+        }
+        if self.scms.core().safe_mode.is_active() {
+            return false;
+        }
+        self.scms.commit(now);
+        let Some(call) = self.scms.lead(now, |core| core.plan_deletion(&deleted)) else {
+            return false;
+        };
+        tracing::info!(?blocks, "deleted");
+        blocks.iter().for_each(|block| self.oracle.block_is_deleted(*block));
+        self.scms.commit_call(&call, now);
+        true
+    }
+}

@@ -1,0 +1,71 @@
+//! The block layer in one thread, on simulated disks, network and clock. One seed decides a run.
+//!
+//! ```text
+//!  clients ─► scm-core (1 or 2 SCMs) ◄─ heartbeats, commands ─► datanodes (3 to 9)
+//!     └─────────────── writes ──────────────────────────────────► ratis-core ─► ratis-log ──────┐
+//!                                                                  └► state machine ─► container-store ─► simulated disks
+//!  faults ─► power cuts, kills, failed syncs, full and lost disks, partitions, failovers, settings
+//!  oracle ─► every acknowledged block, and the disks that have had it
+//! ```
+//! A run has three phases: clients write while faults occur; faults end and the cluster must recover; everything is deleted and no
+//! data may remain. What is simulated instead of real: RocksDB (`database`), the threads and sockets of `multiraft` (`member`) and of
+//! the datanode (`process`, `heartbeat`, `commands`), and SCM's own Raft log (`scm`).
+//!
+//! Start reading at [`run`], then `faults`, `oracle` and `ending`.
+
+#[cfg(feature = "planted-bugs")]
+pub mod bugs;
+mod client;
+mod commands;
+mod database;
+mod disk;
+mod ending;
+mod faults;
+mod heartbeat;
+mod machine;
+mod member;
+mod oracle;
+mod process;
+mod random;
+mod scm;
+mod trace;
+mod world;
+
+pub use trace::print_trace;
+
+use world::{Event, World};
+
+/// What a run has done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Summary {
+    /// Events that it processed.
+    pub events: u64,
+    /// Blocks that were acknowledged.
+    pub acknowledged: u64,
+}
+
+/// Runs one seed.
+///
+/// # Errors
+/// The violation that the oracle found.
+pub fn run(seed: u64) -> Result<Summary, String> {
+    let mut world = World::new(seed);
+    for _ in 0..world.random.within(3..=6) {
+        let settings = world.draw_settings();
+        world.add_node(settings);
+    }
+    for writer in 0..1 + world.random.below(3) {
+        world.writers.push(client::Writer::default());
+        world.after(1_000, Event::Writer(writer));
+    }
+    world.after(6_000, Event::Fault);
+    let duration = world.random.within(20_000..=120_000);
+    world.run(duration);
+    for phase in [World::end_faults, World::verify_recovery, World::verify_deletion] {
+        if world.oracle.violation.is_none() {
+            phase(&mut world);
+        }
+    }
+    let summary = Summary { events: world.steps, acknowledged: world.oracle.acknowledged };
+    world.oracle.violation.take().map_or(Ok(summary), Err)
+}

@@ -1,0 +1,61 @@
+//! Runs many seeds, or one with its trace.
+
+use std::panic::catch_unwind;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use clap::Parser;
+
+/// Simulates the block layer under faults.
+#[derive(Parser)]
+struct Options {
+    /// The first seed.
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+    /// The number of seeds. A single one prints its trace.
+    #[arg(long, default_value_t = 1)]
+    runs: u64,
+    /// Seeds that run at a time.
+    #[arg(long, default_value_t = 1)]
+    threads: usize,
+    /// Stop after so many violations.
+    #[arg(long, default_value_t = 1)]
+    violations: u64,
+    /// Plant a bug.
+    #[cfg(feature = "planted-bugs")]
+    #[arg(long)]
+    bug: Option<hdds_sim::bugs::Bug>,
+}
+
+fn main() -> ExitCode {
+    let (options, began) = (Options::parse(), Instant::now());
+    if options.runs == 1 {
+        hdds_sim::print_trace();
+    }
+    let [started, runs, blocks, violations] = [0; 4].map(AtomicU64::new);
+    let work = || {
+        #[cfg(feature = "planted-bugs")]
+        options.bug.into_iter().for_each(hdds_sim::bugs::Bug::plant);
+        while violations.load(Ordering::Relaxed) < options.violations
+            && let number = started.fetch_add(1, Ordering::Relaxed)
+            && number < options.runs
+        {
+            let seed = options.seed + number;
+            match catch_unwind(|| hdds_sim::run(seed)).unwrap_or_else(|_| Err("a panic".to_owned()))
+            {
+                Ok(summary) => drop(blocks.fetch_add(summary.acknowledged, Ordering::Relaxed)),
+                Err(violation) => {
+                    println!("seed {seed}: {violation}");
+                    violations.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+            runs.fetch_add(1, Ordering::Relaxed);
+        }
+    };
+    std::thread::scope(|scope| (0..options.threads).for_each(|_| drop(scope.spawn(work))));
+    let [runs, blocks, violations] = [runs, blocks, violations].map(AtomicU64::into_inner);
+    let seconds = began.elapsed().as_secs();
+    println!("{runs} seeds, {blocks} acknowledged blocks, {violations} violations, {seconds} s");
+    if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}

@@ -1,0 +1,234 @@
+//! What must be true, in blocks: which were acknowledged, and which datanodes have had each on a disk.
+//!
+//! A block may be lost only when a fault takes the last of these disks. Everything else that takes it is a violation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use container_store::{Container, ContainerStore, ReplicaState};
+use hdds_proto::datanode::DatanodeBlockId;
+use hdds_types::ContainerId;
+use multiraft::GroupId;
+use ratis_core::TermIndex;
+
+use crate::world::World;
+
+/// Container and local id.
+pub type BlockKey = (ContainerId, i64);
+
+/// How a datanode has a block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Holding {
+    /// Its Raft log had the commit when the block was acknowledged.
+    Logged,
+    /// It was read from a replica that takes no writes.
+    Stored,
+}
+
+/// A block that is not deleted.
+pub struct Block {
+    data: Vec<u8>,
+    /// Length and BCSID of its last acknowledged commit.
+    acknowledged: Option<(usize, u64)>,
+    is_finished: bool,
+    holders: BTreeMap<usize, Holding>,
+    /// A fault has taken the last disk that had it.
+    pub is_excused: bool,
+}
+
+impl Block {
+    /// Whether a replica serves it as it was acknowledged, to the requests of a client.
+    pub fn is_readable(
+        &self,
+        (store, replica): (&ContainerStore, &Container),
+        key: BlockKey,
+    ) -> bool {
+        let Some((len, bcsid)) = self.acknowledged else { return false };
+        let id = DatanodeBlockId {
+            container_id: key.0.0.cast_signed(),
+            local_id: key.1,
+            block_commit_sequence_id: Some(bcsid),
+            replica_index: None,
+        };
+        store.get_block(replica, &id).is_ok_and(|block| block.size >= Some(len as i64))
+            && store
+                .read_chunk(replica, key.1, 0, len as u64)
+                .is_ok_and(|it| it == self.data[..len])
+    }
+}
+
+/// See the [module](self).
+#[derive(Default)]
+pub struct Oracle {
+    blocks: BTreeMap<BlockKey, Block>,
+    /// Replicas that may have lost data without knowing yet.
+    corrupt: BTreeSet<(usize, ContainerId)>,
+    /// Datanodes that do not sync chunks, and on which a sync may fail.
+    unreliable: BTreeSet<usize>,
+    /// A disk or a replica was lost, so that SCM may need an operator.
+    pub has_lost_hardware: bool,
+    /// Containers in which a block was acknowledged.
+    pub written: BTreeSet<ContainerId>,
+    /// Blocks that were acknowledged.
+    pub acknowledged: u64,
+    /// The first violation.
+    pub violation: Option<String>,
+}
+
+impl Oracle {
+    /// Ends the run.
+    pub fn object(&mut self, violation: String) {
+        self.violation.get_or_insert(violation);
+    }
+
+    /// A client begins a block.
+    pub fn block_is_allocated(&mut self, key: BlockKey, data: Vec<u8>) {
+        let block = Block {
+            data,
+            acknowledged: None,
+            is_finished: false,
+            holders: BTreeMap::new(),
+            is_excused: false,
+        };
+        if self.blocks.insert(key, block).is_some() {
+            self.object(format!("block {key:?} was allocated twice"));
+        }
+    }
+
+    /// Its client has finished or given up.
+    pub fn block_is_finished(&mut self, key: BlockKey) {
+        self.blocks.entry(key).and_modify(|block| block.is_finished = true);
+    }
+
+    /// It is handed to SCM for deletion.
+    pub fn block_is_deleted(&mut self, key: BlockKey) {
+        self.blocks.remove(&key);
+    }
+
+    /// The blocks that no client writes any more.
+    pub fn finished_blocks(&self) -> impl Iterator<Item = BlockKey> {
+        self.blocks.iter().filter(|(_, block)| block.is_finished).map(|(key, _)| *key)
+    }
+
+    /// The acknowledged blocks of a container.
+    pub fn blocks_of(&self, id: ContainerId) -> impl Iterator<Item = (BlockKey, &Block)> {
+        let blocks = self.blocks.range((id, 0)..=(id, i64::MAX));
+        blocks.filter(|(_, block)| block.acknowledged.is_some()).map(|(key, block)| (*key, block))
+    }
+
+    fn lose(&mut self, node: usize, is_lost: impl Fn(BlockKey, Holding) -> bool) {
+        self.has_lost_hardware = true;
+        for (key, block) in &mut self.blocks {
+            if block.holders.get(&node).is_some_and(|holding| is_lost(*key, *holding)) {
+                block.holders.remove(&node);
+                block.is_excused |= block.holders.is_empty();
+            }
+        }
+    }
+
+    /// A data disk or the whole machine is gone. What is on its other disks counts again once it is read there.
+    pub fn replicas_are_lost(&mut self, node: usize) {
+        self.lose(node, |_, _| true);
+    }
+
+    /// The Raft logs are gone, or chunks that were not synced.
+    pub fn open_replicas_are_lost(&mut self, node: usize) {
+        self.lose(node, |_, holding| holding == Holding::Logged);
+        self.corrupt.extend(self.blocks.keys().map(|key| (node, key.0)));
+    }
+
+    /// From now on, chunks on this datanode may be lost before they are synced.
+    pub fn may_lose_chunks(&mut self, node: usize) {
+        self.open_replicas_are_lost(node);
+        self.unreliable.insert(node);
+    }
+
+    /// A fault has changed a replica.
+    pub fn replica_is_corrupt(&mut self, node: usize, id: ContainerId) {
+        self.lose(node, |key, _| key.0 == id);
+        self.corrupt.insert((node, id));
+    }
+
+    /// A datanode deletes a replica.
+    pub fn replica_is_deleted(&mut self, node: usize, id: ContainerId) {
+        let mut last = None;
+        for (key, block) in self.blocks.range_mut((id, 0)..=(id, i64::MAX)) {
+            if block.holders.remove(&node).is_some()
+                && block.holders.is_empty()
+                && !block.is_excused
+            {
+                last = Some(*key);
+            }
+        }
+        if let Some(key) = last {
+            self.object(format!("dn{node} deletes the last replica with block {key:?}"));
+        }
+    }
+
+    /// Reads the blocks of a replica that takes no writes. A healthy one must have all up to its committed BCSID.
+    fn audit(&mut self, node: usize, store: &ContainerStore, replica: &Container) {
+        let (id, state, mut missing) = (replica.id(), replica.state(), None);
+        let is_trusted = state.is_closed() && !self.corrupt.contains(&(node, id));
+        for (key, block) in self.blocks.range_mut((id, 0)..=(id, i64::MAX)) {
+            let Some((_, bcsid)) = block.acknowledged else { continue };
+            if !block.is_readable((store, replica), *key) {
+                missing =
+                    missing.or((is_trusted && bcsid <= replica.committed_bcsid()).then_some(*key));
+            } else if state.is_closed() || !self.unreliable.contains(&node) {
+                // An UNHEALTHY replica may serve from the page cache what its disk does not have.
+                let holding = if state == ReplicaState::Unhealthy {
+                    Holding::Logged
+                } else {
+                    Holding::Stored
+                };
+                block
+                    .holders
+                    .entry(node)
+                    .and_modify(|it| *it = if state.is_closed() { holding } else { *it })
+                    .or_insert(holding);
+            }
+        }
+        if let Some(key) = missing {
+            let bcsid = replica.committed_bcsid();
+            self.object(format!(
+                "the {state} replica on dn{node} has BCSID {bcsid} and lacks block {key:?}"
+            ));
+        }
+    }
+}
+
+impl World {
+    /// A client got the reply to a commit.
+    pub fn acknowledge(&mut self, key: BlockKey, len: usize, group: GroupId, at: TermIndex) {
+        let has_logged = |node: &usize| {
+            let member = self.nodes[*node].process.as_ref().and_then(|it| it.members.get(&group));
+            member.is_some_and(|it| {
+                it.durable >= Some(at.index) && it.core.term_at(at.index) == Some(at.term)
+            }) && !self.oracle.unreliable.contains(node)
+        };
+        let holders: BTreeMap<_, _> =
+            (0..self.nodes.len()).filter(has_logged).map(|it| (it, Holding::Logged)).collect();
+        tracing::info!(?key, len, %at, holders = ?holders.keys(), "acknowledged");
+        self.oracle.written.insert(key.0);
+        let Some(block) = self.oracle.blocks.get_mut(&key) else { return };
+        self.oracle.acknowledged += u64::from(block.acknowledged.is_none());
+        (block.acknowledged, block.is_excused) = (Some((len, at.index)), holders.is_empty());
+        block.holders = holders;
+    }
+
+    /// Audits the replicas of a datanode that have changed.
+    pub fn audit(&mut self, node: usize) {
+        let Some(process) = &self.nodes[node].process else { return };
+        let changed = std::mem::take(&mut *process.changed.lock());
+        let replicas = changed.into_iter().filter_map(|id| process.store.get(id));
+        let settled =
+            replicas.filter(|it| it.state().is_closed() || it.state() == ReplicaState::Unhealthy);
+        let mut settled = settled.peekable();
+        if settled.peek().is_some() {
+            // The datanode must not learn from the oracle's reads.
+            let suspects = process.store.take_suspects();
+            settled.for_each(|replica| self.oracle.audit(node, &process.store, &replica));
+            process.store.take_suspects();
+            suspects.iter().for_each(|container| process.store.suspect(container));
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The seeds that every test run covers. `hdds-sim --seed N` prints the trace of one.
+
+const SEEDS: u64 = if cfg!(debug_assertions) { 20 } else { 500 };
+
+fn assert_clean(seeds: impl Iterator<Item = u64>) {
+    let run = |seed| hdds_sim::run(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+    let acknowledged: u64 = seeds.map(|seed| run(seed).acknowledged).sum();
+    assert!(acknowledged > 10 * SEEDS, "only {acknowledged} blocks were acknowledged");
+}
+
+#[test]
+fn even_seeds_lose_nothing_and_leave_nothing() {
+    assert_clean((0..SEEDS).step_by(2));
+}
+
+#[test]
+fn odd_seeds_lose_nothing_and_leave_nothing() {
+    assert_clean((1..SEEDS).step_by(2));
+}
+
+#[test]
+fn a_seed_decides_the_whole_run() {
+    for seed in 0..SEEDS / 20 {
+        assert_eq!(hdds_sim::run(seed), hdds_sim::run(seed), "seed {seed}");
+    }
+}
