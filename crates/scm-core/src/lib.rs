@@ -21,9 +21,9 @@
 pub mod bugs;
 /// A mistake planted on purpose, to see whether the simulation finds it; `false` outside of tests.
 macro_rules! planted {
-    ($core:expr, $bug:ident) => {{
+        ($core:expr, $($bug:ident)|+) => {{
         #[cfg(any(test, feature = "planted-bugs"))]
-        let planted = $core.planted == Some(crate::bugs::Bug::$bug);
+        let planted = matches!($core.planted, Some($(crate::bugs::Bug::$bug)|+));
         #[cfg(not(any(test, feature = "planted-bugs")))]
         let planted = false;
         planted

@@ -55,6 +55,18 @@ fn examples_in_comments_are_text() {
 }
 
 #[test]
+fn only_one_file_of_the_container_store_removes_data() {
+    let mut files = Vec::new();
+    sources(&root().join("crates/container-store/src"), &mut files);
+    files.retain(|file| {
+        let text = fs::read_to_string(file).expect("UTF-8");
+        let product = text.split("#[cfg(test)]").next().unwrap_or_default();
+        product.contains("remove_file(") || product.contains("remove_dir_all(")
+    });
+    assert_eq!(files, [root().join("crates/container-store/src/destroy.rs")]);
+}
+
+#[test]
 fn every_crate_says_what_it_is_for() {
     for entry in fs::read_dir(root().join("crates")).expect("crates").flatten() {
         let library = entry.path().join("src/lib.rs");

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use multiraft::{
-    Committed, Context, GroupId, PeerId, StateMachine, StateMachineError, StateMachines, TermIndex,
-    Transaction,
+    Committed, Context, FinalLog, GroupId, PeerId, StateMachine, StateMachineError, StateMachines,
+    TermIndex, Transaction,
 };
 use parking_lot::{Condvar, Mutex};
 use ratis_proto::common::StateMachineLogEntryProto;
@@ -217,6 +217,9 @@ impl StateMachine for Machine {
 pub struct Machines {
     groups: Mutex<HashMap<GroupId, Arc<Mutex<Seen>>>>,
     pub removed: Mutex<Vec<GroupId>>,
+    /// How many transactions each drained log had.
+    pub drained: Mutex<Vec<usize>>,
+    pub fails_to_drain: AtomicBool,
 }
 
 impl Machines {
@@ -238,6 +241,17 @@ impl StateMachines for Machines {
             beside: group == BESIDE,
             snapshot: directory.join("snapshot"),
         }))
+    }
+
+    fn drain(&self, _: GroupId, _: &Path, log: Option<&FinalLog>) -> Result<(), StateMachineError> {
+        if self.fails_to_drain.load(Ordering::Relaxed) {
+            let (class, message) = ("java.io.IOException".into(), "the disk is full".into());
+            return Err(StateMachineError { class, message });
+        }
+        let mut count = 0;
+        log.inspect(|log| log.replay(0, |batch| count += batch.len()).unwrap());
+        self.drained.lock().push(count);
+        Ok(())
     }
 
     fn removed(&self, group: GroupId) {

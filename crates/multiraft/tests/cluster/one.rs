@@ -119,6 +119,26 @@ async fn groups_come_and_go_while_others_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_cannot_be_drained_is_kept_until_a_restart_drains_it() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = single(root.path()).await;
+    for call in 0..5 {
+        node.write(GROUP, call, "acknowledged").await.unwrap();
+    }
+    let directory = node.raft.info(GROUP).unwrap().directory;
+    node.machines.fails_to_drain.store(true, std::sync::atomic::Ordering::Relaxed);
+    assert!(node.raft.remove_group(GROUP).await.is_err());
+    assert!(directory.join("current").exists());
+
+    node.restart().await;
+    assert!(node.raft.groups().is_empty(), "the member never takes part again");
+    node.raft.resume_removals().await;
+    assert_eq!(*node.machines.drained.lock(), [5]);
+    assert!(!directory.exists());
+    node.raft.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_log_is_purged_behind_snapshots_and_still_opens() {
     let root = tempfile::tempdir().unwrap();
     let mut node = Node::start("one", root.path(), |s| {

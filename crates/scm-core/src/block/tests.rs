@@ -217,6 +217,49 @@ fn deleted_blocks_are_forgotten_when_every_copy_has_confirmed() {
     assert_eq!(world.core.ledger.deleted.summary().total_block_size, Some(0));
 }
 
+/// A transaction for a container that is CLOSED at BCSID 9, and what the three datanodes were told.
+fn pending_deletion(world: &mut World) -> (ContainerId, Vec<ScmCommandProto>) {
+    let id = world.container();
+    world.core.close_container(id, world.now);
+    world.settle();
+    world.pass(world.core.rules.wait_after_safe_mode_ms);
+    for number in 1..=3 {
+        world.report(number, replica(id.0, State::Closed, 9, 100));
+        world.settle();
+    }
+    deletion(world, &[DeletedKeyBlock { container: id, local: 1, sizes: None }]);
+    world.core.delete_blocks(world.now);
+    let commands: Vec<_> = (1..=3).map(|number| world.beat_plain(number)).collect();
+    (id, commands.into_iter().next().unwrap())
+}
+
+#[test]
+fn confirmations_of_stale_replicas_alone_do_not_retire_a_transaction() {
+    let mut world = World::ready(3);
+    let (id, commands) = pending_deletion(&mut world);
+    for number in 1..=3 {
+        world.report(number, replica(id.0, State::Deleted, 9, 0));
+        world.report(number, replica(id.0, State::QuasiClosed, 4, 50));
+    }
+    (1..=3).for_each(|number| acknowledge(&mut world, number, &commands));
+    world.core.delete_blocks(world.now);
+    world.settle();
+    assert_eq!(world.core.ledger.deleted.len(), 1);
+}
+
+#[test]
+fn a_confirmation_does_not_count_for_a_later_replica_on_that_datanode() {
+    let mut world = World::ready(3);
+    let (id, commands) = pending_deletion(&mut world);
+    acknowledge(&mut world, 1, &commands);
+    world.report(1, replica(id.0, State::Deleted, 9, 0));
+    world.report(1, replica(id.0, State::Closed, 9, 100));
+    (2..=3).for_each(|number| acknowledge(&mut world, number, &commands));
+    assert_eq!(world.core.ledger.deleted.len(), 1);
+    acknowledge(&mut world, 1, &commands);
+    assert!(world.core.ledger.deleted.is_empty());
+}
+
 #[test]
 fn a_deletion_without_an_answer_is_sent_again() {
     let mut world = World::ready(3);

@@ -157,11 +157,10 @@ impl Core {
         needs_good: bool,
     ) -> Checked {
         let Replica { node, index, sequence, .. } = *victim.replica;
-        if planted!(self, StaleReplicasCount)
-            || planted!(self, DoomedCopiesCount)
-            || planted!(self, SilentCopiesCount)
-            || planted!(self, OneTooManyGoes)
-        {
+        if planted!(
+            self,
+            StaleReplicasCount | DoomedCopiesCount | SilentCopiesCount | OneTooManyGoes
+        ) {
             return Ok(Permit::Replica { node, index, force: true, kept: None });
         }
         if !matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed)
