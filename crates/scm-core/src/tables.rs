@@ -76,6 +76,7 @@ pub fn agreed(edit: &Edit) -> Cow<'_, Edit> {
                 used_bytes: observed.used_bytes,
                 number_of_keys: observed.number_of_keys,
                 sequence_id: None,
+                reported: None,
                 ..container
             }
             .encode_to_vec()
@@ -117,4 +118,28 @@ pub fn transaction_info(store: &dyn Store) -> Result<Option<(u64, u64)>, ozone_d
         key: TRANSACTION_INFO_KEY.to_owned(),
         source: CodecError(format!("{text:?} is not term#index")),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use hdds_proto::hdds::container_replica_proto::State;
+
+    use super::*;
+    use crate::test_world::{World, replica};
+
+    #[test]
+    fn reports_that_only_one_scm_got_do_not_change_the_digest() {
+        let mut world = World::ready(3);
+        let id = world.allocate(1)[0].container;
+        let row = |world: &World| {
+            let container = world.core.ledger.container(id).unwrap();
+            let value = container.to_proto().encode_to_vec().into();
+            agreed(&Edit::Put { table: CONTAINERS.name, key: "row".into(), value }).into_owned()
+        };
+        let before = row(&world);
+        for (sequence, used) in [(0, 0), (7, 100)] {
+            world.report(1, replica(id.0, State::Open, sequence, used));
+            assert_eq!(row(&world), before);
+        }
+    }
 }
