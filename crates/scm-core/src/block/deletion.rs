@@ -1,8 +1,8 @@
 //! Blocks that are taken back (`DeletedBlockLogImpl`, `SCMBlockDeletingService`).
 //!
 //! A transaction names blocks of one container. Its datanodes are told, and when every one that holds
-//! a copy has confirmed, the transaction is forgotten. One of them must be complete: a replica that is behind confirms
-//! blocks that it never had, while the one that has them may be away. No datanode waits for another: one that is in maintenance gets the
+//! a copy has confirmed, the transaction is forgotten. The container must be fully replicated by then: a replica that is
+//! behind or corrupt is replaced later, perhaps by one that was away and still has the blocks. No datanode waits for another: one that is in maintenance gets the
 //! transaction when it is back.
 
 use std::collections::BTreeMap;
@@ -191,7 +191,7 @@ impl Core {
             }
             let Some(targets) = self.deletion_targets(container) else { continue };
             if self.deletion.is_acknowledged_by(transaction.tx_id, &targets) {
-                needless.extend(has_complete_replica(container).then_some(transaction.tx_id));
+                needless.extend(is_fully_replicated(container).then_some(transaction.tx_id));
                 continue;
             }
             for target in targets {
@@ -314,7 +314,7 @@ impl Core {
         // While a replica is being made, the next rounds ask its datanode, or find that nobody is left to ask.
         let targets = self.deletion_targets(container);
         targets.is_some_and(|targets| self.deletion.is_acknowledged_by(id, &targets))
-            && has_complete_replica(container)
+            && is_fully_replicated(container)
     }
 
     fn finish_transactions(&mut self, ids: Vec<i64>) {
@@ -331,14 +331,15 @@ impl Core {
     }
 }
 
-/// Whether the container is closed, and one of its replicas has all that it was closed with.
-fn has_complete_replica(container: &Container) -> bool {
-    let is_complete = |replica: &Replica| {
-        matches!(replica.state, ReplicaState::Closed | ReplicaState::Unhealthy)
+/// Whether the container is closed, and enough of its replicas have all that it was closed with.
+fn is_fully_replicated(container: &Container) -> bool {
+    let is_complete = |replica: &&Replica| {
+        replica.state == ReplicaState::Closed
             && (replica.sequence >= container.sequence || replica.index > 0)
     };
     matches!(container.state, ContainerState::Closed | ContainerState::Deleting)
-        && container.replicas.iter().any(is_complete)
+        && container.replicas.iter().filter(is_complete).count()
+            >= container.replication.required_nodes()
 }
 
 /// Not confirmed, and not under way for less than the timeout.

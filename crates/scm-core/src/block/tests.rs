@@ -209,6 +209,10 @@ fn deleted_blocks_are_forgotten_when_every_copy_has_confirmed() {
     world.core.delete_blocks(world.now);
     assert!(world.beat_plain(1).is_empty(), "it is under way");
 
+    for number in 1..=3 {
+        world.report(number, replica(id.0, State::Closed, 0, 100));
+        world.settle();
+    }
     acknowledge(&mut world, 1, &commands[0]);
     acknowledge(&mut world, 2, &commands[1]);
     assert_eq!(world.core.ledger.deleted.len(), 1);

@@ -160,7 +160,7 @@ impl Core {
             node,
             state,
             index: replica_index(report),
-            empty: report.is_empty() && tail == 0,
+            empty: report.is_empty(),
             tail,
             log_term: report.last_log_term(),
             delete_transaction: report.delete_transaction_id(),

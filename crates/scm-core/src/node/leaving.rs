@@ -287,7 +287,7 @@ impl Core {
 
     /// Follows datanodes that leave or are away. True when there is more to do right now.
     pub fn follow_leaving(&mut self, now: Millis) -> bool {
-        if self.leader_term.is_none() || self.safe_mode.is_active() {
+        if self.leader_term.is_none() {
             return false;
         }
         let absent: Vec<(DatanodeId, OperationalState)> = self
@@ -296,6 +296,14 @@ impl Core {
             .filter(|node| node.operational != OperationalState::InService)
             .map(|node| (node.id, node.operational))
             .collect();
+        if self.safe_mode.is_active() {
+            // Their pipelines do not count towards the end of safe mode, and may leave no room for ones that do.
+            for (id, _) in absent {
+                self.close_pipelines_of(id, now);
+                self.remove_closed_pipelines_of(id, now);
+            }
+            return false;
+        }
         // These first: a datanode that leaves must not count on copies that are given up in the same turn.
         let (back, absent): (Vec<_>, Vec<_>) =
             absent.into_iter().partition(|(id, _)| self.is_back(*id, now));

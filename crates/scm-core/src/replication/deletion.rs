@@ -203,14 +203,23 @@ impl Core {
     }
 
     fn check_empty(&self, container: &Container, copies: &Copies<'_>) -> Checked {
+        let is_coded = matches!(container.replication, ReplicationConfig::Ec(_));
+        // It was empty when it was deleted, and a replica that has emptied since made SCM restore it.
+        let was_restored = container.state == ContainerState::QuasiClosed
+            && container.closed_sequence == Some(container.sequence);
         let is_empty = |copy: &Held<'_>| {
+            let is_stale = container.state == ContainerState::Closed
+                && !is_coded
+                && copy.replica.is_settled()
+                && copy.replica.sequence <= container.sequence;
             copy.replica.empty
-                && matches_state(container.state, copy.replica.state)
+                && (is_stale || matches_state(container.state, copy.replica.state))
                 && copy.node.is_alive()
         };
-        let is_complete = |copy: &Held<'_>| {
-            copy.replica.sequence == container.sequence
-                || matches!(container.replication, ReplicationConfig::Ec(_))
+        let is_complete = |Held { replica, .. }: &Held<'_>| {
+            let sequence = if was_restored { replica.last_sequence() } else { replica.sequence };
+            matches_state(container.state, replica.state)
+                && (sequence == container.sequence || is_coded)
         };
         if !matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed) {
             Err("the container is not closed")
@@ -220,6 +229,7 @@ impl Core {
             Err("no replica has the container's sequence id")
         } else if self.is_undecided(container, copies)
             && !has_majority_of_origins(container, copies)
+            && !was_restored
             && !planted!(self, StaleReplicasCount)
         {
             Err("most origins are missing, and may have blocks")

@@ -71,7 +71,7 @@ impl Core {
         let cannot_be_ordered = |tail: &Held<'_>, prefix: &Held<'_>| {
             is_undecided
                 && !tail.replica.covers(prefix.replica)
-                && !prefix.replica.covers(tail.replica)
+                && !(prefix.replica.is_sound() && prefix.replica.covers(tail.replica))
         };
         let (because, may_lack_blocks) = if any_pair(&|one, other| {
             is_twin(one, other) && one.replica.conflicts_with(other.replica)

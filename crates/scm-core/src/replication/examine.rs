@@ -1,7 +1,8 @@
 //! What a container has, what it lacks, and what would mend it. Nothing here changes anything.
 
 use hdds_types::{
-    ContainerEvent, ContainerState, NodeHealth, OperationalState, PipelineState, ReplicationConfig,
+    ContainerEvent, ContainerState, NodeHealth, OperationalState, PipelineId, PipelineState,
+    ReplicationConfig,
 };
 use smallvec::SmallVec;
 
@@ -29,6 +30,8 @@ pub enum Step {
         /// For good, without its pipeline.
         force: bool,
     },
+    /// The container's pipeline closes, so that its datanodes close their replicas without it.
+    ClosePipeline(PipelineId),
     /// A replica or the container is deleted.
     Delete(DeleteReason),
     /// Replicas are reconciled.
@@ -166,13 +169,43 @@ impl Core {
                 self.examine_closed(container, &copies, &mut plan);
             }
         }
+        if let Some(pipeline) = self.pipeline_that_fails_to_close(container, &copies, now) {
+            plan.add(Step::ClosePipeline(pipeline), "a replica does not close through it");
+        }
         plan
+    }
+
+    /// The pipeline of a replica that is still open long after the container began to close. It may have no leader, or a leader
+    /// that has no replica to close.
+    fn pipeline_that_fails_to_close(
+        &self,
+        container: &Container,
+        copies: &Copies<'_>,
+        now: Millis,
+    ) -> Option<PipelineId> {
+        let is_open = |copy: &Held<'_>| {
+            matches!(copy.replica.state, ReplicaState::Open | ReplicaState::Closing)
+                && copy.node.health == NodeHealth::Healthy
+        };
+        if container.state == ContainerState::Open || !copies.iter().any(is_open) {
+            return None;
+        }
+        let rules = &self.rules;
+        let timeout = rules.close_wait_ms + rules.close_resend_ms + rules.stale_after_ms;
+        let pipeline = self.ledger.pipeline(container.pipeline?)?;
+        (pipeline.state != PipelineState::Closed && self.time_in_state(container, now) >= timeout)
+            .then_some(pipeline.id)
+    }
+
+    /// For how long this leader has known the container in its state.
+    fn time_in_state(&self, container: &Container, now: Millis) -> Millis {
+        let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
+        age.min(now.saturating_sub(self.leads_since))
     }
 
     /// Every datanode had time to report since the container came to its state.
     fn had_time_to_report(&self, container: &Container, now: Millis) -> bool {
-        let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
-        age.min(now.saturating_sub(self.leads_since)) >= self.rules.close_resend_ms
+        self.time_in_state(container, now) >= self.rules.close_resend_ms
     }
 
     /// A replica below the container's sequence id is never good. The last report of an open one may just be old.

@@ -97,6 +97,7 @@ impl Core {
         match step {
             Step::Advance(event) => format!("the event {event:?}"),
             Step::Close { node, .. } => format!("close the copy on {}", self.name(*node)),
+            Step::ClosePipeline(id) => format!("close pipeline {id}"),
             Step::Restore(state) => format!("restore the container as {state}"),
             Step::Delete(DeleteReason::Empty) => "the event Delete".to_owned(),
             Step::Delete(DeleteReason::NoReplicaLeft) => "the event Cleanup".to_owned(),

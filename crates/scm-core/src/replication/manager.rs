@@ -495,6 +495,11 @@ impl Core {
                 let until = now + self.rules.close_resend_ms;
                 self.order(id, Order::on(node, kind, now, until), node, command, now)
             }
+            Step::ClosePipeline(pipeline) => {
+                self.note(format!("closing pipeline {pipeline}: container {id} does not close"));
+                self.close_pipeline(pipeline, now);
+                Outcome::Done
+            }
             Step::Delete(reason) => self.delete(id, reason, now),
             Step::Reconcile(ref reconciliation) => {
                 self.order_reconciliation(id, reconciliation, now)
