@@ -72,9 +72,9 @@ impl ContainerStore {
         self.containers.write().remove(&id);
         container.set_presence(gone(format!("ContainerID {id} does not exist")));
         self.changed(container);
-        self.witness.removed(id)?;
+        let forgotten = self.witness.removed(id);
         self.serve_shadowed(id);
-        empty_trash_of(container, &trash)
+        empty_trash_of(container, &trash).and(forgotten)
     }
 
     /// A second replica of a deleted container is reported, so that SCM decides about it as about any other.

@@ -251,7 +251,7 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Shows the data of all packed blocks of a container, whose content is held.
+    /// Shows the data of all packed blocks of a container, whose content is held; of an UNHEALTHY one, those that are left.
     pub(crate) fn each_packed_data(
         &self,
         container: &Container,
@@ -260,12 +260,18 @@ impl ContainerStore {
         if container.layout() != ChunkLayout::Packed {
             return Ok(());
         }
-        let mut failure = None;
+        let (mut failure, is_unhealthy) =
+            (None, container.state() == crate::ReplicaState::Unhealthy);
+        let is_gone = |kind| matches!(kind, io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound);
         let rows = container.rows().map_err(io::Error::other)?;
         let shown = self.each_packed(container, &rows, |moving| {
-            let shown = moving.into_iter().try_for_each(|Moving { local_id, place, .. }| {
-                show(local_id, &read_place(container, place)?)
-            });
+            let shown =
+                moving.into_iter().try_for_each(|Moving { local_id, place, .. }| match read_place(
+                    container, place,
+                ) {
+                    Err(error) if is_unhealthy && is_gone(error.kind()) => Ok(()),
+                    data => show(local_id, &data?),
+                });
             shown.map_err(|error| {
                 let told = StoreError::io("cannot read packed blocks".to_owned(), &error);
                 failure = Some(error);

@@ -62,6 +62,12 @@ impl Container {
         }
     }
 
+    fn discard_data_checksum(&self) -> Result<(), StoreError> {
+        self.delete_counters(&[tables::DATA_CHECKSUM])?;
+        self.clear_data_checksum();
+        Ok(())
+    }
+
     fn delete_counters(&self, names: &[&'static str]) -> Result<(), StoreError> {
         let (rows, mut batch) = (self.rows()?, Batch::default());
         if let Some(table) = rows.keys.table(METADATA) {
@@ -89,22 +95,34 @@ impl ContainerStore {
             ReplicaState::QuasiClosed if !is_sealed => {
                 // An export or a deletion of blocks ends first.
                 let _content = container.content.write();
-                container.delete_counters(&[tables::DATA_CHECKSUM])?;
-                container.clear_data_checksum();
+                container.discard_data_checksum()?;
                 self.step(container, ReplicaEvent::Reopen)
             }
-            ReplicaState::Unhealthy
-                if !is_sealed
-                    && container.data_checksum().is_none()
-                    && container.doubt().is_none() =>
-            {
-                let _content = container.content.write();
-                container.forget_failed_sync();
-                container.salvaging.store(true, Ordering::Release);
-                Ok(())
+            // One with a data checksum has probably closed, and may have deleted blocks since.
+            ReplicaState::Unhealthy if container.data_checksum().is_none() => {
+                self.begin_salvage(container)
             }
             _ => Ok(()),
         }
+    }
+
+    /// Lets an UNHEALTHY replica take entries until [`Self::end_replay`], unless it is sealed or its rows are missing.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn begin_salvage(&self, container: &Container) -> Result<(), StoreError> {
+        if container.state() != ReplicaState::Unhealthy
+            || container.accepts_writes()
+            || container.last_log_term().is_some()
+            || container.doubt().is_some()
+        {
+            return Ok(());
+        }
+        let _content = container.content.write();
+        container.discard_data_checksum()?;
+        container.forget_failed_sync();
+        container.salvaging.store(true, Ordering::Release);
+        Ok(())
     }
 
     /// Comes before an entry is applied that is not known to be committed.
@@ -126,9 +144,7 @@ impl ContainerStore {
     /// # Errors
     /// I/O failed.
     pub fn skip_commit(&self, container: &Container, index: u64) -> Result<(), StoreError> {
-        if !container.salvaging.load(Ordering::Acquire) {
-            self.begin_replay(container)?;
-        }
+        self.begin_salvage(container)?;
         container.check_writable()?;
         self.mark_in_doubt(container)?;
         container.put_counter(tables::BCSID, container.bcsid().max(index))?;

@@ -165,9 +165,13 @@ fn an_interrupted_repair_does_not_raise_the_bcsid() {
 #[test]
 fn blocks_whose_files_a_replay_finds_in_place_count_as_used() {
     let node = Node::new();
+    {
+        let store = node.start("dn-1");
+        put(&store, &open(&store), 1, &content(1));
+        store.close().unwrap();
+    }
     let store = node.start("dn-1");
-    let container = open(&store);
-    put(&store, &container, 1, &content(1));
+    let container = store.get(ID).unwrap();
     for local_id in 2..=3 {
         fs::write(container.block_path(local_id), content(local_id)).unwrap();
         put(&store, &container, local_id, &content(local_id));

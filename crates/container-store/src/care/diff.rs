@@ -52,6 +52,22 @@ impl Lack {
         }
         lacks
     }
+
+    /// Whether `own` lacks a chunk that is corrupt in `other`.
+    pub fn is_unrepairable(own: &ContainerMerkleTree, other: &ContainerMerkleTree) -> bool {
+        let blocks = &own.block_merkle_tree;
+        let is_here = |local_id: i64, offset| {
+            let found = blocks.binary_search_by_key(&local_id, BlockMerkleTree::block_id);
+            let is_sound = |it: &ChunkMerkleTree| it.offset == offset && it.checksum_matches();
+            found.is_ok_and(|at| {
+                blocks[at].deleted() || blocks[at].chunk_merkle_tree.iter().any(is_sound)
+            })
+        };
+        other.block_merkle_tree.iter().filter(|block| !block.deleted()).any(|block| {
+            let mut corrupt = block.chunk_merkle_tree.iter().filter(|it| !it.checksum_matches());
+            corrupt.any(|chunk| !is_here(block.block_id(), chunk.offset))
+        })
+    }
 }
 
 impl ContainerStore {

@@ -153,10 +153,7 @@ impl Repair<'_> {
             let (container, peer) = (self.container.id(), self.peer.name());
             tracing::info!(%container, peer, chunks, "repaired chunks from a peer");
         }
-        // Chunks that are corrupt there were not fetched.
-        let chunks = theirs.block_merkle_tree.iter().flat_map(|block| &block.chunk_merkle_tree);
-        let is_intact = chunks.into_iter().all(|chunk| chunk.checksum_matches());
-        Ok(if is_intact { bcsid } else { 0 })
+        Ok(if Lack::is_unrepairable(&own, &theirs) { 0 } else { bcsid })
     }
 
     fn commands(&self, local_id: i64, bcsid: u64) -> BlockCommands {

@@ -50,8 +50,10 @@ impl Dispatcher {
     /// the replica is closed or deleted, and SCM must decide again with what it reports afterwards.
     pub fn may_need_log(&self, container: &Container) -> bool {
         let state = container.state();
-        (state.takes_writes() || state == ReplicaState::QuasiClosed)
+        (state.takes_writes()
+            || matches!(state, ReplicaState::QuasiClosed | ReplicaState::Unhealthy))
             && container.last_log_term().is_none()
+            && container.doubt().is_none()
             && container.origin_node() == self.store.datanode()
     }
 

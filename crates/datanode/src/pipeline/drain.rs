@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use container_store::{Code, Container, ReplicaState, StoreError, planted};
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
+use hdds_types::ContainerId;
 use multiraft::{Committed, FinalLog, StateMachine};
 use prost::Message;
 use rustc_hash::FxHashSet;
@@ -22,7 +23,8 @@ struct Drain<'a> {
     dispatcher: &'a Dispatcher,
     machine: &'a ContainerStateMachine,
     committed: Option<u64>,
-    /// Containers that an uncommitted entry closes or deletes: nothing behind it was acknowledged either way.
+    /// Containers that an earlier drain has sealed, or that an uncommitted entry closes or deletes: nothing behind that entry
+    /// was acknowledged either way.
     ended: FxHashSet<i64>,
     /// Containers that lack an entry, and why.
     incomplete: BTreeMap<i64, StoreError>,
@@ -46,7 +48,9 @@ pub(super) fn drain(
     let (mut outcome, mut last_term) = (Ok(()), None);
     if let Some(log) = log {
         for container in dispatcher.own_replicas(pipeline) {
-            if let Err(error) = store.begin_replay(&container) {
+            if container.last_log_term().is_some() {
+                drain.ended.insert(container.id().0.cast_signed());
+            } else if let Err(error) = store.begin_replay(&container) {
                 drain.incomplete.insert(container.id().0.cast_signed(), error);
             }
         }
@@ -95,9 +99,16 @@ impl Drain<'_> {
             Code::UnableToFindChunk => {
                 store.skip_commit(&*store.require(dispatch::container_id(&request)?)?, index)
             }
+            // It has this entry already, or the entry commits nothing.
+            Code::ContainerUnhealthy if self.has_rows(id) => Ok(()),
             _ => Err(error),
         });
         self.incomplete.extend(applied.err().map(|error| (id, error)));
+    }
+
+    fn has_rows(&self, id: i64) -> bool {
+        let container = self.dispatcher.store.get(ContainerId(id.cast_unsigned()));
+        container.is_some_and(|container| container.doubt().is_none())
     }
 
     /// Before an entry that commits a block.
@@ -108,10 +119,11 @@ impl Drain<'_> {
         is_committed: bool,
     ) -> Result<(), StoreError> {
         let Some(container) = self.target(request, entry) else { return Ok(()) };
-        let is_behind = container.state() == ReplicaState::QuasiClosed
-            && !self.dispatcher.is_own(&container)
-            && container.bcsid() < entry.at.index
-            && container.last_log_term().is_none_or(|term| term <= entry.at.term);
+        let is_behind =
+            matches!(container.state(), ReplicaState::QuasiClosed | ReplicaState::Unhealthy)
+                && !self.dispatcher.is_own(&container)
+                && container.bcsid() < entry.at.index
+                && container.last_log_term().is_none_or(|term| term <= entry.at.term);
         if is_behind {
             let message = format!(
                 "container {} is from another origin and lacks entry {}",
@@ -119,6 +131,9 @@ impl Drain<'_> {
                 entry.at
             );
             return Err(StoreError::new(Code::ClosedContainerIo, message));
+        }
+        if container.bcsid() < entry.at.index && self.dispatcher.is_own(&container) {
+            self.dispatcher.store.begin_salvage(&container)?;
         }
         // An UNHEALTHY replica may pass over blocks, so its BCSID promises nothing from here on.
         if is_committed && container.state() != ReplicaState::Unhealthy {
