@@ -149,8 +149,10 @@ impl World {
         });
         // Nothing can be repaired from a replica that is corrupt or gone.
         let best = container.replicas.iter().map(|it| it.sequence.max(it.tail)).max().unwrap_or(0);
+        let best_term = container.replicas.iter().map(|it| it.log_term).max().unwrap_or(0);
         let has_source = container.replicas.iter().any(|it| {
             it.state != ReplicaState::Unhealthy
+                && (it.tail == 0 || it.log_term == best_term)
                 && it.sequence.max(it.tail) >= best.max(container.sequence)
         });
         let is_settled = match (container.state, core.replication.health(id)) {

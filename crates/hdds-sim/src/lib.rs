@@ -35,6 +35,9 @@ pub use trace::print_trace;
 
 use world::{Event, World};
 
+/// The seeds that `cargo test` runs. Decided here, since tests themselves are never optimised.
+pub const TEST_SEEDS: u64 = if cfg!(debug_assertions) { 20 } else { 1_000 };
+
 /// What a run has done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Summary {

@@ -7,6 +7,9 @@ use std::time::Instant;
 
 use clap::Parser;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulates the block layer under faults.
 #[derive(Parser)]
 struct Options {

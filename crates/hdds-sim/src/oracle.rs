@@ -1,6 +1,6 @@
 //! What must be true, in blocks: which were acknowledged, and which datanodes have had each on a disk.
 //!
-//! A block may be lost only when a fault takes the last of these disks. Everything else that takes it is a violation.
+//! A block may be lost only when a fault takes the last of these disks, or the one that a deletion under way counts on. Everything else that takes it is a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,12 @@ use container_store::{Container, ContainerStore, ReplicaState};
 use hdds_proto::datanode::DatanodeBlockId;
 use hdds_types::ContainerId;
 use multiraft::GroupId;
-use ratis_core::TermIndex;
+use ratis_core::{Millis, TermIndex};
 
 use crate::world::World;
+
+/// For so long a deletion may count on a disk that is lost: until SCM finds its datanode stale, and the command expires.
+const UNNOTICED_MS: Millis = 16_000;
 
 /// Container and local id.
 pub type BlockKey = (ContainerId, i64);
@@ -31,6 +34,8 @@ pub struct Block {
     acknowledged: Option<(usize, u64)>,
     is_finished: bool,
     holders: BTreeMap<usize, Holding>,
+    /// When a fault last took a disk that had it.
+    lost_holder_at: Option<Millis>,
     /// A fault has taken the last disk that had it.
     pub is_excused: bool,
 }
@@ -59,6 +64,8 @@ impl Block {
 /// See the [module](self).
 #[derive(Default)]
 pub struct Oracle {
+    /// The time.
+    pub now: Millis,
     blocks: BTreeMap<BlockKey, Block>,
     /// Replicas that may have lost data without knowing yet.
     corrupt: BTreeSet<(usize, ContainerId)>,
@@ -87,6 +94,7 @@ impl Oracle {
             acknowledged: None,
             is_finished: false,
             holders: BTreeMap::new(),
+            lost_holder_at: None,
             is_excused: false,
         };
         if self.blocks.insert(key, block).is_some() {
@@ -121,6 +129,7 @@ impl Oracle {
             if block.holders.get(&node).is_some_and(|holding| is_lost(*key, *holding)) {
                 block.holders.remove(&node);
                 block.is_excused |= block.holders.is_empty();
+                block.lost_holder_at = Some(self.now);
             }
         }
     }
@@ -152,11 +161,10 @@ impl Oracle {
     pub fn replica_is_deleted(&mut self, node: usize, id: ContainerId) {
         let mut last = None;
         for (key, block) in self.blocks.range_mut((id, 0)..=(id, i64::MAX)) {
-            if block.holders.remove(&node).is_some()
-                && block.holders.is_empty()
-                && !block.is_excused
-            {
-                last = Some(*key);
+            if block.holders.remove(&node).is_some() && block.holders.is_empty() {
+                block.is_excused |=
+                    block.lost_holder_at.is_some_and(|at| self.now < at + UNNOTICED_MS);
+                last = last.or((!block.is_excused).then_some(*key));
             }
         }
         if let Some(key) = last {

@@ -192,6 +192,7 @@ impl World {
     /// Moves the clock on while nothing runs.
     pub fn skip(&mut self, duration: Millis) {
         self.now += duration;
+        self.oracle.now = self.now;
         self.clock.store(self.now, Ordering::Relaxed);
     }
 

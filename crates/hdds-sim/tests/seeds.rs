@@ -1,6 +1,6 @@
 //! The seeds that every test run covers. `hdds-sim --seed N` prints the trace of one.
 
-const SEEDS: u64 = if cfg!(debug_assertions) { 20 } else { 500 };
+use hdds_sim::TEST_SEEDS as SEEDS;
 
 fn assert_clean(seeds: impl Iterator<Item = u64>) {
     let run = |seed| hdds_sim::run(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
