@@ -69,12 +69,12 @@ impl World {
         self.oracle.object(format!("stuck: {}", pending.err().unwrap_or_default()));
     }
 
-    /// What the manual asks of an operator where SCM waits for origins that have no replica: their disks are lost, or the only
-    /// write of the container never reached them.
+    /// What the manual asks of an operator where SCM waits for origins that have no replica: their disks are lost, or the
+    /// container has no acknowledged block, so that they never had one or were deleted as empty.
     fn operate(&mut self) {
         let (now, mut ids, has_lost) =
             (self.now, self.container_ids(), self.oracle.has_lost_hardware);
-        ids.retain(|id| has_lost || !self.oracle.written.contains(id));
+        ids.retain(|id| has_lost || self.oracle.blocks_of(*id).next().is_none());
         self.scms.lead(now, |core| {
             if has_lost {
                 core.force_exit_safe_mode(now);

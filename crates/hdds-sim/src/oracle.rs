@@ -73,8 +73,7 @@ pub struct Oracle {
     unreliable: BTreeSet<usize>,
     /// A disk or a replica was lost, so that SCM may need an operator.
     pub has_lost_hardware: bool,
-    /// Containers in which a block was acknowledged.
-    pub written: BTreeSet<ContainerId>,
+
     /// Blocks that were acknowledged.
     pub acknowledged: u64,
     /// The first violation.
@@ -216,7 +215,7 @@ impl World {
         let holders: BTreeMap<_, _> =
             (0..self.nodes.len()).filter(has_logged).map(|it| (it, Holding::Logged)).collect();
         tracing::info!(?key, len, %at, holders = ?holders.keys(), "acknowledged");
-        self.oracle.written.insert(key.0);
+
         let Some(block) = self.oracle.blocks.get_mut(&key) else { return };
         self.oracle.acknowledged += u64::from(block.acknowledged.is_none());
         (block.acknowledged, block.is_excused) = (Some((len, at.index)), holders.is_empty());
