@@ -3,7 +3,7 @@
 //!
 //! | what | why it may go | checked |
 //! |---|---|---|
-//! | replica | it is empty | closed, no row, no file |
+//! | replica | it is empty | closed, no row, no data |
 //! | replica | SCM keeps others | its committed BCSID is not above theirs |
 //! | replica | it moved to another volume | the one that is served there is as recent |
 //! | replica | its creation or import failed | it is not served |
@@ -104,7 +104,7 @@ impl ContainerStore {
                 let message = "Deletion of Open Container is not allowed.";
                 return Err(StoreError::new(Code::DeleteOnOpenContainer, message));
             }
-            ReplicaDeletion::Empty if container.has_files() || has_blocks(container)? => {
+            ReplicaDeletion::Empty if has_data(container) || has_blocks(container)? => {
                 return non_empty(
                     "Non-force deletion of non-empty container is not allowed.".into(),
                 );
@@ -324,6 +324,16 @@ fn empty_trash(
         rows(volume, id).inspect_err(|_| drop(scratch(volume, &trash.join("chunks"))))?;
     }
     scratch(volume, trash).map_err(|error| failed(trash, &error))
+}
+
+/// Whether a file may hold committed data. Interrupted writes leave empty files, and block files that the whole log of a sealed
+/// replica has not committed.
+fn has_data(container: &Container) -> bool {
+    let (host, is_sealed) = (container.host(), container.last_log_term().is_some());
+    host.entries(&container.chunks_dir()).iter().any(|entry| {
+        let is_empty = host.metadata(&entry.path).is_ok_and(|it| it.len == 0);
+        !(is_empty || is_sealed && crate::care::block_of(entry).is_some())
+    })
 }
 
 /// Whether the block table has blocks, whatever the counters say.

@@ -50,10 +50,11 @@ impl Dispatcher {
     /// the replica is closed or deleted, and SCM must decide again with what it reports afterwards.
     pub fn may_need_log(&self, container: &Container) -> bool {
         let state = container.state();
-        (state.takes_writes()
-            || matches!(state, ReplicaState::QuasiClosed | ReplicaState::Unhealthy))
-            && container.last_log_term().is_none()
+        let can_be_salvaged = state == ReplicaState::Unhealthy
             && container.doubt().is_none()
+            && self.is_own(container);
+        (state.takes_writes() || state == ReplicaState::QuasiClosed || can_be_salvaged)
+            && container.last_log_term().is_none()
             && container.origin_node() == self.store.datanode()
     }
 

@@ -212,8 +212,10 @@ impl Core {
                 && !is_coded
                 && copy.replica.is_settled()
                 && copy.replica.sequence <= container.sequence;
+            // A tail may still raise the sequence id by which replicas that are away will be judged.
+            let is_final = was_restored || !copy.replica.is_in_doubt();
             copy.replica.empty
-                && (is_stale || matches_state(container.state, copy.replica.state))
+                && (is_stale || is_final && matches_state(container.state, copy.replica.state))
                 && copy.node.is_alive()
         };
         let is_complete = |Held { replica, .. }: &Held<'_>| {
