@@ -174,7 +174,10 @@ impl Oracle {
     /// Reads the blocks of a replica that takes no writes. A healthy one must have all up to its committed BCSID.
     fn audit(&mut self, node: usize, store: &ContainerStore, replica: &Container) {
         let (id, state, mut missing) = (replica.id(), replica.state(), None);
-        let is_trusted = state.is_closed() && !self.corrupt.contains(&(node, id));
+        // A database that a disk error has closed serves no block until it is open again.
+        let is_trusted = state.is_closed()
+            && !self.corrupt.contains(&(node, id))
+            && store.list_blocks(replica, None, 1).is_ok();
         for (key, block) in self.blocks.range_mut((id, 0)..=(id, i64::MAX)) {
             let Some((_, bcsid)) = block.acknowledged else { continue };
             if !block.is_readable((store, replica), *key) {

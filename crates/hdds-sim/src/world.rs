@@ -392,6 +392,7 @@ impl World {
         match Process::start(&node.machine, node.id, node.settings, self.scms.cores.len(), self.now)
         {
             Ok(process) => {
+                self.oracle.has_lost_hardware |= process.store.has_failed_volume();
                 node.process = Some(process);
                 let delay = self.random.within(1..=500);
                 self.tell(number, delay, NodeEvent::Heartbeat { is_periodic: true });
