@@ -424,7 +424,7 @@ async fn a_new_leader_deletes_the_reserved_blocks_that_no_key_has() {
     let (_, opened) = ring.ok(create_key("first", 5)).await;
     let used = reserved(ring.ok(reserving_commit("first", opened)).await.1);
     let (leader, reply) = ring.ok(small_commit("second", None, &used)).await;
-        let unused = local_id(&reserved(reply));
+    let unused = local_id(&reserved(reply));
     // The vote of a member whose log is still empty would not count.
     for node in 0..3 {
         ring.await_key(node, "second").await;
