@@ -170,6 +170,8 @@ class PipelineAway(Fault):
             self.place.kill(name)
 
     def begin(self) -> None:
+        # An SCM that has just started removes no pipeline of datanodes that it has not heard from.
+        self.place.admin.run("admin", "safemode", "wait", "-t", 30)
         self.take_away()
         began = time.monotonic()
         while self.hits in self.place.admin.pipelines().values():
