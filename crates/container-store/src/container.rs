@@ -100,6 +100,8 @@ pub struct Container {
     pub(crate) was_open_at_start: AtomicBool,
     /// It takes entries of its Raft log although it is UNHEALTHY.
     pub(crate) salvaging: AtomicBool,
+    /// Held from reading its checksum tree until the changed one is written.
+    pub(crate) tree_update: Mutex<()>,
     pub(crate) log_end: Mutex<LogEnd>,
     pub(crate) unsynced: Unsynced,
     pub(crate) finalized: RwLock<FxHashSet<i64>>,
@@ -142,6 +144,7 @@ impl Container {
                 matches!(presence, Presence::OnDisk) && descriptor.state.takes_writes(),
             ),
             salvaging: AtomicBool::new(false),
+            tree_update: Mutex::new(()),
             repack_due: AtomicBool::new(layout == ChunkLayout::Packed),
             log_end: Mutex::default(),
             unsynced: Unsynced::default(),

@@ -164,6 +164,19 @@ fn a_replica_that_missed_a_deletion_learns_it_from_the_tree_of_a_peer() {
 }
 
 #[test]
+fn scans_and_deletions_at_once_lose_no_deletion_from_the_tree() {
+    let node = Node::new();
+    let store = start(&node);
+    let container = filled(&store, ID);
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..BLOCKS).for_each(|_| drop(store.plant_tree(&container).unwrap())));
+        (1..=BLOCKS).for_each(|block| delete(&store, &container, block, vec![block]));
+    });
+    let tree = store.tree(&container).unwrap().block_merkle_tree;
+    assert_eq!(tree.iter().filter(|block| block.deleted()).count() as i64, BLOCKS);
+}
+
+#[test]
 fn copies_are_in_the_form_of_java_and_each_side_keeps_its_own() {
     let (from, to, back) = (Node::new(), Node::new(), Node::new());
     let source = start(&from);

@@ -167,7 +167,9 @@ impl ContainerStore {
         container: &Arc<Container>,
         blocks: &[(i64, i64)],
     ) -> Result<(), StoreError> {
-        let mut tree = Tree::of(&self.tree(container)?);
+        let planted = self.tree(container)?;
+        let _update = container.tree_update.lock();
+        let mut tree = Tree::of(&tree::read(container).unwrap_or(planted));
         blocks.iter().for_each(|(local_id, sum)| tree.bury(*local_id, *sum));
         self.save_tree(container, tree.finish())
     }

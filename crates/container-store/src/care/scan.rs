@@ -126,11 +126,8 @@ impl ContainerStore {
     }
 
     fn conclude(&self, container: &Arc<Container>, finds: Finds) -> Result<Scanned, StoreError> {
-        let Finds { mut tree, faults } = finds;
-        if let Some(before) = tree::read(container) {
-            tree.keep_buried(&before);
-        }
-        self.save_tree(container, tree.finish())?;
+        let Finds { tree, faults } = finds;
+        self.replace_tree(container, tree)?;
         self.note_scan(container)?;
         if faults.is_empty() {
             self.correct_bytes_used(container)?;
@@ -175,15 +172,27 @@ impl ContainerStore {
             }
             ControlFlow::Continue(())
         })?;
+        let tree = self.replace_tree(container, tree)?;
+        self.changed(container);
+        Ok(tree)
+    }
+
+    /// Writes a new tree, which keeps the deleted blocks of the old one.
+    fn replace_tree(
+        &self,
+        container: &Container,
+        mut tree: Tree,
+    ) -> Result<ContainerMerkleTree, StoreError> {
+        let _update = container.tree_update.lock();
         if let Some(before) = tree::read(container) {
             tree.keep_buried(&before);
         }
         let tree = tree.finish();
         self.save_tree(container, tree.clone())?;
-        self.changed(container);
         Ok(tree)
     }
 
+    /// The caller holds `tree_update`.
     pub(crate) fn save_tree(
         &self,
         container: &Container,
@@ -211,6 +220,7 @@ impl ContainerStore {
         container: &Container,
         blocks: &[(i64, i64)],
     ) -> Result<(), StoreError> {
+        let _update = container.tree_update.lock();
         let Some(before) = tree::read(container) else { return Ok(()) };
         let mut tree = Tree::of(&before);
         for (local_id, sum) in blocks {
