@@ -91,7 +91,7 @@ impl ContainerStore {
         }
         // Its file is there for the length of this only: nobody writes to a closed container.
         volume.open_blocks.close(id, local_id);
-        let _commit = volume.commit.lock();
+        let commit = volume.commit.lock();
         let rows = container.rows()?;
         let before = rows.block(local_id)?;
         let (is_new, counted) =
@@ -122,16 +122,17 @@ impl ContainerStore {
         if place.is_some() {
             rows.put_counter(&mut batch, tables::PACKED_BYTES, packed);
         }
-        let bcsid =
-            container.bcsid().max(bcsid.filter(|_| planted!(RepairRaisesBcsid)).unwrap_or(0));
+
         let blocks = container.blocks() + i64::from(is_new);
-        rows.put_counter(&mut batch, tables::BCSID, bcsid.cast_signed());
         rows.put_counter(&mut batch, tables::BYTES_USED, container.bytes_used().cast_signed());
         rows.put_counter(&mut batch, tables::BLOCK_COUNT, blocks);
         rows.database.write(batch, Durability::Synced)?;
         container.counters.packed_bytes.store(packed, Ordering::Release);
-        container.counters.bcsid.store(bcsid, Ordering::Release);
         container.counters.blocks.store(blocks, Ordering::Release);
+        drop(commit);
+        if planted!(RepairRaisesBcsid) {
+            self.finish_repair(container, block.block_id.block_commit_sequence_id())?;
+        }
         Ok(())
     }
 
