@@ -40,6 +40,8 @@ RULES = (
     Rule(r"^block .*: .*(no datanode|no replica)", ("dn", "scm"), (UNAVAILABLE, DISK), READS),
     Rule(r"operation timed out", ("dn", "scm", "om"), (UNAVAILABLE, DISK)),
 )
+# The exception to NEVER: an Ozone Manager without peers has no leader to send its clients to.
+ONLY_OM = Rule(r"^METADATA_ERROR The Ozone Manager takes no writes while its database cannot be written", ("om",), (DISK,))
 # The blocks of a key may be deleted while it is read, without any fault.
 DELETED_UNDER_READER = re.compile(r"NO_SUCH_BLOCK|CONTAINER_NOT_FOUND|UNABLE_TO_FIND_CHUNK")
 
@@ -61,8 +63,10 @@ class Window:
         return self.effect in rule.effects and any(name.startswith(rule.daemons) for name in self.daemons)
 
 
-def cause(error: dict[str, Any], windows: list[Window]) -> str | None:
+def cause(error: dict[str, Any], windows: list[Window], oms: int) -> str | None:
     """The fault that explains an error of the load, if there is one."""
+    if oms == 1 and re.search(ONLY_OM.message, error["message"]):
+        return next((window.fault for window in reversed(windows) if window.overlaps(error) and window.fits(ONLY_OM)), None)
     if NEVER.search(error["message"]):
         return None
     if error["op"] == "racing read" and DELETED_UNDER_READER.search(error["message"]):
@@ -71,11 +75,11 @@ def cause(error: dict[str, Any], windows: list[Window]) -> str | None:
     return next((window.fault for window in reversed(windows) if window.overlaps(error) and any(map(window.fits, rules))), None)
 
 
-def tally(errors: list[dict[str, Any]], windows: list[Window], start: float) -> list[dict[str, Any]]:
+def tally(errors: list[dict[str, Any]], windows: list[Window], start: float, oms: int) -> list[dict[str, Any]]:
     """A row for each operation, message and cause, with the first error as its example."""
     rows: dict[tuple[str, str, str | None], dict[str, Any]] = {}
     for error in errors:
-        found = cause(error, windows)
+        found = cause(error, windows, oms)
         first = {
             "op": error["op"],
             "kind": error["kind"],
