@@ -4,68 +4,27 @@
 //!  HTTP ─► door: who calls, bodies in chunks ─► s3s: which call, XML ─► objects, buckets, uploads, listings
 //!                                                                          └─► ozone-client, in the name of the caller
 //! ```
-//! * Calls that are not served are answered 501 before anything is looked at (`refusals.rs`).
+//! * Calls that are not served are answered 501 before anything is looked at (`http/unsupported.rs`).
 //! * Data stream both ways; what a client sends is checked against what it says of it before the object appears.
-//! * An access key is a user's name. With access control its signature is checked (`keys.rs`); without, as in Java Ozone without
+//! * An access key is a user's name. With access control its signature is checked (`authn/signing_keys.rs`); without, as in Java Ozone without
 //!   security, whoever comes is who the key says.
-//! * Who may make which call is decided in one place (`admission.rs`).
+//! * Who may make which call is decided in one place (`authz/admission.rs`).
 //!
-//! Start reading at [`Gateway`], then `door.rs` and `service.rs`.
+//! Start reading at [`Gateway`], then `http/server.rs` and `service.rs`.
 
-mod access;
-mod acl;
-mod admission;
-mod attributes;
+mod api;
 mod audit;
-mod buckets;
-mod chunked;
-mod cipher;
-mod conditions;
-mod configuration;
-mod context;
-mod cors;
-mod customer_keys;
-mod deletion;
-mod door;
-mod encryption;
-mod events;
-pub mod explain;
-mod failures;
-mod forms;
-mod grants;
-mod guarded;
-mod iam;
-mod intake;
-mod keys;
-mod known;
-mod leave;
-mod lifecycle;
-mod listing;
-mod lock;
-mod masters;
+mod authn;
+mod authz;
+mod http;
 mod metrics;
-mod notifications;
-mod objects;
+mod notify;
 mod pages;
 pub mod parsers;
-mod part_sums;
 mod place;
-mod properties;
-mod rate;
-mod refusals;
-mod room;
 mod service;
-mod sessions;
 mod settings;
-mod signature;
-mod storage;
-mod sums;
-mod tags;
-mod tenants;
-mod uploads;
-mod versions;
-mod webhooks;
-mod websites;
+mod sse;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -79,13 +38,14 @@ use ozone_daemon::audit::AuditLog;
 use ozone_daemon::host_name;
 use ozone_http::{HttpServer, Limits, Ports};
 
-use door::Door;
-use masters::Masters;
+pub use crate::authn::signature::sign;
+pub use crate::authz::explain;
+use crate::http::server::Door;
+use crate::notify::webhooks::Webhooks;
+use crate::sse::master_keys::Masters;
 use metrics::Metrics;
 use service::Service;
 use settings::Settings;
-pub use signature::sign;
-use webhooks::Webhooks;
 
 /// Whether a text is a policy that a user can have.
 ///

@@ -9,12 +9,12 @@ use futures_util::{FutureExt, StreamExt, stream};
 use http::Request;
 use s3_lifecycle::Rules;
 
-use crate::access::identify;
-use crate::chunked::{Trailers, decode};
-use crate::grants::{self, Owners};
-use crate::sessions::Session;
-use crate::signature;
-use crate::tags::tags_of;
+use crate::api::tags::tags_of;
+use crate::authn::caller::identify;
+use crate::authn::sessions::Session;
+use crate::authn::signature;
+use crate::authz::grants::{self, Owners};
+use crate::http::chunked::{Trailers, decode};
 use s3_policy::{Policy, Question};
 
 /// A body in chunks, which comes in pieces of any length.

@@ -12,17 +12,17 @@ use ozone_http::Remote;
 use s3s::dto::*;
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::access::Caller;
 use crate::audit;
-use crate::events::{self, Origin};
-use crate::intake::Intake;
-use crate::known::KnownBuckets;
-use crate::masters::Masters;
+use crate::authn::caller::Caller;
+use crate::authz::cache::KnownBuckets;
+use crate::http::body_limits::Intake;
+use crate::http::memory_budget::Room;
 use crate::metrics::Metrics;
+use crate::notify::events::{self, Origin};
+use crate::notify::webhooks::Webhooks;
 use crate::place::Place;
-use crate::room::Room;
 use crate::settings::Settings;
-use crate::webhooks::Webhooks;
+use crate::sse::master_keys::Masters;
 
 /// Which request a message is about.
 #[derive(Clone, Default, Debug)]

@@ -7,7 +7,8 @@ use ozone_client::replication::of_file_systems;
 use ozone_config::Configuration;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
-use crate::{rate, room};
+use crate::http::memory_budget;
+use crate::http::rate_limit;
 
 /// The least memory that a gateway can be given: the longest document fits into its eighth.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
@@ -82,14 +83,16 @@ impl Settings {
             })?,
         };
         let access_control = conf.boolean("ozonide.s3.access.control", false)?;
-        let memory = conf.size(room::KEY, 4 << 30)?;
+        let memory = conf.size(memory_budget::KEY, 4 << 30)?;
         if memory < MEMORY_BYTES_MIN {
-            return Err(conf.malformed(room::KEY, &format!("{memory}B"), "64MB or more").into());
+            return Err(conf
+                .malformed(memory_budget::KEY, &format!("{memory}B"), "64MB or more")
+                .into());
         }
         Ok(Self {
             data_bytes: memory - memory / 8,
             document_bytes: memory / 8,
-            rate: conf.integer(rate::KEY, 0)?,
+            rate: conf.integer(rate_limit::KEY, 0)?,
             http: HttpSettings::read(conf, &keys)?,
             pages: HttpSettings::read(conf, &pages)?,
             volume: volume.unwrap_or_else(|| "s3v".to_owned()),

@@ -1,0 +1,156 @@
+//! Buckets.
+
+use om_proto::Status;
+use ozone_client::OzoneClient;
+use ozone_client::bucket::NewBucket;
+use ozone_client::key::upload::PartOf;
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::configuration;
+use crate::api::lock;
+use crate::authz::acl;
+use crate::authz::admission::{ACL, Openness};
+use crate::http::errors;
+use crate::http::unsupported::refuse_subresources;
+use crate::service::{Service, owner, time};
+
+/// How the Ozone Manager, Java's too, says that only uploads keep a bucket from being deleted.
+const ONLY_UPLOADS: &str = "incomplete multipart uploads";
+
+impl Service {
+    pub(crate) async fn list_buckets(
+        &self,
+        request: S3Request<ListBucketsInput>,
+    ) -> S3Result<S3Response<ListBucketsOutput>> {
+        let client = self.client(&request)?;
+        let ListBucketsInput { prefix, max_buckets, continuation_token, .. } = request.input;
+        let most = max_buckets.and_then(|most| usize::try_from(most).ok()).unwrap_or(usize::MAX);
+        let (prefix_text, after) = (prefix.as_deref(), continuation_token.as_deref());
+        // One more than is shown tells whether there are more.
+        let limit = most.saturating_add(1);
+        let found = client.all_buckets(self.volume(), prefix_text, after, limit, false).await;
+        let mut buckets = found.map_err(errors::of)?;
+        if self.settings.access_control {
+            buckets.retain(|bucket| bucket.owner.as_deref() == Some(client.user()));
+        }
+        let more = buckets.len() > most;
+        buckets.truncate(most);
+        let next = buckets.last().filter(|_| more).map(|bucket| bucket.name.clone());
+        let shown = buckets.into_iter().map(|bucket| Bucket {
+            creation_date: Some(time(bucket.creation_time)),
+            name: Some(bucket.name),
+            ..Bucket::default()
+        });
+        Ok(S3Response::new(ListBucketsOutput {
+            buckets: Some(shown.collect()),
+            owner: Some(owner(client.user())),
+            continuation_token: next,
+            prefix,
+        }))
+    }
+
+    pub(crate) async fn create_bucket(
+        &self,
+        request: S3Request<CreateBucketInput>,
+    ) -> S3Result<S3Response<CreateBucketOutput>> {
+        refuse_subresources(&request.uri, &[])?;
+        let client = self.client(&request)?;
+        let bucket = &request.input.bucket;
+        ozone_client::names::check_bucket(bucket)
+            .map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
+        let mut metadata = configuration::of_new_bucket(&request.input)?;
+        metadata.extend(acl::of_new_bucket(&request.headers)?);
+        Openness::of(&metadata)?.check_new()?;
+        let has_locks = request.input.object_lock_enabled_for_bucket == Some(true);
+        if has_locks {
+            metadata.extend(lock::of_new_bucket());
+        }
+        let asked = metadata.clone();
+        let new =
+            NewBucket { layout: Some(self.settings.layout), metadata, ..NewBucket::default() };
+        let made = client.create_bucket(self.volume(), bucket, new).await;
+        if has_locks && made.is_ok() && !client.knows_versions(self.volume(), bucket).await {
+            client.delete_bucket(self.volume(), bucket).await.map_err(errors::of)?;
+            let text = "the Ozone Manager of this cluster keeps no versions, hence no locks";
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+        }
+        if let Err(error) = made {
+            if error.status() == Some(Status::BucketAlreadyExists) {
+                let found = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
+                let same = |(name, value)| found.metadata.get(name) == Some(value);
+                let is_same = asked.iter().all(same) && asked.get(ACL) == found.metadata.get(ACL);
+                // As in the oldest region of AWS: nobody minds who makes his bucket once more.
+                if found.owner.as_deref() == Some(client.user()) && is_same {
+                    return Ok(S3Response::new(CreateBucketOutput {
+                        location: Some(format!("/{bucket}")),
+                    }));
+                }
+            }
+            return Err(errors::of(error));
+        }
+        Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{bucket}")) }))
+    }
+
+    pub(crate) async fn head_bucket(
+        &self,
+        request: S3Request<HeadBucketInput>,
+    ) -> S3Result<S3Response<HeadBucketOutput>> {
+        self.find_bucket(&request, &request.input.bucket).await?;
+        Ok(S3Response::new(HeadBucketOutput::default()))
+    }
+
+    pub(crate) async fn delete_bucket(
+        &self,
+        request: S3Request<DeleteBucketInput>,
+    ) -> S3Result<S3Response<DeleteBucketOutput>> {
+        refuse_subresources(&request.uri, &[])?;
+        let client = self.client(&request)?;
+        self.buckets.forget(&request.input.bucket);
+        let name = &request.input.bucket;
+        let mut deleted = client.delete_bucket(self.volume(), name).await;
+        if deleted.as_ref().is_err_and(|error| error.to_string().ends_with(ONLY_UPLOADS)) {
+            self.abort_all_uploads(&client, name).await?;
+            deleted = client.delete_bucket(self.volume(), name).await;
+        }
+        deleted.map_err(errors::of)?;
+        Ok(S3Response::with_status(DeleteBucketOutput {}, http::StatusCode::NO_CONTENT))
+    }
+
+    /// To S3, a bucket with nothing but uploads under way is empty.
+    async fn abort_all_uploads(&self, client: &OzoneClient, bucket: &str) -> S3Result<()> {
+        let (mut key, mut id) = (String::new(), String::new());
+        loop {
+            let found = client.list_uploads(self.volume(), bucket, "", (&key, &id), 1000).await;
+            let (uploads, more) = found.map_err(errors::of)?;
+            for upload in &uploads {
+                let part =
+                    PartOf { volume: self.volume(), bucket, key: &upload.key, id: &upload.id };
+                client.abort_upload(part).await.map_err(errors::of)?;
+            }
+            match uploads.into_iter().last().filter(|_| more) {
+                Some(last) => (key, id) = (last.key, last.id),
+                None => return Ok(()),
+            }
+        }
+    }
+
+    pub(crate) async fn get_bucket_location(
+        &self,
+        request: S3Request<GetBucketLocationInput>,
+    ) -> S3Result<S3Response<GetBucketLocationOutput>> {
+        let mut found = self.find_bucket(&request, &request.input.bucket).await?;
+        let location_constraint =
+            found.metadata.remove(configuration::LOCATION).map(BucketLocationConstraint::from);
+        Ok(S3Response::new(GetBucketLocationOutput { location_constraint }))
+    }
+
+    pub(crate) async fn find_bucket<T>(
+        &self,
+        request: &S3Request<T>,
+        name: &str,
+    ) -> S3Result<ozone_client::Bucket> {
+        let client = self.client(request)?;
+        client.bucket(self.volume(), name).await.map_err(errors::of)
+    }
+}

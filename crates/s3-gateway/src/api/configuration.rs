@@ -1,0 +1,286 @@
+//! What clients set for a whole bucket. It is kept with the bucket, as a property that has the XML in which it came: every gateway and
+//! every Ozone Manager has it, Java's too.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use ozone_client::OzoneClient;
+use s3s::dto::*;
+use s3s::xml::{Deserialize, Deserializer, Serialize, Serializer};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::tags;
+use crate::authz::admission::{Openness, POLICY};
+use crate::http::cors;
+use crate::http::errors;
+use crate::service::Service;
+use s3_policy::Policy;
+
+/// The property that says which pages of other sites may call.
+pub const CORS: &str = "s3.cors";
+const TAGS: &str = "s3.tagging";
+/// The property that says what may not be opened to all.
+pub const PUBLIC_ACCESS: &str = "s3.public-access-block";
+/// The property with the region that a client wanted its bucket in: all are the same here.
+pub const LOCATION: &str = "s3.location";
+/// The property that says who owns objects.
+pub const OWNERSHIP: &str = "s3.ownership-controls";
+/// As at AWS.
+const BUCKET_TAGS_MAX: usize = 50;
+
+/// A configuration as text.
+pub fn to_text(configuration: &impl Serialize) -> S3Result<String> {
+    let mut text = Vec::new();
+    let written = configuration.serialize(&mut Serializer::new(&mut text));
+    written.map_err(S3Error::internal_error)?;
+    String::from_utf8(text).map_err(S3Error::internal_error)
+}
+
+/// The configuration that a bucket has under a name; an empty property is none.
+pub fn read<T: for<'xml> Deserialize<'xml>>(
+    properties: &BTreeMap<String, String>,
+    name: &str,
+) -> S3Result<Option<T>> {
+    let Some(text) = properties.get(name).filter(|text| !text.is_empty()) else { return Ok(None) };
+    let read = T::deserialize(&mut Deserializer::new(text.as_bytes()));
+    read.map(Some).map_err(|error| {
+        let text = format!("the bucket's property {name} cannot be read: {error}");
+        S3Error::with_message(S3ErrorCode::InternalError, text)
+    })
+}
+
+/// A configuration that a bucket does not have.
+pub fn missing(code: S3ErrorCode, what: &str) -> S3Error {
+    let mut error = S3Error::with_message(code, format!("the bucket has no {what}"));
+    error.set_status_code(StatusCode::NOT_FOUND);
+    error
+}
+
+/// The properties of a new bucket: who owns its objects, and to whom it is open.
+pub fn of_new_bucket(input: &CreateBucketInput) -> S3Result<BTreeMap<String, String>> {
+    let mut properties = BTreeMap::new();
+    let configuration = input.create_bucket_configuration.as_ref();
+    if let Some(region) = configuration.and_then(|wanted| wanted.location_constraint.as_ref()) {
+        properties.insert(LOCATION.to_owned(), region.as_str().to_owned());
+    }
+    if let Some(object_ownership) = input.object_ownership.clone() {
+        let controls =
+            OwnershipControls { rules: vec![OwnershipControlsRule { object_ownership }] };
+        properties.insert(OWNERSHIP.to_owned(), to_text(&controls)?);
+    }
+    Ok(properties)
+}
+
+impl Service {
+    pub(crate) async fn configuration<T: for<'xml> Deserialize<'xml>, I>(
+        &self,
+        request: &S3Request<I>,
+        bucket: &str,
+        name: &str,
+    ) -> S3Result<Option<T>> {
+        read(&self.find_bucket(request, bucket).await?.metadata, name)
+    }
+
+    pub(crate) async fn configure<I>(
+        &self,
+        request: &S3Request<I>,
+        bucket: &str,
+        name: &str,
+        text: String,
+    ) -> S3Result<()> {
+        self.configure_all(request, bucket, &[(name, text)]).await
+    }
+
+    /// Sets several properties of a bucket at once.
+    pub(crate) async fn configure_all<I>(
+        &self,
+        request: &S3Request<I>,
+        bucket: &str,
+        properties: &[(&str, String)],
+    ) -> S3Result<()> {
+        let client: OzoneClient = self.client(request)?;
+        self.buckets.forget(bucket);
+        let changed = properties.iter().map(|(name, text)| ((*name).to_owned(), text.clone()));
+        let changed = changed.collect();
+        let set = client.set_bucket_metadata(self.volume(), bucket, changed).await;
+        self.buckets.forget(bucket);
+        set.map_err(errors::of)
+    }
+
+    pub(crate) async fn put_bucket_policy(
+        &self,
+        request: S3Request<PutBucketPolicyInput>,
+    ) -> S3Result<S3Response<PutBucketPolicyOutput>> {
+        let PutBucketPolicyInput { bucket, policy, .. } = &request.input;
+        let malformed = |text| S3Error::with_message(S3ErrorCode::MalformedPolicy, text);
+        let read = Policy::read(policy, false).map_err(malformed)?;
+        if !read.is_within(bucket) {
+            return Err(malformed("the policy is about another bucket".to_owned()));
+        }
+        if !self.settings.access_control && !read.only_opens() {
+            let text = "a policy that denies, or names users, needs access control (ozonide.s3.access.control); \
+                        without it a policy can open a bucket to all";
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+        }
+        let found = self.find_bucket(&request, bucket).await?;
+        Openness::of(&found.metadata)?.check_policy(&read)?;
+        self.configure(&request, bucket, POLICY, policy.clone()).await?;
+        let output = PutBucketPolicyOutput::default();
+        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
+    }
+
+    pub(crate) async fn get_bucket_policy(
+        &self,
+        request: S3Request<GetBucketPolicyInput>,
+    ) -> S3Result<S3Response<GetBucketPolicyOutput>> {
+        let mut found = self.find_bucket(&request, &request.input.bucket).await?;
+        let policy = found.metadata.remove(POLICY).filter(|policy| !policy.is_empty());
+        let policy = policy.ok_or_else(|| missing(S3ErrorCode::NoSuchBucketPolicy, "policy"))?;
+        Ok(S3Response::new(GetBucketPolicyOutput { policy: Some(policy) }))
+    }
+
+    pub(crate) async fn get_bucket_policy_status(
+        &self,
+        request: S3Request<GetBucketPolicyStatusInput>,
+    ) -> S3Result<S3Response<GetBucketPolicyStatusOutput>> {
+        let found = self.find_bucket(&request, &request.input.bucket).await?;
+        let is_public = Some(Openness::of(&found.metadata)?.is_public());
+        let policy_status = Some(PolicyStatus { is_public });
+        Ok(S3Response::new(GetBucketPolicyStatusOutput { policy_status }))
+    }
+
+    pub(crate) async fn delete_bucket_policy(
+        &self,
+        request: S3Request<DeleteBucketPolicyInput>,
+    ) -> S3Result<S3Response<DeleteBucketPolicyOutput>> {
+        self.configure(&request, &request.input.bucket, POLICY, String::new()).await?;
+        Ok(S3Response::with_status(DeleteBucketPolicyOutput::default(), StatusCode::NO_CONTENT))
+    }
+
+    pub(crate) async fn put_bucket_cors(
+        &self,
+        request: S3Request<PutBucketCorsInput>,
+    ) -> S3Result<S3Response<PutBucketCorsOutput>> {
+        let input = &request.input;
+        cors::check(&input.cors_configuration)?;
+        let text = to_text(&input.cors_configuration)?;
+        self.configure(&request, &input.bucket, CORS, text).await?;
+        Ok(S3Response::new(PutBucketCorsOutput::default()))
+    }
+
+    pub(crate) async fn get_bucket_cors(
+        &self,
+        request: S3Request<GetBucketCorsInput>,
+    ) -> S3Result<S3Response<GetBucketCorsOutput>> {
+        let found: Option<CORSConfiguration> =
+            self.configuration(&request, &request.input.bucket, CORS).await?;
+        let none = || missing(S3ErrorCode::NoSuchCORSConfiguration, "rules for other sites");
+        let rules = found.ok_or_else(none)?.cors_rules;
+        Ok(S3Response::new(GetBucketCorsOutput { cors_rules: Some(rules) }))
+    }
+
+    pub(crate) async fn delete_bucket_cors(
+        &self,
+        request: S3Request<DeleteBucketCorsInput>,
+    ) -> S3Result<S3Response<DeleteBucketCorsOutput>> {
+        self.configure(&request, &request.input.bucket, CORS, String::new()).await?;
+        Ok(S3Response::with_status(DeleteBucketCorsOutput::default(), StatusCode::NO_CONTENT))
+    }
+
+    pub(crate) async fn put_bucket_tagging(
+        &self,
+        request: S3Request<PutBucketTaggingInput>,
+    ) -> S3Result<S3Response<PutBucketTaggingOutput>> {
+        let input = &request.input;
+        tags::checked(input.tagging.tag_set.clone(), BUCKET_TAGS_MAX)?;
+        let text = to_text(&input.tagging)?;
+        self.configure(&request, &input.bucket, TAGS, text).await?;
+        let output = PutBucketTaggingOutput::default();
+        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
+    }
+
+    pub(crate) async fn get_bucket_tagging(
+        &self,
+        request: S3Request<GetBucketTaggingInput>,
+    ) -> S3Result<S3Response<GetBucketTaggingOutput>> {
+        let found: Option<Tagging> =
+            self.configuration(&request, &request.input.bucket, TAGS).await?;
+        let tag_set = found.ok_or_else(|| missing(S3ErrorCode::NoSuchTagSet, "tags"))?.tag_set;
+        Ok(S3Response::new(GetBucketTaggingOutput { tag_set }))
+    }
+
+    pub(crate) async fn delete_bucket_tagging(
+        &self,
+        request: S3Request<DeleteBucketTaggingInput>,
+    ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
+        self.configure(&request, &request.input.bucket, TAGS, String::new()).await?;
+        Ok(S3Response::with_status(DeleteBucketTaggingOutput::default(), StatusCode::NO_CONTENT))
+    }
+
+    pub(crate) async fn put_public_access_block(
+        &self,
+        request: S3Request<PutPublicAccessBlockInput>,
+    ) -> S3Result<S3Response<PutPublicAccessBlockOutput>> {
+        let input = &request.input;
+        let text = to_text(&input.public_access_block_configuration)?;
+        self.configure(&request, &input.bucket, PUBLIC_ACCESS, text).await?;
+        Ok(S3Response::new(PutPublicAccessBlockOutput::default()))
+    }
+
+    pub(crate) async fn get_public_access_block(
+        &self,
+        request: S3Request<GetPublicAccessBlockInput>,
+    ) -> S3Result<S3Response<GetPublicAccessBlockOutput>> {
+        let found: Option<PublicAccessBlockConfiguration> =
+            self.configuration(&request, &request.input.bucket, PUBLIC_ACCESS).await?;
+        let code = S3ErrorCode::Custom("NoSuchPublicAccessBlockConfiguration".into());
+        let found = found.ok_or_else(|| missing(code, "block of public access"))?;
+        Ok(S3Response::new(GetPublicAccessBlockOutput {
+            public_access_block_configuration: Some(found),
+        }))
+    }
+
+    pub(crate) async fn delete_public_access_block(
+        &self,
+        request: S3Request<DeletePublicAccessBlockInput>,
+    ) -> S3Result<S3Response<DeletePublicAccessBlockOutput>> {
+        self.configure(&request, &request.input.bucket, PUBLIC_ACCESS, String::new()).await?;
+        let output = DeletePublicAccessBlockOutput::default();
+        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
+    }
+
+    /// Who writes an object owns it, as ever in Ozone, unless the bucket says otherwise.
+    pub(crate) async fn put_bucket_ownership_controls(
+        &self,
+        request: S3Request<PutBucketOwnershipControlsInput>,
+    ) -> S3Result<S3Response<PutBucketOwnershipControlsOutput>> {
+        let input = &request.input;
+        let text = to_text(&input.ownership_controls)?;
+        let mut after = self.find_bucket(&request, &input.bucket).await?.metadata;
+        after.insert(OWNERSHIP.to_owned(), text.clone());
+        Openness::of(&after)?.check_new()?;
+        self.configure(&request, &input.bucket, OWNERSHIP, text).await?;
+        Ok(S3Response::new(PutBucketOwnershipControlsOutput::default()))
+    }
+
+    pub(crate) async fn get_bucket_ownership_controls(
+        &self,
+        request: S3Request<GetBucketOwnershipControlsInput>,
+    ) -> S3Result<S3Response<GetBucketOwnershipControlsOutput>> {
+        let found: Option<OwnershipControls> =
+            self.configuration(&request, &request.input.bucket, OWNERSHIP).await?;
+        let none = || missing(S3ErrorCode::OwnershipControlsNotFoundError, "ownership controls");
+        Ok(S3Response::new(GetBucketOwnershipControlsOutput {
+            ownership_controls: Some(found.ok_or_else(none)?),
+        }))
+    }
+
+    pub(crate) async fn delete_bucket_ownership_controls(
+        &self,
+        request: S3Request<DeleteBucketOwnershipControlsInput>,
+    ) -> S3Result<S3Response<DeleteBucketOwnershipControlsOutput>> {
+        self.configure(&request, &request.input.bucket, OWNERSHIP, String::new()).await?;
+        let output = DeleteBucketOwnershipControlsOutput::default();
+        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
+    }
+}

@@ -1,0 +1,353 @@
+//! Object lock: versions that nobody can delete before a date, or as long as a legal hold lasts. The Ozone Manager keeps
+//! and enforces them; here they get their form.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, FixedOffset, SecondsFormat, Utc};
+use http::{HeaderMap, HeaderValue};
+use om_proto::s3::{
+    COMPLIANCE, GOVERNANCE, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK, VERSIONING, VERSIONS_ON,
+};
+use ozone_client::key::versions::Changes;
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::http::errors;
+use crate::service::{self, Service};
+
+/// Begins the names of the headers that lock a new version.
+pub const HEADERS: &str = "x-amz-object-lock-";
+const MODES: [&str; 2] = [GOVERNANCE, COMPLIANCE];
+/// What `Enabled` is in the configuration of a bucket.
+const ENABLED: &str = "Enabled";
+
+fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+    S3Error::with_message(code, text.into())
+}
+
+fn malformed(text: &str) -> S3Error {
+    refusal(S3ErrorCode::MalformedXML, text)
+}
+
+fn parsed(date: &str) -> S3Result<DateTime<FixedOffset>> {
+    DateTime::parse_from_rfc3339(date).map_err(|_| {
+        refusal(S3ErrorCode::InvalidArgument, format!("{date:?} is no date of ISO 8601"))
+    })
+}
+
+/// Milliseconds since 1970 of a date that has not come yet.
+fn future(date: DateTime<FixedOffset>) -> S3Result<String> {
+    if date < Utc::now() {
+        let text = "the date until which a version is locked must be in the future";
+        return Err(refusal(S3ErrorCode::InvalidArgument, text));
+    }
+    Ok(date.timestamp_millis().to_string())
+}
+
+fn date(milliseconds: &str) -> Option<String> {
+    let date = DateTime::from_timestamp_millis(milliseconds.parse().ok()?)?;
+    Some(date.to_rfc3339_opts(SecondsFormat::Millis, true))
+}
+
+/// The lock that the headers of a write ask for.
+///
+/// # Errors
+/// They make no sense.
+pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
+    let header = |name: &str| headers.get(format!("{HEADERS}{name}"))?.to_str().ok();
+    let mut properties = BTreeMap::new();
+    match (header("mode"), header("retain-until-date")) {
+        (None, None) => {}
+        (Some(mode), Some(until)) if MODES.contains(&mode) => {
+            properties.insert(LOCK_MODE.to_owned(), mode.to_owned());
+            properties.insert(LOCK_UNTIL.to_owned(), future(parsed(until)?)?);
+        }
+        (Some(_), Some(_)) => {
+            let text = "the mode of a lock is GOVERNANCE or COMPLIANCE";
+            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        }
+        _ => {
+            let text = "a lock has a mode and a date";
+            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        }
+    }
+    if let Some(status) = header("legal-hold") {
+        if !["ON", "OFF"].contains(&status) {
+            let text = "a legal hold is ON or OFF";
+            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        }
+        properties.insert(LEGAL_HOLD.to_owned(), status.to_owned());
+    }
+    Ok(properties)
+}
+
+/// The headers of a version with these properties.
+pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
+    let until = properties.get(LOCK_UNTIL).and_then(|until| date(until));
+    let told = [
+        ("x-amz-object-lock-mode", properties.get(LOCK_MODE).cloned()),
+        ("x-amz-object-lock-retain-until-date", until),
+        ("x-amz-object-lock-legal-hold", properties.get(LEGAL_HOLD).cloned()),
+    ];
+    let mut headers = HeaderMap::new();
+    for (name, value) in told {
+        if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
+            headers.insert(name, value);
+        }
+    }
+    headers
+}
+
+/// What the Ozone Manager reads: `Enabled`, and behind it mode, number and unit for new versions.
+fn to_text(configuration: &ObjectLockConfiguration) -> S3Result<String> {
+    let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
+    if enabled != Some(ENABLED) {
+        return Err(malformed("ObjectLockEnabled is Enabled"));
+    }
+    let Some(rule) = &configuration.rule else { return Ok(ENABLED.to_owned()) };
+    let Some(retention) = &rule.default_retention else { return Ok(ENABLED.to_owned()) };
+    let mode = retention.mode.as_ref().map(ObjectLockRetentionMode::as_str);
+    let mode = mode.filter(|mode| MODES.contains(mode));
+    let mode = mode.ok_or_else(|| malformed("the mode of a lock is GOVERNANCE or COMPLIANCE"))?;
+    let (count, unit) = match (retention.days, retention.years) {
+        (Some(days), None) => (days, "Days"),
+        (None, Some(years)) => (years, "Years"),
+        _ => return Err(malformed("a lock lasts for days or for years")),
+    };
+    if !(1..=36_500).contains(&count) {
+        let code = S3ErrorCode::Custom("InvalidRetentionPeriod".into());
+        let mut error = refusal(code, "a lock lasts at least for a day, and at most for 36500");
+        error.set_status_code(http::StatusCode::BAD_REQUEST);
+        return Err(error);
+    }
+    Ok(format!("{ENABLED} {mode} {count} {unit}"))
+}
+
+fn from_text(text: &str) -> ObjectLockConfiguration {
+    let mut words = text.split(' ').skip(1);
+    let retention = (|| {
+        let (mode, count, unit) = (words.next()?, words.next()?.parse().ok()?, words.next()?);
+        Some(DefaultRetention {
+            mode: Some(ObjectLockRetentionMode::from(mode.to_owned())),
+            days: (unit == "Days").then_some(count),
+            years: (unit == "Years").then_some(count),
+        })
+    })();
+    ObjectLockConfiguration {
+        object_lock_enabled: Some(ObjectLockEnabled::from_static(ENABLED)),
+        rule: retention.map(|retention| ObjectLockRule { default_retention: Some(retention) }),
+    }
+}
+
+/// What makes a new bucket one whose objects can be locked.
+pub fn of_new_bucket() -> [(String, String); 2] {
+    [(VERSIONING, VERSIONS_ON), (OBJECT_LOCK, ENABLED)]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+}
+
+fn missing(is_found: bool, what: &str) -> S3Error {
+    if is_found {
+        let code = S3ErrorCode::Custom("NoSuchObjectLockConfiguration".into());
+        let mut error = refusal(code, format!("the object has no {what}"));
+        error.set_status_code(http::StatusCode::NOT_FOUND);
+        error
+    } else {
+        let text = "the bucket was not made for objects that can be locked";
+        refusal(S3ErrorCode::InvalidRequest, text)
+    }
+}
+
+impl Service {
+    /// The lock of a new version, if its bucket has any.
+    pub(crate) async fn lock_of<T>(
+        &self,
+        request: &S3Request<T>,
+        bucket: &str,
+        properties: &mut BTreeMap<String, String>,
+    ) -> S3Result<()> {
+        let mut lock = of_request(&request.headers)?;
+        if !lock.is_empty() {
+            let bucket = self.find_bucket(request, bucket).await?;
+            if !bucket.metadata.contains_key(OBJECT_LOCK) {
+                return Err(missing(false, ""));
+            }
+            properties.append(&mut lock);
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn put_object_lock_configuration(
+        &self,
+        request: S3Request<PutObjectLockConfigurationInput>,
+    ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
+        let input = &request.input;
+        let configuration = input.object_lock_configuration.as_ref();
+        let text = to_text(configuration.ok_or_else(|| malformed("there is no configuration"))?)?;
+        let bucket = self.find_bucket(&request, &input.bucket).await?;
+        if bucket.metadata.get(VERSIONING).map(String::as_str) != Some(VERSIONS_ON) {
+            let text = "objects can be locked where the bucket keeps versions";
+            return Err(refusal(S3ErrorCode::InvalidBucketState, text));
+        }
+        self.configure(&request, &input.bucket, OBJECT_LOCK, text).await?;
+        Ok(S3Response::new(PutObjectLockConfigurationOutput::default()))
+    }
+
+    pub(crate) async fn get_object_lock_configuration(
+        &self,
+        request: S3Request<GetObjectLockConfigurationInput>,
+    ) -> S3Result<S3Response<GetObjectLockConfigurationOutput>> {
+        let bucket = self.find_bucket(&request, &request.input.bucket).await?;
+        let text = bucket.metadata.get(OBJECT_LOCK).ok_or_else(|| {
+            let text = "the bucket was not made for objects that can be locked";
+            refusal(S3ErrorCode::ObjectLockConfigurationNotFoundError, text)
+        })?;
+        let object_lock_configuration = Some(from_text(text));
+        Ok(S3Response::new(GetObjectLockConfigurationOutput { object_lock_configuration }))
+    }
+
+    async fn lock(
+        &self,
+        client: &ozone_client::OzoneClient,
+        (bucket, key, version): (&str, &str, Option<&str>),
+        (properties, bypass_governance): (BTreeMap<String, Option<String>>, bool),
+    ) -> S3Result<()> {
+        let changes = Changes { properties, bypass_governance, ..Changes::default() };
+        let id = version.unwrap_or_default();
+        let changed = client.change_key(self.volume(), bucket, key, id, changes).await;
+        changed.map(drop).map_err(errors::of)
+    }
+
+    /// The properties of a version, and whether its bucket has locks.
+    async fn locked<T>(
+        &self,
+        request: &S3Request<T>,
+        (bucket, key, version): (&str, &str, Option<&str>),
+    ) -> S3Result<(BTreeMap<String, String>, bool)> {
+        let client = self.client(request)?;
+        let (found, _) = self.find_version(&client, (bucket, key), version).await?;
+        let has_lock = [LOCK_MODE, LEGAL_HOLD].iter().any(|p| found.key.metadata.contains_key(*p));
+        let can =
+            has_lock || self.find_bucket(request, bucket).await?.metadata.contains_key(OBJECT_LOCK);
+        Ok((found.key.metadata, can))
+    }
+
+    pub(crate) async fn put_object_retention(
+        &self,
+        request: S3Request<PutObjectRetentionInput>,
+    ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
+        let client = self.client(&request)?;
+        let input = request.input;
+        let retention = input.retention.unwrap_or_default();
+        let mode = retention.mode.as_ref().map(ObjectLockRetentionMode::as_str);
+        let properties = match (mode, &retention.retain_until_date) {
+            (None, None) => [(LOCK_MODE, None), (LOCK_UNTIL, None)],
+            (Some(mode), Some(until)) if MODES.contains(&mode) => {
+                let until = future(service::date(until)?)?;
+                [(LOCK_MODE, Some(mode.to_owned())), (LOCK_UNTIL, Some(until))]
+            }
+            _ => return Err(malformed("a lock has a mode (GOVERNANCE or COMPLIANCE) and a date")),
+        };
+        let properties = properties.map(|(name, value)| (name.to_owned(), value));
+        let bypass = input.bypass_governance_retention == Some(true);
+        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.lock(&client, place, (BTreeMap::from(properties), bypass)).await?;
+        Ok(S3Response::new(PutObjectRetentionOutput::default()))
+    }
+
+    pub(crate) async fn get_object_retention(
+        &self,
+        request: S3Request<GetObjectRetentionInput>,
+    ) -> S3Result<S3Response<GetObjectRetentionOutput>> {
+        let input = &request.input;
+        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let (properties, can) = self.locked(&request, place).await?;
+        let mode = properties.get(LOCK_MODE).ok_or_else(|| missing(can, "lock"))?;
+        let until = properties.get(LOCK_UNTIL).and_then(|until| date(until)).unwrap_or_default();
+        let until = Timestamp::parse(TimestampFormat::DateTime, &until);
+        let retention = ObjectLockRetention {
+            mode: Some(ObjectLockRetentionMode::from(mode.clone())),
+            retain_until_date: Some(until.map_err(S3Error::internal_error)?),
+        };
+        Ok(S3Response::new(GetObjectRetentionOutput { retention: Some(retention) }))
+    }
+
+    pub(crate) async fn put_object_legal_hold(
+        &self,
+        request: S3Request<PutObjectLegalHoldInput>,
+    ) -> S3Result<S3Response<PutObjectLegalHoldOutput>> {
+        let client = self.client(&request)?;
+        let input = request.input;
+        let status = input.legal_hold.and_then(|hold| hold.status);
+        let status = status.filter(|status| ["ON", "OFF"].contains(&status.as_str()));
+        let status = status.ok_or_else(|| malformed("a legal hold is ON or OFF"))?;
+        let properties = [(LEGAL_HOLD.to_owned(), Some(status.as_str().to_owned()))];
+        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.lock(&client, place, (BTreeMap::from(properties), false)).await?;
+        Ok(S3Response::new(PutObjectLegalHoldOutput::default()))
+    }
+
+    pub(crate) async fn get_object_legal_hold(
+        &self,
+        request: S3Request<GetObjectLegalHoldInput>,
+    ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
+        let input = &request.input;
+        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let (mut properties, can) = self.locked(&request, place).await?;
+        let status = properties.remove(LEGAL_HOLD).ok_or_else(|| missing(can, "legal hold"))?;
+        let legal_hold = ObjectLockLegalHold { status: Some(status.into()) };
+        Ok(S3Response::new(GetObjectLegalHoldOutput { legal_hold: Some(legal_hold) }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_is_told_as_it_was_asked_for() {
+        let asked = [
+            ("x-amz-object-lock-mode", GOVERNANCE),
+            ("x-amz-object-lock-retain-until-date", "2130-01-01T00:00:00.000Z"),
+            ("x-amz-object-lock-legal-hold", "ON"),
+        ];
+        let asked = asked.map(|(name, value)| {
+            (http::HeaderName::from_static(name), HeaderValue::from_static(value))
+        });
+        let asked = HeaderMap::from_iter(asked);
+        assert_eq!(headers(&of_request(&asked).unwrap()), asked);
+        for name in ["x-amz-object-lock-mode", "x-amz-object-lock-retain-until-date"] {
+            let mut half = asked.clone();
+            half.remove(name);
+            assert!(of_request(&half).is_err(), "{name}");
+        }
+        for (name, wrong) in [
+            ("x-amz-object-lock-mode", "governance"),
+            ("x-amz-object-lock-retain-until-date", "2020-01-01T00:00:00Z"),
+            ("x-amz-object-lock-retain-until-date", "tomorrow"),
+            ("x-amz-object-lock-legal-hold", "on"),
+        ] {
+            let mut other = asked.clone();
+            other.insert(name, HeaderValue::from_static(wrong));
+            assert!(of_request(&other).is_err(), "{name}: {wrong}");
+        }
+    }
+
+    #[test]
+    fn what_new_versions_get_is_kept_with_the_bucket() {
+        let days = |mode: &str, days: i32| ObjectLockConfiguration {
+            object_lock_enabled: Some(ObjectLockEnabled::from_static(ENABLED)),
+            rule: Some(ObjectLockRule {
+                default_retention: Some(DefaultRetention {
+                    days: Some(days),
+                    mode: Some(ObjectLockRetentionMode::from(mode.to_owned())),
+                    years: None,
+                }),
+            }),
+        };
+        let text = to_text(&days(COMPLIANCE, 3)).unwrap();
+        assert_eq!(text, "Enabled COMPLIANCE 3 Days");
+        assert_eq!(from_text(&text), days(COMPLIANCE, 3));
+        assert_eq!(from_text(ENABLED).rule, None);
+        assert!(to_text(&days("other", 3)).is_err() && to_text(&days(GOVERNANCE, 0)).is_err());
+    }
+}

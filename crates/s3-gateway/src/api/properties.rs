@@ -1,0 +1,154 @@
+//! What an object is said to be: headers that are kept with it, as properties of its key.
+
+use std::collections::BTreeMap;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use om_proto::s3::{DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID, VERSION_PLACE};
+use ozone_client::key::gdpr;
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::api::lock;
+use crate::authz::admission::OBJECT_ACL;
+use crate::http::checksums;
+use crate::http::part_checksums;
+use crate::sse::customer_keys;
+use crate::sse::encryption;
+
+/// Headers, and the properties under which they are kept. Those of users are in small letters.
+const KEPT: [(&str, &str); 7] = [
+    ("content-type", "Content-Type"),
+    ("cache-control", "Cache-Control"),
+    ("content-disposition", "Content-Disposition"),
+    ("content-encoding", "Content-Encoding"),
+    ("content-language", "Content-Language"),
+    ("expires", "Expires"),
+    ("x-amz-website-redirect-location", "Website-Redirect-Location"),
+];
+/// Before the names that users give.
+const OWN: &str = "x-amz-meta-";
+/// The same limit as at AWS, in bytes.
+const OWN_BYTES_MAX: usize = 2048;
+/// The ETag's property.
+pub const ETAG: &str = "ETag";
+/// Properties of Ozone itself, beside those of encrypted keys.
+const INTERNAL: [&str; 4] = [ETAG, OBJECT_ACL, "hsyncClientId", "leaseRecovery"];
+/// Properties of one version, which a copy does not have.
+pub const OF_VERSION: [&str; 6] =
+    [VERSION_ID, VERSION_PLACE, DELETE_MARKER, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
+
+/// The properties that a request gives.
+///
+/// # Errors
+/// There are too many.
+pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
+    let mut properties = BTreeMap::new();
+    let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).trim().to_owned();
+    for (header, property) in KEPT {
+        let Some(value) = headers.get(header).map(text) else { continue };
+        let value = match header {
+            "content-encoding" => without_chunks(&value),
+            _ => value,
+        };
+        if !value.is_empty() {
+            properties.insert(property.to_owned(), value);
+        }
+    }
+    let mut bytes = 0;
+    for (name, value) in headers {
+        let Some(name) = name.as_str().strip_prefix(OWN) else { continue };
+        let value = text(value);
+        bytes += name.len() + value.len();
+        let known: &mut String = properties.entry(name.to_owned()).or_default();
+        if !known.is_empty() {
+            known.push(',');
+        }
+        known.push_str(&value);
+    }
+    if bytes > OWN_BYTES_MAX {
+        return Err(S3Error::new(S3ErrorCode::MetadataTooLarge));
+    }
+    Ok(properties)
+}
+
+/// How SDKs send a body is no property of the object.
+fn without_chunks(encoding: &str) -> String {
+    let codings = encoding.split(',').map(str::trim);
+    codings.filter(|coding| *coding != "aws-chunked").collect::<Vec<_>>().join(", ")
+}
+
+/// The headers of an object with these properties. Checksums go only to who asks for them.
+pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    let default = ("content-type".to_owned(), "binary/octet-stream".to_owned());
+    let kept = properties.iter().filter_map(|(property, value)| {
+        if INTERNAL
+            .iter()
+            .chain(&OF_VERSION)
+            .chain(&gdpr::INTERNAL)
+            .chain(&customer_keys::PROPERTIES)
+            .chain(&encryption::PROPERTIES)
+            .chain(&part_checksums::INTERNAL)
+            .any(|internal| internal == property)
+        {
+            return None;
+        }
+        let kept = KEPT.iter().find(|(_, known)| known == property);
+        let name = match kept {
+            Some((header, _)) => (*header).to_owned(),
+            None if property == part_checksums::TYPE
+                || checksums::NAMES.contains(&property.as_str()) =>
+            {
+                with_checksums.then(|| property.clone())?
+            }
+            None => format!("{OWN}{property}"),
+        };
+        Some((name, value.clone()))
+    });
+    for (name, value) in std::iter::once(default).chain(kept) {
+        // What was written otherwise than by S3 may be no header.
+        if let (Ok(name), Ok(value)) =
+            (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))
+        {
+            headers.insert(name, value);
+        }
+    }
+    headers.extend(lock::headers(properties));
+    headers.extend(encryption::headers(properties));
+    headers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_request_says_of_an_object_is_told_with_it() {
+        let mut request = HeaderMap::new();
+        for (name, value) in [
+            ("content-type", "text/plain"),
+            ("content-encoding", "gzip, aws-chunked"),
+            ("x-amz-meta-colour", "blau"),
+            ("x-amz-meta-colour", "grün"),
+            ("host", "x"),
+        ] {
+            request.append(name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
+        }
+        let mut properties = of_request(&request).unwrap();
+        assert_eq!(properties["Content-Encoding"], "gzip");
+        assert_eq!(properties["colour"], "blau,grün");
+        assert_eq!(properties.len(), 3);
+        properties.insert(ETAG.to_owned(), "e".to_owned());
+        properties.insert("x-amz-checksum-crc32".to_owned(), "c".to_owned());
+        let told = headers(&properties, false);
+        assert_eq!((told.len(), told["content-type"].as_bytes()), (3, &b"text/plain"[..]));
+        assert_eq!(headers(&properties, true)["x-amz-checksum-crc32"], "c");
+        assert_eq!(headers(&BTreeMap::new(), false)["content-type"], "binary/octet-stream");
+    }
+
+    #[test]
+    fn properties_of_users_have_a_limit() {
+        let mut request = HeaderMap::new();
+        request.insert("x-amz-meta-a", HeaderValue::from_str(&"x".repeat(3000)).unwrap());
+        assert_eq!(of_request(&request).unwrap_err().code(), &S3ErrorCode::MetadataTooLarge);
+    }
+}

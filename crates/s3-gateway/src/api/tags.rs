@@ -1,0 +1,101 @@
+//! Tags of objects.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use ozone_client::OzoneClient;
+use ozone_client::key::versions::Changes;
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::versions;
+use crate::http::errors;
+use crate::service::Service;
+
+/// As at AWS.
+const TAGS_MAX: usize = 10;
+
+/// `a=1&b=2`, as the header has it.
+pub(crate) fn tags_of(header: Option<&str>) -> S3Result<BTreeMap<String, String>> {
+    let pairs = form_urlencoded::parse(header.unwrap_or_default().as_bytes()).into_owned();
+    let tags: Vec<Tag> =
+        pairs.map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect();
+    checked(tags, TAGS_MAX)
+}
+
+/// Tags make sense, and are not more than that.
+pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, String>> {
+    let count = tags.len();
+    let refuse = |text: &str| Err(S3Error::with_message(S3ErrorCode::InvalidTag, text.to_owned()));
+    if count > most {
+        return refuse(&format!("there are at most {most} tags"));
+    }
+    let pairs =
+        tags.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
+    let tags: BTreeMap<String, String> = pairs.collect();
+    if tags.len() < count {
+        return refuse("a tag is given twice");
+    }
+    let fits = |(key, value): (&String, &String)| {
+        !key.is_empty() && key.chars().count() <= 128 && value.chars().count() <= 256
+    };
+    if !tags.iter().all(fits) {
+        return refuse("a tag has 1 to 128 characters, and its value up to 256");
+    }
+    Ok(tags)
+}
+
+impl Service {
+    /// Gives a version other tags; says which one, if it was named.
+    async fn tag(
+        &self,
+        client: &OzoneClient,
+        (bucket, key): (&str, &str),
+        version: Option<String>,
+        tags: BTreeMap<String, String>,
+    ) -> S3Result<Option<String>> {
+        let Some(id) = version else {
+            let set = client.set_key_tags(self.volume(), bucket, key, tags).await;
+            return set.map(|()| None).map_err(errors::of);
+        };
+        let changes = Changes { tags: Some(tags), ..Changes::default() };
+        let changed = client.change_key(self.volume(), bucket, key, &id, changes).await;
+        changed.map(Some).map_err(errors::of)
+    }
+
+    pub(crate) async fn get_object_tagging(
+        &self,
+        request: S3Request<GetObjectTaggingInput>,
+    ) -> S3Result<S3Response<GetObjectTaggingOutput>> {
+        let client = self.client(&request)?;
+        let GetObjectTaggingInput { bucket, key, version_id, .. } = request.input;
+        let asked = version_id.as_deref();
+        let (version, _) = self.find_version(&client, (&bucket, &key), asked).await?;
+        let version_id = versions::shown(&version, asked);
+        let tags = version.key.tags.into_iter();
+        let tags = tags.map(|(key, value)| Tag { key: Some(key), value: Some(value) });
+        Ok(S3Response::new(GetObjectTaggingOutput { tag_set: tags.collect(), version_id }))
+    }
+
+    pub(crate) async fn put_object_tagging(
+        &self,
+        request: S3Request<PutObjectTaggingInput>,
+    ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
+        let client = self.client(&request)?;
+        let PutObjectTaggingInput { bucket, key, tagging, version_id, .. } = request.input;
+        let tags = checked(tagging.tag_set, TAGS_MAX)?;
+        let version_id = self.tag(&client, (&bucket, &key), version_id, tags).await?;
+        Ok(S3Response::new(PutObjectTaggingOutput { version_id }))
+    }
+
+    pub(crate) async fn delete_object_tagging(
+        &self,
+        request: S3Request<DeleteObjectTaggingInput>,
+    ) -> S3Result<S3Response<DeleteObjectTaggingOutput>> {
+        let client = self.client(&request)?;
+        let DeleteObjectTaggingInput { bucket, key, version_id, .. } = request.input;
+        let version_id = self.tag(&client, (&bucket, &key), version_id, BTreeMap::new()).await?;
+        let output = DeleteObjectTaggingOutput { version_id };
+        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
+    }
+}

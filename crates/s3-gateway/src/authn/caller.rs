@@ -1,0 +1,220 @@
+//! Who calls: the access key of a signature, which is taken off the request.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use http::{HeaderMap, Uri};
+use ozone_client::OzoneClient;
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::authn::signature::Signed;
+
+/// Whoever sent a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Caller {
+    /// The access key, which is the user's name: in this name the Ozone Manager is asked.
+    pub id: Arc<str>,
+    /// Who owns what is written, if that is somebody else.
+    pub writer: Option<Arc<str>>,
+    /// What he has signed, where the Ozone Manager wants to see it with each request.
+    pub signed: Option<Arc<Signed>>,
+}
+
+impl Caller {
+    /// With this access key.
+    pub fn new(id: impl Into<Arc<str>>) -> Self {
+        Self { id: id.into(), writer: None, signed: None }
+    }
+
+    /// A client in his name.
+    pub fn client(&self, client: &OzoneClient) -> OzoneClient {
+        match &self.signed {
+            Some(signed) => client
+                .for_signed_text(&signed.id, &signed.text, &signed.signature)
+                .standing_for(&self.id),
+            None => client.for_access_id(&self.id),
+        }
+    }
+}
+
+/// Where signatures count, a request names nobody but whose signature is checked.
+///
+/// # Errors
+/// It mixes fields of two kinds of signature, or lacks some.
+pub fn check_signer(caller: Option<&Caller>, signed: Option<&Signed>) -> S3Result<()> {
+    if caller.map(|caller| &*caller.id) == signed.map(|signed| signed.id.as_str()) {
+        return Ok(());
+    }
+    Err(S3Error::with_message(
+        S3ErrorCode::AccessDenied,
+        "the request has no whole signature of the access key that it names",
+    ))
+}
+
+/// A week, as at AWS.
+const PRESIGNED_SECONDS_MAX: i64 = 604_800;
+
+/// What presigned URLs add, in lower case.
+const SIGNED: [&str; 11] = [
+    "x-amz-algorithm",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-expires",
+    "x-amz-signedheaders",
+    "x-amz-signature",
+    "x-amz-security-token",
+    "x-amz-content-sha256",
+    "awsaccesskeyid",
+    "signature",
+    "expires",
+];
+
+/// Takes the signature off a request; `None` if it has none.
+///
+/// # Errors
+/// It makes no sense, or a presigned URL has expired.
+pub fn identify(parts: &mut Parts, now: DateTime<Utc>) -> S3Result<Option<Caller>> {
+    let given = parts.headers.remove(AUTHORIZATION);
+    let id = match given.filter(|header| !header.is_empty()) {
+        Some(header) => header.to_str().ok().and_then(from_header),
+        None => {
+            let pairs: Vec<(String, String)> =
+                form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes())
+                    .into_owned()
+                    .collect();
+            let Some(id) = from_query(&pairs, now)? else { return Ok(None) };
+            parts.uri = without_signature(&parts.uri, &pairs)?;
+            Some(id)
+        }
+    };
+    let id = id.filter(|id| !id.is_empty() && !id.contains(char::is_control));
+    let id = id.ok_or_else(|| S3Error::new(S3ErrorCode::AuthorizationHeaderMalformed))?;
+    forget_signature(&mut parts.headers);
+    Ok(Some(Caller::new(id)))
+}
+
+/// `AWS4-HMAC-SHA256 Credential=KEY/20261222/us-east-1/s3/aws4_request, …`, or `AWS KEY:signature`.
+fn from_header(header: &str) -> Option<String> {
+    let (kind, rest) = header.trim().split_once(' ')?;
+    match kind {
+        "AWS4-HMAC-SHA256" => {
+            let mut parts = rest.split(',').map(str::trim);
+            scope(parts.find_map(|part| part.strip_prefix("Credential="))?)
+        }
+        "AWS" => rest.rsplit_once(':').map(|(id, _)| id.trim().to_owned()),
+        _ => None,
+    }
+}
+
+/// The key of `KEY/date/region/service/aws4_request`; keys may have slashes.
+pub fn scope(credential: &str) -> Option<String> {
+    let mut parts = credential.rsplitn(5, '/');
+    let is_scope = parts.next() == Some("aws4_request");
+    parts.nth(2).filter(|_| is_scope)?;
+    parts.next().map(str::to_owned)
+}
+
+fn from_query(pairs: &[(String, String)], now: DateTime<Utc>) -> S3Result<Option<String>> {
+    let get = |name: &str| {
+        pairs
+            .iter()
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
+    };
+    let malformed = || S3Error::new(S3ErrorCode::AuthorizationQueryParametersError);
+    let (id, end) = if let Some(credential) = get("X-Amz-Credential") {
+        let begun = get("X-Amz-Date").ok_or_else(malformed)?;
+        let begun =
+            NaiveDateTime::parse_from_str(begun, "%Y%m%dT%H%M%SZ").map_err(|_| malformed())?;
+        let seconds = get("X-Amz-Expires").and_then(|text| text.parse().ok());
+        let seconds = seconds.filter(|s| (0..=PRESIGNED_SECONDS_MAX).contains(s));
+        let seconds = seconds.ok_or_else(|| {
+            let mut error = malformed();
+            error.set_status_code(http::StatusCode::FORBIDDEN);
+            error
+        })?;
+        let lasts = TimeDelta::try_seconds(seconds).ok_or_else(malformed)?;
+        (scope(credential).ok_or_else(malformed)?, begun.and_utc().checked_add_signed(lasts))
+    } else if let Some(id) = get("AWSAccessKeyId") {
+        let end = get("Expires").and_then(|text| text.parse().ok()).ok_or_else(malformed)?;
+        (id.to_owned(), DateTime::from_timestamp(end, 0))
+    } else {
+        return Ok(None);
+    };
+    if end.is_none_or(|end| end < now) {
+        return Err(S3Error::with_message(S3ErrorCode::AccessDenied, "Request has expired"));
+    }
+    Ok(Some(id))
+}
+
+fn without_signature(uri: &Uri, pairs: &[(String, String)]) -> S3Result<Uri> {
+    let is_signed = |name: &str| SIGNED.iter().any(|signed| name.eq_ignore_ascii_case(signed));
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    query.extend_pairs(pairs.iter().filter(|(name, _)| !is_signed(name)));
+    let query = query.finish();
+    let path = uri.path();
+    let text = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
+    text.parse().map_err(|_| S3Error::new(S3ErrorCode::InvalidURI))
+}
+
+fn forget_signature(headers: &mut HeaderMap) {
+    for name in ["x-amz-content-sha256", "x-amz-date", "x-amz-security-token"] {
+        headers.remove(name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Request;
+
+    use super::*;
+
+    fn call(uri: &str, authorization: Option<&str>) -> (S3Result<Option<Caller>>, Uri) {
+        let mut request = Request::get(uri);
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let mut parts = request.body(()).unwrap().into_parts().0;
+        let now = "2026-12-22T12:00:00Z".parse().unwrap();
+        (identify(&mut parts, now), parts.uri)
+    }
+
+    fn id(found: (S3Result<Option<Caller>>, Uri)) -> String {
+        found.0.unwrap().unwrap().id.to_string()
+    }
+
+    #[test]
+    fn the_access_key_is_in_the_signature_of_either_version() {
+        let v4 = "AWS4-HMAC-SHA256 Credential=al/ice/20261222/us-east-1/s3/aws4_request, SignedHeaders=host, Signature=ab";
+        assert_eq!(id(call("/", Some(v4))), "al/ice");
+        assert_eq!(id(call("/", Some("AWS bob:c2ln"))), "bob");
+        for wrong in ["Bearer x", "AWS4-HMAC-SHA256 Credential=x", "AWS"] {
+            let code = call("/", Some(wrong)).0.unwrap_err().code().clone();
+            assert_eq!(code, S3ErrorCode::AuthorizationHeaderMalformed, "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_presigned_url_counts_until_it_expires() {
+        let signed = |date: &str| {
+            format!(
+                "/b/k%20x?uploadId=u&X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=eve%2F20261222%2Fr%2Fs3%2Faws4_request\
+                 &X-Amz-Date={date}&X-Amz-Expires=600&X-Amz-SignedHeaders=host&X-Amz-Signature=ab"
+            )
+        };
+        let (caller, uri) = call(&signed("20261222T115500Z"), None);
+        assert_eq!(
+            (&*caller.unwrap().unwrap().id, uri.to_string().as_str()),
+            ("eve", "/b/k%20x?uploadId=u")
+        );
+        let late = call(&signed("20261222T114000Z"), None).0.unwrap_err();
+        assert_eq!(late.message(), Some("Request has expired"));
+        assert_eq!(
+            id(call("/b/k?AWSAccessKeyId=eve&Expires=1797940900&Signature=ab", None)),
+            "eve"
+        );
+        assert_eq!(call("/b/k", None).0.unwrap(), None);
+    }
+}

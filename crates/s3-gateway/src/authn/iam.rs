@@ -1,0 +1,317 @@
+//! Calls about users, of IAM and STS: who asks, and the policies of users, beside those of buckets. Users are those who have a secret;
+//! `ozone s3` makes them.
+
+use std::collections::BTreeMap;
+
+use chrono::{SecondsFormat, TimeDelta, Utc};
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderValue, Method, Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use om_proto::Status;
+use ozone_client::{ClientError, OzoneClient};
+use ozone_http::axum;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use s3s::{Body, S3Error, S3ErrorCode, S3Result};
+use sha2::{Digest, Sha256};
+
+use crate::authn::caller::Caller;
+use crate::authn::sessions::{SECONDS, Session};
+use crate::authn::signing_keys::{Keys, OwnPolicies};
+use crate::authz::condition_keys::context_of;
+use crate::http::errors;
+use s3_policy::{Policy, Question, Verdict};
+
+/// More than all policies of a user, as a form writes them.
+const BYTES_MAX: usize = 256 << 10;
+/// Of a temporary key: it travels in a header of each request.
+const POLICY_MAX: usize = 4096;
+/// As at AWS.
+const NAME_MAX: usize = 128;
+const USERS: &str = "arn:aws:iam:::user/";
+const NAMESPACE: &str = "https://iam.amazonaws.com/doc/2010-05-08/";
+
+/// The fields of a call.
+pub type Call = BTreeMap<String, String>;
+
+fn refusal(code: &'static str, status: StatusCode, text: impl Into<String>) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), text.into());
+    error.set_status_code(status);
+    error
+}
+
+fn invalid(text: impl Into<String>) -> S3Error {
+    refusal("ValidationError", StatusCode::BAD_REQUEST, text)
+}
+
+fn missing(text: impl Into<String>) -> S3Error {
+    refusal("NoSuchEntity", StatusCode::NOT_FOUND, text)
+}
+
+/// Whether a request is no call of S3.
+pub fn is_asked(parts: &Parts) -> bool {
+    let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let is_form = kind.is_some_and(|kind| kind.starts_with("application/x-www-form-urlencoded"));
+    parts.method == Method::POST && parts.uri == "/" && is_form
+}
+
+/// Reads the fields. What the client has signed is the sum over them.
+///
+/// # Errors
+/// They are too long.
+pub async fn read(parts: &mut Parts, body: axum::body::Body) -> S3Result<Call> {
+    let body = Limited::new(body, BYTES_MAX).collect().await;
+    let body = body.map_err(|error| invalid(format!("the call cannot be read: {error}")))?;
+    let body = body.to_bytes();
+    if let Ok(sum) = HeaderValue::try_from(hex::encode(Sha256::digest(&body))) {
+        parts.headers.insert("x-amz-content-sha256", sum);
+    }
+    Ok(form_urlencoded::parse(&body).into_owned().collect())
+}
+
+fn of(error: ClientError, user: &str) -> S3Error {
+    match error.status() {
+        Some(Status::AccessIdNotFound) => missing(format!("there is no user {user}")),
+        Some(Status::KeyNotFound) => missing(format!("{user} has no such policy")),
+        Some(Status::PermissionDenied) => {
+            let text = "only administrators of Ozone, and who has a policy for it, may do that";
+            refusal("AccessDenied", StatusCode::FORBIDDEN, text)
+        }
+        Some(Status::InvalidRequest) => {
+            refusal("LimitExceeded", StatusCode::CONFLICT, error.to_string())
+        }
+        _ => errors::of(error),
+    }
+}
+
+/// Who asks: in his own name, if his policies do not let him do more.
+fn client_of(
+    client: &OzoneClient,
+    parts: &Parts,
+    action: &str,
+    user: &str,
+) -> S3Result<OzoneClient> {
+    let caller = parts.extensions.get::<Caller>();
+    let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
+    let own = parts.extensions.get::<OwnPolicies>().cloned().unwrap_or_default();
+    let question = Question {
+        action: &format!("iam:{action}"),
+        resource: &format!("{USERS}{user}"),
+        caller: Some(&caller.id),
+        context: &context_of(&parts.headers, &parts.uri, Some(&caller.id), &parts.extensions),
+    };
+    match own.judge(&question) {
+        Verdict::Allow => Ok(client.clone()),
+        Verdict::Silent => Ok(caller.client(client)),
+        Verdict::Deny => {
+            let text = format!("a policy of the user denies iam:{action}");
+            Err(refusal("AccessDenied", StatusCode::FORBIDDEN, text))
+        }
+    }
+}
+
+fn tagged(name: &str, text: &str) -> String {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    format!("<{name}>{text}</{name}>")
+}
+
+/// Answers who signed the call, if that is what it wants to know (`GetCallerIdentity` of STS). Each user is an account of his own.
+///
+/// # Errors
+/// Nobody signed it.
+pub fn who_asks(parts: &Parts, call: &Call) -> S3Result<Option<(String, String)>> {
+    const ACTION: &str = "GetCallerIdentity";
+    if call.get("Action").map(String::as_str) != Some(ACTION) {
+        return Ok(None);
+    }
+    let caller = parts.extensions.get::<Caller>();
+    let id = &caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?.id;
+    let arn = tagged("Arn", &format!("arn:aws:iam::{id}:root"));
+    Ok(Some((ACTION.to_owned(), arn + &tagged("UserId", id) + &tagged("Account", id))))
+}
+
+/// Does what a call wants. Returns the name of the call, and what is found.
+///
+/// # Errors
+/// Nobody may do it, or there is no such user or policy.
+pub async fn answer(
+    client: &OzoneClient,
+    keys: &Keys,
+    parts: &Parts,
+    call: Call,
+) -> S3Result<(String, String)> {
+    let field = |name: &str| call.get(name).map(String::as_str).filter(|text| !text.is_empty());
+    let needed = |name: &str| field(name).ok_or_else(|| invalid(format!("the call has no {name}")));
+    let action = needed("Action")?;
+    if ["AssumeRole", "GetSessionToken"].contains(&action) {
+        let found = temporary_key(keys, parts, field).await?;
+        return Ok((action.to_owned(), found));
+    }
+    let known = ["PutUserPolicy", "GetUserPolicy", "ListUserPolicies", "DeleteUserPolicy"];
+    if !known.contains(&action) {
+        let text =
+            format!("{action} is not supported; `ozone s3` makes and removes the keys of users");
+        return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+    }
+    let user = needed("UserName")?;
+    let asker = client_of(client, parts, action, user)?;
+    let found = match action {
+        "ListUserPolicies" => {
+            let names = policies(&asker, user).await?.into_keys();
+            let names: String = names.map(|name| tagged("member", &name)).collect();
+            format!("<PolicyNames>{names}</PolicyNames><IsTruncated>false</IsTruncated>")
+        }
+        "GetUserPolicy" => {
+            let name = needed("PolicyName")?;
+            let found = policies(&asker, user).await?.remove(name);
+            let document = found.ok_or_else(|| missing(format!("{user} has no policy {name}")))?;
+            let document = utf8_percent_encode(&document, NON_ALPHANUMERIC).to_string();
+            tagged("UserName", user)
+                + &tagged("PolicyName", name)
+                + &tagged("PolicyDocument", &document)
+        }
+        _ => {
+            let name = needed("PolicyName")?;
+            if name.chars().count() > NAME_MAX {
+                return Err(invalid("the name of a policy has up to 128 characters"));
+            }
+            let document = match action {
+                "PutUserPolicy" => {
+                    let document = needed("PolicyDocument")?;
+                    Policy::read(document, true).map_err(|text| {
+                        refusal("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text)
+                    })?;
+                    Some(document.to_owned())
+                }
+                _ => None,
+            };
+            let set = asker.set_s3_user_policy(user, name, document).await;
+            keys.forget(user);
+            set.map_err(|error| of(error, user))?;
+            String::new()
+        }
+    };
+    Ok((action.to_owned(), found))
+}
+
+/// A key with the rights of the caller, or fewer, for a while. There are no roles; their names are only told again.
+async fn temporary_key<'a>(
+    keys: &Keys,
+    parts: &Parts,
+    field: impl Fn(&str) -> Option<&'a str>,
+) -> S3Result<String> {
+    let own = parts.extensions.get::<OwnPolicies>();
+    let caller =
+        parts.extensions.get::<Caller>().filter(|_| own.is_some_and(|own| !own.is_session));
+    let user = caller.map(|caller| &*caller.id).ok_or_else(|| {
+        let text = "a key that counts for ever asks for temporary ones";
+        refusal("AccessDenied", StatusCode::FORBIDDEN, text)
+    })?;
+    let seconds = field("DurationSeconds").map_or(Some(3600), |text| text.parse().ok());
+    let seconds = seconds.filter(|seconds| SECONDS.contains(seconds)).ok_or_else(|| {
+        invalid(format!(
+            "a temporary key counts for {} to {} seconds",
+            SECONDS.start(),
+            SECONDS.end()
+        ))
+    })?;
+    let policy = field("Policy").map(str::to_owned);
+    if let Some(policy) = &policy {
+        Policy::read(policy, true)
+            .map_err(|text| refusal("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text))?;
+        if policy.len() > POLICY_MAX {
+            return Err(invalid(format!(
+                "the policy of a temporary key has up to {POLICY_MAX} bytes"
+            )));
+        }
+    }
+    let end = Utc::now() + TimeDelta::seconds(seconds);
+    let number = uuid::Uuid::new_v4().simple().to_string();
+    let session = Session { user: user.to_owned(), until: end.timestamp(), policy, number };
+    let token = session.to_token();
+    let (secret, _) = keys.temporary_secret(user, &token).await?;
+    let end = end.to_rfc3339_opts(SecondsFormat::Secs, true);
+    let given = tagged("AccessKeyId", user)
+        + &tagged("SecretAccessKey", &secret)
+        + &tagged("SessionToken", &token)
+        + &tagged("Expiration", &end);
+    let credentials = format!("<Credentials>{given}</Credentials>");
+    let Some(role) = field("RoleArn") else { return Ok(credentials) };
+    let name = field("RoleSessionName").unwrap_or_default();
+    let assumed = tagged("Arn", &format!("{role}/{name}"))
+        + &tagged("AssumedRoleId", &format!("{user}:{name}"));
+    Ok(format!("{credentials}<AssumedRoleUser>{assumed}</AssumedRoleUser>"))
+}
+
+async fn policies(asker: &OzoneClient, user: &str) -> S3Result<BTreeMap<String, String>> {
+    asker.s3_user_policies(user).await.map_err(|error| of(error, user))
+}
+
+/// The answer as IAM words it.
+pub fn complete(answered: S3Result<(String, String)>, id: &str) -> Response<Body> {
+    let id = tagged("RequestId", id);
+    let (status, text) = match answered {
+        Ok((action, found)) => {
+            let result = if found.is_empty() {
+                found
+            } else {
+                format!("<{action}Result>{found}</{action}Result>")
+            };
+            let meta = format!("<ResponseMetadata>{id}</ResponseMetadata>");
+            (
+                StatusCode::OK,
+                format!(
+                    "<{action}Response xmlns=\"{NAMESPACE}\">{result}{meta}</{action}Response>"
+                ),
+            )
+        }
+        Err(error) => {
+            let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+            let kind = if status.is_server_error() { "Receiver" } else { "Sender" };
+            let error = tagged("Type", kind)
+                + &tagged("Code", error.code().as_str())
+                + &tagged("Message", error.message().unwrap_or_default());
+            (
+                status,
+                format!(
+                    "<ErrorResponse xmlns=\"{NAMESPACE}\"><Error>{error}</Error>{id}</ErrorResponse>"
+                ),
+            )
+        }
+    };
+    let mut answer = Response::new(Body::from(text));
+    *answer.status_mut() = status;
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/xml"));
+    answer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn texts_of_users_stay_texts() {
+        let answer = complete(Err(missing("there is no user <b>&")), "7");
+        assert_eq!(answer.status(), StatusCode::NOT_FOUND);
+        let body = answer.into_body().collect().await.unwrap().to_bytes();
+        let text = String::from_utf8(body.to_vec()).unwrap();
+        assert!(
+            text.contains(
+                "<Code>NoSuchEntity</Code><Message>there is no user &lt;b&gt;&amp;</Message>"
+            ),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_form_to_a_bucket_is_a_call_of_s3() {
+        let asked = |path: &str, kind: &str| {
+            let request = http::Request::post(path).header(CONTENT_TYPE, kind).body(()).unwrap();
+            is_asked(&request.into_parts().0)
+        };
+        assert!(asked("/", "application/x-www-form-urlencoded; charset=utf-8"));
+        assert!(!asked("/b", "application/x-www-form-urlencoded"));
+        assert!(!asked("/?delete", "application/x-www-form-urlencoded"));
+        assert!(!asked("/", "multipart/form-data; boundary=x"));
+    }
+}

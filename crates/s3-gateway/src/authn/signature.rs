@@ -1,0 +1,460 @@
+//! What a request is signed for, as AWS defines it: the text that both sides put together, and the signature of it.
+//!
+//! ```text
+//!  version 4   headers or query   HMAC-SHA256 under a key that is made for one day, region and service
+//!  version 2   headers or query   HMAC-SHA1 under the secret itself: URLs that older SDKs make
+//! ```
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
+use http::request::Parts;
+use http::{HeaderMap, Uri};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use sha2::{Digest, Sha256};
+
+use crate::authn::caller::scope;
+use crate::place::Place;
+
+/// What AWS leaves as it is in names and values of a query.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+/// The same in a path.
+const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
+const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const TIME: &str = "%Y%m%dT%H%M%SZ";
+/// How far the clock of a client may be off.
+const SKEW_MINUTES: i64 = 15;
+/// Parts of a query that version 2 signs.
+const SUBRESOURCES: [&str; 36] = [
+    "accelerate",
+    "acl",
+    "analytics",
+    "cors",
+    "delete",
+    "encryption",
+    "inventory",
+    "legal-hold",
+    "lifecycle",
+    "location",
+    "logging",
+    "metrics",
+    "notification",
+    "object-lock",
+    "ownershipControls",
+    "partNumber",
+    "policy",
+    "policyStatus",
+    "publicAccessBlock",
+    "replication",
+    "requestPayment",
+    "response-cache-control",
+    "response-content-disposition",
+    "response-content-encoding",
+    "response-content-language",
+    "response-content-type",
+    "response-expires",
+    "retention",
+    "tagging",
+    "torrent",
+    "uploadId",
+    "uploads",
+    "versionId",
+    "versioning",
+    "versions",
+    "website",
+];
+
+/// The day, region and service that a key of version 4 is for.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Scope {
+    pub day: String,
+    pub region: String,
+    pub service: String,
+}
+
+impl Scope {
+    /// Of `KEY/20261222/us-east-1/s3/aws4_request`.
+    pub fn of(credential: &str) -> Option<Self> {
+        let mut parts = credential.rsplitn(5, '/').skip(1).map(str::to_owned);
+        let (service, region, day) = (parts.next()?, parts.next()?, parts.next()?);
+        Some(Self { day, region, service })
+    }
+
+    fn text(&self) -> String {
+        format!("{}/{}/{}/aws4_request", self.day, self.region, self.service)
+    }
+}
+
+/// How a request is signed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// Version 4; the time of the request belongs to the signatures of chunks.
+    V4 { scope: Scope, time: String },
+    /// Version 2.
+    V2,
+}
+
+/// What somebody has signed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Signed {
+    /// The access key.
+    pub id: String,
+    /// How.
+    pub kind: Kind,
+    /// What.
+    pub text: String,
+    /// The signature, as it came.
+    pub signature: String,
+    /// What is said of the body.
+    pub payload: Option<String>,
+}
+
+fn refusal(code: S3ErrorCode, text: &str) -> S3Error {
+    S3Error::with_message(code, text.to_owned())
+}
+
+fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn encode(text: &str, set: &'static AsciiSet) -> String {
+    let bytes: Vec<u8> = percent_decode_str(text).collect();
+    percent_encoding::percent_encode(&bytes, set).to_string()
+}
+
+/// Names and values in the order of their written form.
+fn query_of(uri: &Uri) -> Vec<(String, String)> {
+    let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let written = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string();
+    let mut pairs: Vec<_> = pairs.map(|(name, value)| (written(&name), written(&value))).collect();
+    pairs.sort_unstable();
+    pairs
+}
+
+fn one_space(value: &str) -> String {
+    value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// What version 4 signs.
+fn text_of(parts: &Parts, time: &str, scope: &Scope, names: &str, payload: &str) -> String {
+    let query = query_of(&parts.uri).into_iter().filter(|(name, _)| name != "X-Amz-Signature");
+    let query: Vec<String> = query.map(|(name, value)| format!("{name}={value}")).collect();
+    let mut request =
+        format!("{}\n{}\n{}\n", parts.method, encode(parts.uri.path(), IN_PATH), query.join("&"));
+    for name in names.split(';') {
+        let values = parts.headers.get_all(name).iter();
+        let values: Vec<String> =
+            values.map(|value| one_space(&String::from_utf8_lossy(value.as_bytes()))).collect();
+        let _ = writeln!(request, "{name}:{}", values.join(","));
+    }
+    let _ = write!(request, "\n{names}\n{payload}");
+    let sum = hex::encode(Sha256::digest(request));
+    format!("{ALGORITHM}\n{time}\n{}\n{sum}", scope.text())
+}
+
+/// The date of a request, in either of its headers, as version 4 writes it.
+fn time_of(headers: &HeaderMap) -> S3Result<String> {
+    let given = header(headers, "x-amz-date").or_else(|| header(headers, "date"));
+    let given =
+        given.ok_or_else(|| refusal(S3ErrorCode::AccessDenied, "the request has no date"))?;
+    let time = DateTime::parse_from_rfc2822(given).map(|time| time.to_utc());
+    Ok(time.map_or_else(|_| given.to_owned(), |time| time.format(TIME).to_string()))
+}
+
+fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
+    let signed = NaiveDateTime::parse_from_str(time, TIME);
+    let signed =
+        signed.map_err(|_| refusal(S3ErrorCode::AccessDenied, "the request has no date"))?;
+    if (signed.and_utc() - now).abs() > TimeDelta::minutes(SKEW_MINUTES) {
+        let text = "the date of the request and that of this server are more than 15 minutes apart";
+        return Err(refusal(S3ErrorCode::RequestTimeTooSkewed, text));
+    }
+    Ok(())
+}
+
+/// Headers of S3 change what a request does: with one more, a URL that was signed for an upload would copy any object.
+fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
+    let mut own = headers
+        .keys()
+        .map(|name| name.as_str())
+        .filter(|name| name.starts_with("x-amz-") && *name != "x-amz-content-sha256");
+    match own.find(|name| !names.split(';').any(|signed| signed.eq_ignore_ascii_case(name))) {
+        Some(name) => {
+            Err(refusal(S3ErrorCode::AccessDenied, &format!("the header {name} is not signed")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Result<Signed> {
+    let malformed = || {
+        refusal(S3ErrorCode::AuthorizationHeaderMalformed, "the header Authorization is malformed")
+    };
+    let (kind, rest) = given.trim().split_once(' ').ok_or_else(malformed)?;
+    if kind == "AWS" {
+        let (id, signature) = rest.rsplit_once(':').ok_or_else(malformed)?;
+        let date =
+            header(&parts.headers, "date").filter(|_| !parts.headers.contains_key("x-amz-date"));
+        check_clock(&time_of(&parts.headers)?, now)?;
+        let text = text_of_v2(parts, path, date.unwrap_or_default());
+        let (id, signature) = (id.trim().to_owned(), signature.trim().to_owned());
+        return Ok(Signed { id, kind: Kind::V2, text, signature, payload: None });
+    }
+    let field = |name: &str| {
+        let mut fields = rest.split(',').map(str::trim);
+        fields.find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
+    };
+    let credential = field("Credential").ok_or_else(malformed)?;
+    let scope_of_key = Scope::of(credential).ok_or_else(malformed)?;
+    let names = field("SignedHeaders").ok_or_else(malformed)?;
+    let signature = field("Signature").ok_or_else(malformed)?.to_owned();
+    let time = time_of(&parts.headers)?;
+    check_clock(&time, now)?;
+    check_all_signed(&parts.headers, names)?;
+    let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
+    let text = text_of(parts, &time, &scope_of_key, names, payload);
+    Ok(Signed {
+        id: scope(credential).ok_or_else(malformed)?,
+        kind: Kind::V4 { scope: scope_of_key, time },
+        text,
+        signature,
+        payload: Some(payload.to_owned()),
+    })
+}
+
+fn of_query(parts: &Parts, path: &str) -> S3Result<Option<Signed>> {
+    let query = parts.uri.query().unwrap_or_default();
+    let get = |wanted: &str| {
+        let mut pairs = form_urlencoded::parse(query.as_bytes());
+        pairs
+            .find(|(name, _)| name.eq_ignore_ascii_case(wanted))
+            .map(|(_, value)| value.into_owned())
+    };
+    let malformed = || S3Error::new(S3ErrorCode::AuthorizationQueryParametersError);
+    if let Some(credential) = get("X-Amz-Credential") {
+        let scope_of_key = Scope::of(&credential).ok_or_else(malformed)?;
+        let time = get("X-Amz-Date").ok_or_else(malformed)?;
+        let names = get("X-Amz-SignedHeaders").ok_or_else(malformed)?;
+        check_all_signed(&parts.headers, &names)?;
+        let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
+        let text = text_of(parts, &time, &scope_of_key, &names, payload);
+        return Ok(Some(Signed {
+            id: scope(&credential).ok_or_else(malformed)?,
+            kind: Kind::V4 { scope: scope_of_key, time },
+            text,
+            signature: get("X-Amz-Signature").ok_or_else(malformed)?,
+            payload: None,
+        }));
+    }
+    let Some(id) = get("AWSAccessKeyId") else { return Ok(None) };
+    let text = text_of_v2(parts, path, &get("Expires").ok_or_else(malformed)?);
+    let signature = get("Signature").ok_or_else(malformed)?;
+    Ok(Some(Signed { id, kind: Kind::V2, text, signature, payload: None }))
+}
+
+/// What version 2 signs; `date` is when a URL expires, or the date of the request.
+fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
+    let mut given: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (name, value) in &parts.headers {
+        let value = String::from_utf8_lossy(value.as_bytes()).trim().to_owned();
+        given.entry(name.as_str().to_owned()).or_default().push(value);
+    }
+    let query = parts.uri.query().unwrap_or_default();
+    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+        // A URL has headers in its query, such as the token of a temporary key.
+        if name.starts_with("x-amz-") || ["content-md5", "content-type"].contains(&&*name) {
+            given.entry(name.into_owned()).or_insert_with(|| vec![value.into_owned()]);
+        }
+    }
+    let one = |name: &str| given.get(name).map(|values| values.join(",")).unwrap_or_default();
+    let mut text =
+        format!("{}\n{}\n{}\n{date}\n", parts.method, one("content-md5"), one("content-type"));
+    for (name, values) in given.iter().filter(|(name, _)| name.starts_with("x-amz-")) {
+        let _ = writeln!(text, "{name}:{}", values.join(","));
+    }
+    text.push_str(path);
+    if !path.trim_start_matches('/').contains('/') && !path.ends_with('/') {
+        // A bucket is written with a slash behind it.
+        text.push('/');
+    }
+    let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let mut pairs: Vec<_> = query.filter(|(name, _)| SUBRESOURCES.contains(&&**name)).collect();
+    pairs.sort_unstable();
+    for (position, (name, value)) in pairs.into_iter().enumerate() {
+        text.push(if position == 0 { '?' } else { '&' });
+        text.push_str(&name);
+        if !value.is_empty() {
+            let _ = write!(text, "={value}");
+        }
+    }
+    text
+}
+
+/// What a request is signed for; `None` if it is not signed.
+///
+/// # Errors
+/// The signature makes no sense, or is too old.
+pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Option<Signed>> {
+    // The bucket of a host belongs to what version 2 signs.
+    let bucket = Place::is_in_host(&parts.headers, domains)
+        .then(|| Place::of(&parts.uri, &parts.headers, domains).bucket);
+    let path = match bucket {
+        Some(bucket) => format!("/{bucket}{}", parts.uri.path()),
+        None => parts.uri.path().to_owned(),
+    };
+    match header(&parts.headers, "authorization").filter(|given| !given.is_empty()) {
+        Some(given) => of_header(parts, &path, given, now).map(Some),
+        None => of_query(parts, &path),
+    }
+}
+
+/// Signs a request with all its headers, but not its body, as a client does with version 4.
+///
+/// # Errors
+/// Access key or region cannot stand in a header.
+pub fn sign(
+    parts: &mut Parts,
+    id: &str,
+    secret: &str,
+    region: &str,
+) -> Result<(), http::header::InvalidHeaderValue> {
+    const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+    let now = Utc::now();
+    let time = now.format(TIME).to_string();
+    let scope = Scope {
+        day: now.format("%Y%m%d").to_string(),
+        region: region.to_owned(),
+        service: "s3".to_owned(),
+    };
+    parts.headers.insert("x-amz-date", time.parse()?);
+    parts.headers.insert("x-amz-content-sha256", PAYLOAD.parse()?);
+    let mut names: Vec<&str> = parts.headers.keys().map(|name| name.as_str()).collect();
+    names.sort_unstable();
+    let names = names.join(";");
+    let signature = hex::encode(
+        crate::authn::signing_keys::SigningKey::of(secret, &scope)
+            .sign(&text_of(parts, &time, &scope, &names, PAYLOAD)),
+    );
+    let given = format!(
+        "{ALGORITHM} Credential={id}/{}, SignedHeaders={names}, Signature={signature}",
+        scope.text()
+    );
+    parts.headers.insert(http::header::AUTHORIZATION, given.parse()?);
+    Ok(())
+}
+
+/// What a form is signed for: its policy, as it came.
+pub fn of_form(get: impl Fn(&str) -> Option<String>) -> Option<Signed> {
+    let text = get("policy")?;
+    if let (Some(credential), Some(signature)) = (get("x-amz-credential"), get("x-amz-signature")) {
+        let (id, scope) = (scope(&credential)?, Scope::of(&credential)?);
+        let time = get("x-amz-date").unwrap_or_default();
+        return Some(Signed { id, kind: Kind::V4 { scope, time }, text, signature, payload: None });
+    }
+    let (id, signature) = (get("awsaccesskeyid")?, get("signature")?);
+    Some(Signed { id, kind: Kind::V2, text, signature, payload: None })
+}
+
+impl Signed {
+    /// Whether this is the signature of the text, which is `right`.
+    pub fn is(&self, right: &[u8]) -> bool {
+        let given = match self.kind {
+            Kind::V4 { .. } => hex::decode(&self.signature).ok(),
+            Kind::V2 => STANDARD.decode(&self.signature).ok(),
+        };
+        // The time that this takes says nothing of the right one.
+        given.is_some_and(|given| {
+            given.len() == right.len()
+                && given.iter().zip(right).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
+        })
+    }
+}
+
+/// What the signature of a chunk is made of.
+pub fn text_of_chunk(time: &str, scope: &Scope, before: &str, sum: &[u8]) -> String {
+    let nothing = hex::encode(Sha256::digest(b""));
+    let sum = hex::encode(sum);
+    format!("{ALGORITHM}-PAYLOAD\n{time}\n{}\n{before}\n{nothing}\n{sum}", scope.text())
+}
+
+/// What the signature of the lines behind the last chunk is made of.
+pub fn text_of_trailers(time: &str, scope: &Scope, before: &str, sum: &[u8]) -> String {
+    format!("{ALGORITHM}-TRAILER\n{time}\n{}\n{before}\n{}", scope.text(), hex::encode(sum))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Request;
+
+    use super::*;
+
+    fn now() -> DateTime<Utc> {
+        "2013-05-24T00:00:00Z".parse().unwrap()
+    }
+
+    /// The example of the documentation of AWS: GET Object.
+    #[test]
+    fn version_4_signs_what_aws_documents() {
+        let request = Request::get("/test.txt")
+            .header("host", "examplebucket.s3.amazonaws.com")
+            .header("range", "bytes=0-9")
+            .header("x-amz-date", "20130524T000000Z")
+            .header(
+                "x-amz-content-sha256",
+                "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+            )
+            .header(
+                "authorization",
+                "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request,\
+                 SignedHeaders=host;range;x-amz-content-sha256;x-amz-date,\
+                 Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
+            );
+        let parts = request.body(()).unwrap().into_parts().0;
+        let signed = of(&parts, &[], now()).unwrap().unwrap();
+        assert_eq!(signed.id, "AKIAIOSFODNN7EXAMPLE");
+        assert_eq!(
+            signed.text,
+            "AWS4-HMAC-SHA256\n20130524T000000Z\n20130524/us-east-1/s3/aws4_request\n\
+             7344ae5b7ee6c3e7e6b0fe0640412a37625d1fbfff95c48bbb2dc43964946972"
+        );
+        let late = now() + TimeDelta::minutes(16);
+        let code = of(&parts, &[], late).unwrap_err().code().clone();
+        assert_eq!(code, S3ErrorCode::RequestTimeTooSkewed);
+        assert!(signed.is(&hex::decode(&signed.signature).unwrap()));
+        assert!(!signed.is(&[0; 32]) && !signed.is(&[]));
+    }
+
+    /// The example of the documentation of AWS: a download by a host of the bucket's.
+    #[test]
+    fn version_2_signs_what_aws_documents() {
+        let request = Request::get("/photos/puppy.jpg?acl&x=1")
+            .header("host", "awsexamplebucket1.us-west-1.s3.amazonaws.com")
+            .header("date", "Tue, 27 Mar 2007 19:36:42 +0000")
+            .header("x-amz-meta-b", "2")
+            .header("x-amz-meta-a", "1")
+            .header("authorization", "AWS AKIAIOSFODNN7EXAMPLE:qgk2+6Sv9/oM7G3qLEjTH1a1l1g=");
+        let parts = request.body(()).unwrap().into_parts().0;
+        let domains = ["us-west-1.s3.amazonaws.com".to_owned()];
+        assert!(of(&parts, &domains, now()).is_err(), "it is too old by now");
+        let signed =
+            of(&parts, &domains, "2007-03-27T19:40:00Z".parse().unwrap()).unwrap().unwrap();
+        assert_eq!(
+            signed.text,
+            "GET\n\n\nTue, 27 Mar 2007 19:36:42 +0000\nx-amz-meta-a:1\nx-amz-meta-b:2\n\
+             /awsexamplebucket1/photos/puppy.jpg?acl"
+        );
+    }
+
+    #[test]
+    fn names_and_values_are_written_in_one_way_however_they_came() {
+        let uri: Uri = "/b?prefix=a%2fb+c&X=%7e&a".parse().unwrap();
+        let pairs = query_of(&uri);
+        let pairs: Vec<_> = pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
+        assert_eq!(pairs, [("X", "~"), ("a", ""), ("prefix", "a%2Fb%20c")]);
+        assert_eq!(encode("/a(b)%c3%bc", IN_PATH), "/a%28b%29%C3%BC");
+    }
+}

@@ -1,0 +1,269 @@
+//! Holds signatures against the secrets of users, which the Ozone Manager keeps. The gateway never sees one: it asks for what signs for one
+//! day, and keeps that for a while.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use chrono::Utc;
+use hmac::{Hmac, KeyInit, Mac};
+use om_proto::Status;
+use ozone_client::s3_secret::{Identity, SignFor};
+use ozone_client::{ClientError, OzoneClient};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use sha1::Sha1;
+use sha2::Sha256;
+
+use crate::authn::sessions::{self, Session};
+use crate::authn::signature::{Kind, Scope, Signed};
+use crate::http::errors;
+use s3_policy::{Policy, Question, Verdict};
+
+/// For so long a key that was revoked goes on working.
+const KEPT: Duration = Duration::from_secs(10);
+const KEPT_MAX: usize = 10_000;
+/// After this time an Ozone Manager of Java may have given way to one of ours.
+const JAVAS_FOR: Duration = Duration::from_secs(60);
+
+/// Signs for one day, region and service.
+#[derive(Clone)]
+pub struct SigningKey(Vec<u8>);
+
+impl SigningKey {
+    /// That of a secret.
+    pub fn of(secret: &str, scope: &Scope) -> Self {
+        let steps = [scope.day.as_str(), &scope.region, &scope.service, "aws4_request"];
+        steps
+            .into_iter()
+            .fold(Self(format!("AWS4{secret}").into_bytes()), |key, step| Self(key.sign(step)))
+    }
+
+    /// The signature of a text.
+    pub fn sign(&self, text: &str) -> Vec<u8> {
+        // Keys of any length will do.
+        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&self.0) else { return Vec::new() };
+        mac.update(text.as_bytes());
+        mac.finalize().into_bytes().to_vec()
+    }
+}
+
+/// As version 2 signs.
+fn sha1(secret: &str, text: &str) -> Vec<u8> {
+    let Ok(mut mac) = Hmac::<Sha1>::new_from_slice(secret.as_bytes()) else { return Vec::new() };
+    mac.update(text.as_bytes());
+    mac.finalize().into_bytes().to_vec()
+}
+
+/// What a user may do, beside what buckets say.
+#[derive(Clone, Default)]
+pub struct OwnPolicies {
+    policies: Arc<[Policy]>,
+    /// Whether the key is a temporary one.
+    pub is_session: bool,
+    /// Whether the user may do everything with the buckets of their tenant.
+    pub is_tenant_admin: bool,
+    /// What that may do at most.
+    most: Option<Arc<Policy>>,
+}
+
+impl OwnPolicies {
+    /// All of them.
+    pub fn iter(&self) -> impl Iterator<Item = &Policy> {
+        self.policies.iter().chain(self.most.as_deref())
+    }
+
+    /// What they say together.
+    pub fn judge(&self, question: &Question<'_>) -> Verdict {
+        if self.most.as_ref().is_some_and(|most| most.judge(question) != Verdict::Allow) {
+            return Verdict::Deny;
+        }
+        self.policies
+            .iter()
+            .map(|policy| policy.judge(question))
+            .fold(Verdict::Silent, Verdict::and)
+    }
+}
+
+/// Policies that cannot be read any more allow nothing, and deny what they did not allow.
+pub fn read(user: &Identity) -> S3Result<OwnPolicies> {
+    let id = &user.name;
+    let read = user.policies.iter().chain(&user.group_policies).map(|(name, text)| {
+        Policy::read(text, true).map_err(|error| {
+            let text = format!("the policy {name} of {id} cannot be read: {error}");
+            S3Error::with_message(S3ErrorCode::AccessDenied, text)
+        })
+    });
+    let policies = read.collect::<S3Result<Vec<_>>>()?.into();
+    Ok(OwnPolicies { policies, ..OwnPolicies::default() })
+}
+
+/// A signature that is right.
+pub struct Proven {
+    /// With it, what comes in chunks goes on being signed. `None` if only the Ozone Manager can say.
+    pub key: Option<SigningKey>,
+    /// What the user may do.
+    pub policies: OwnPolicies,
+    /// The Ozone Manager is one of Java, which wants to see the signature with each request.
+    pub goes_along: bool,
+}
+
+/// Knows who signs how.
+pub struct Keys {
+    client: OzoneClient,
+    /// When an Ozone Manager did not know the question what a user's secret signs: it is of Java.
+    javas: Mutex<Option<Instant>>,
+    known: Mutex<HashMap<(String, Scope), (Instant, SigningKey, OwnPolicies)>>,
+}
+
+impl Keys {
+    /// As the Ozone Manager of this client has them.
+    pub fn new(client: OzoneClient) -> Self {
+        Self { client, javas: Mutex::default(), known: Mutex::default() }
+    }
+
+    async fn ask(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, OwnPolicies)> {
+        let answer = self.client.s3_identity(id, what).await;
+        let (signature, user) = answer.map_err(|error| match error.status() {
+            Some(Status::AccessIdNotFound) => {
+                let text = "there is no such access key; `ozone s3 getsecret` makes one";
+                S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, text)
+            }
+            None if is_unknown_question(&error) => {
+                *self.javas.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+                let text = "an Ozone Manager of Java Ozone checks signatures of version 4 only";
+                S3Error::with_message(S3ErrorCode::NotImplemented, text)
+            }
+            _ => errors::of(error),
+        })?;
+        Ok((signature, read(&user)?))
+    }
+
+    /// The policies of a user have changed.
+    pub fn forget(&self, id: &str) {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let temporary = format!("{id}\0");
+        known.retain(|(known, _), _| known != id && !known.starts_with(&temporary));
+    }
+
+    /// The secret of a user's temporary key.
+    ///
+    /// # Errors
+    /// The user is not known.
+    pub async fn temporary_secret(&self, id: &str, token: &str) -> S3Result<(String, OwnPolicies)> {
+        let text = sessions::text_of(token);
+        let (secret, policies) = self.ask(id, SignFor::Text(text)).await?;
+        Ok((hex::encode(secret), policies))
+    }
+
+    /// The secret of a temporary key that counts, and what it may do.
+    async fn session(&self, id: &str, token: &str) -> S3Result<(String, OwnPolicies)> {
+        let session = Session::read(token, id, Utc::now())?;
+        let (secret, policies) = self.temporary_secret(id, token).await?;
+        let most = session.policy.map(|text| Policy::read(&text, true)).transpose();
+        let most = most.map_err(|text| S3Error::with_message(S3ErrorCode::AccessDenied, text))?;
+        Ok((secret, OwnPolicies { is_session: true, most: most.map(Arc::new), ..policies }))
+    }
+
+    async fn temporary_key(
+        &self,
+        id: &str,
+        token: &str,
+        scope: &Scope,
+    ) -> S3Result<(SigningKey, OwnPolicies)> {
+        let (secret, policies) = self.session(id, token).await?;
+        Ok((SigningKey::of(&secret, scope), policies))
+    }
+
+    async fn signing_key(
+        &self,
+        id: &str,
+        token: Option<&str>,
+        scope: &Scope,
+    ) -> S3Result<(SigningKey, OwnPolicies)> {
+        let name = token.map_or_else(|| id.to_owned(), |token| format!("{id}\0{token}"));
+        let place = (name, scope.clone());
+        let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((since, key, policies)) = known().get(&place)
+            && since.elapsed() < KEPT
+        {
+            return Ok((key.clone(), policies.clone()));
+        }
+        let (key, policies) = if let Some(token) = token {
+            self.temporary_key(id, token, scope).await?
+        } else {
+            let Scope { day, region, service } = scope.clone();
+            let (key, policies) = self.ask(id, SignFor::Scope { day, region, service }).await?;
+            (SigningKey(key), policies)
+        };
+        let mut known = known();
+        if known.len() >= KEPT_MAX {
+            known.clear();
+        }
+        known.insert(place, (Instant::now(), key.clone(), policies.clone()));
+        Ok((key, policies))
+    }
+
+    fn asks_java(&self) -> bool {
+        let since = self.javas.lock().unwrap_or_else(PoisonError::into_inner);
+        since.is_some_and(|since| since.elapsed() < JAVAS_FOR)
+    }
+
+    /// Has an Ozone Manager of Java look at a signature.
+    async fn check_by_java(&self, signed: &Signed) -> S3Result<Proven> {
+        let client = self.client.for_signed_text(&signed.id, &signed.text, &signed.signature);
+        match client.s3_user().await {
+            Ok(_) => Ok(Proven { key: None, policies: OwnPolicies::default(), goes_along: true }),
+            Err(error) if error.status() == Some(Status::InvalidToken) => Err(wrong_signature()),
+            Err(error) => Err(errors::of(error)),
+        }
+    }
+
+    /// Refuses what somebody else has signed; `token` belongs to a temporary key.
+    ///
+    /// # Errors
+    /// `SignatureDoesNotMatch`, `InvalidAccessKeyId`.
+    pub async fn check(&self, signed: &Signed, token: Option<&str>) -> S3Result<Proven> {
+        // It does not know temporary keys, nor what forms are signed for.
+        let for_java = signed.text.starts_with("AWS4-") && token.is_none();
+        if for_java && self.asks_java() {
+            return self.check_by_java(signed).await;
+        }
+        match self.check_here(signed, token).await {
+            Err(_) if for_java && self.asks_java() => self.check_by_java(signed).await,
+            checked => checked,
+        }
+    }
+
+    async fn check_here(&self, signed: &Signed, token: Option<&str>) -> S3Result<Proven> {
+        let (right, key, policies) = match &signed.kind {
+            Kind::V4 { scope, .. } => {
+                let (key, policies) = self.signing_key(&signed.id, token, scope).await?;
+                (key.sign(&signed.text), Some(key), policies)
+            }
+            Kind::V2 => {
+                let (signature, policies) = match token {
+                    Some(token) => {
+                        let (secret, policies) = self.session(&signed.id, token).await?;
+                        (sha1(&secret, &signed.text), policies)
+                    }
+                    None => self.ask(&signed.id, SignFor::Text(signed.text.clone())).await?,
+                };
+                (signature, None, policies)
+            }
+        };
+        if signed.is(&right) {
+            return Ok(Proven { key, policies, goes_along: false });
+        }
+        Err(wrong_signature())
+    }
+}
+
+fn wrong_signature() -> S3Error {
+    let text = "the signature is not that of this access key's secret";
+    S3Error::with_message(S3ErrorCode::SignatureDoesNotMatch, text)
+}
+
+/// What Java's Ozone Manager says of a request that it cannot read.
+fn is_unknown_question(error: &ClientError) -> bool {
+    matches!(error, ClientError::Rpc(..)) && error.to_string().contains("required fields: cmdType")
+}

@@ -1,0 +1,153 @@
+//! Calls about ACLs of buckets and objects. What they mean: `authz/grants.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use om_proto::Status;
+use ozone_client::key::versions::Changes;
+use ozone_client::s3_secret::SignFor;
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::authz::admission::{self, OBJECT_ACL, Openness};
+use crate::authz::grants::{self, Headers, Owners};
+use crate::http::errors;
+use crate::service::{Service, owner};
+
+/// The ACL that a request gives: in its headers, or as its body.
+fn of_request(
+    headers: &http::HeaderMap,
+    policy: Option<&AccessControlPolicy>,
+) -> S3Result<Option<String>> {
+    let header = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
+    let canned = header("x-amz-acl");
+    let names = ["full-control", "read", "read-acp", "write", "write-acp"];
+    let [full, read, read_acp, write, write_acp] =
+        names.map(|name| header(&format!("x-amz-grant-{name}")));
+    let headers = Headers {
+        full_control: full.as_ref(),
+        read: read.as_ref(),
+        read_acp: read_acp.as_ref(),
+        write: write.as_ref(),
+        write_acp: write_acp.as_ref(),
+    };
+    grants::to_keep(canned.as_deref(), &headers, policy)
+}
+
+fn no_acl() -> S3Error {
+    S3Error::with_message(S3ErrorCode::MissingSecurityHeader, "the request has no ACL")
+}
+
+/// The properties of a new bucket with an ACL.
+pub fn of_new_bucket(headers: &http::HeaderMap) -> S3Result<Option<(String, String)>> {
+    let acl = of_request(headers, None)?.filter(|acl| acl != "private");
+    Ok(acl.map(|acl| (admission::ACL.to_owned(), acl)))
+}
+
+impl Service {
+    /// Notes the ACL of a new object, if it grants more than usual and may.
+    pub(crate) async fn open_object<T>(
+        &self,
+        request: &S3Request<T>,
+        bucket: &str,
+        properties: &mut BTreeMap<String, String>,
+    ) -> S3Result<()> {
+        let Some(acl) = of_request(&request.headers, None)? else { return Ok(()) };
+        let found = self.bucket_of_request(request, bucket).await?;
+        Openness::of(&found.metadata)?.check_acl(&acl)?;
+        if acl != "private" {
+            properties.insert(OBJECT_ACL.to_owned(), acl);
+        }
+        Ok(())
+    }
+
+    /// An ACL names users that have a key, where it is known who has one.
+    async fn check_users(&self, acl: &str) -> S3Result<()> {
+        if !self.settings.access_control || !acl.starts_with('<') {
+            return Ok(());
+        }
+        let grants = grants::of_text(acl, Owners { owner: "", bucket_owner: "" })?;
+        let users: BTreeSet<&str> = grants::users(&grants).collect();
+        for user in users {
+            let known = self.own_client().sign_for_s3(user, SignFor::Text(String::new())).await;
+            if known.is_err_and(|error| error.status() == Some(Status::AccessIdNotFound)) {
+                let text = format!("there is no user {user}");
+                return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, text));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn get_bucket_acl(
+        &self,
+        request: S3Request<GetBucketAclInput>,
+    ) -> S3Result<S3Response<GetBucketAclOutput>> {
+        let bucket = self.find_bucket(&request, &request.input.bucket).await?;
+        let name = bucket.owner.as_deref().unwrap_or_default();
+        let openness = Openness::of(&bucket.metadata)?;
+        let grants = grants::of_text(openness.acl(), Owners { owner: name, bucket_owner: name })?;
+        Ok(S3Response::new(GetBucketAclOutput {
+            grants: Some(grants::told(grants)),
+            owner: Some(owner(name)),
+        }))
+    }
+
+    pub(crate) async fn put_bucket_acl(
+        &self,
+        request: S3Request<PutBucketAclInput>,
+    ) -> S3Result<S3Response<PutBucketAclOutput>> {
+        let input = &request.input;
+        let acl = of_request(&request.headers, input.access_control_policy.as_ref())?;
+        let acl = acl.ok_or_else(no_acl)?;
+        self.check_users(&acl).await?;
+        let bucket = self.find_bucket(&request, &input.bucket).await?;
+        let openness = Openness::of(&bucket.metadata)?;
+        openness.check_acl(&acl)?;
+        if acl != openness.acl() {
+            self.configure(&request, &input.bucket, admission::ACL, acl).await?;
+        }
+        Ok(S3Response::new(PutBucketAclOutput::default()))
+    }
+
+    pub(crate) async fn get_object_acl(
+        &self,
+        request: S3Request<GetObjectAclInput>,
+    ) -> S3Result<S3Response<GetObjectAclOutput>> {
+        let client = self.client(&request)?;
+        let input = &request.input;
+        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let key = self.find_version(&client, place, asked).await?.0.key;
+        let bucket = self.find_bucket(&request, &input.bucket).await?;
+        let bucket_owner = bucket.owner.as_deref().unwrap_or_default();
+        let name = key.summary.owner.as_deref().unwrap_or(bucket_owner);
+        let acl = key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
+        let grants = grants::of_text(acl, Owners { owner: name, bucket_owner })?;
+        Ok(S3Response::new(GetObjectAclOutput {
+            grants: Some(grants::told(grants)),
+            owner: Some(owner(name)),
+            ..GetObjectAclOutput::default()
+        }))
+    }
+
+    pub(crate) async fn put_object_acl(
+        &self,
+        request: S3Request<PutObjectAclInput>,
+    ) -> S3Result<S3Response<PutObjectAclOutput>> {
+        let client = self.client(&request)?;
+        let input = &request.input;
+        let acl = of_request(&request.headers, input.access_control_policy.as_ref())?;
+        let acl = acl.ok_or_else(no_acl)?;
+        self.check_users(&acl).await?;
+        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let key = self.find_version(&client, place, asked).await?.0.key;
+        let bucket = self.find_bucket(&request, &input.bucket).await?;
+        Openness::of(&bucket.metadata)?.check_acl(&acl)?;
+        if acl != *key.metadata.get(OBJECT_ACL).map_or("private", String::as_str) {
+            let properties = BTreeMap::from([(OBJECT_ACL.to_owned(), Some(acl))]);
+            let changes = Changes { properties, ..Changes::default() };
+            let id = asked.unwrap_or_default();
+            let set = client.change_key(self.volume(), place.0, place.1, id, changes).await;
+            set.map_err(errors::of)?;
+        }
+        Ok(S3Response::new(PutObjectAclOutput::default()))
+    }
+}

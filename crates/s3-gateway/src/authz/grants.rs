@@ -1,0 +1,282 @@
+//! Access control lists of S3: the grants that a canned name stands for, or those that a client lists. They are kept as that name, or as XML.
+
+use s3s::dto::*;
+use s3s::xml::{Deserialize, Deserializer};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::api::configuration::to_text;
+
+const CANNED: [&str; 8] = [
+    "private",
+    "public-read",
+    "public-read-write",
+    "authenticated-read",
+    "aws-exec-read",
+    "bucket-owner-read",
+    "bucket-owner-full-control",
+    "log-delivery-write",
+];
+/// Everybody, as S3 names them.
+const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
+/// All who have a key.
+const AUTHENTICATED: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
+const LOG_DELIVERY: &str = "http://acs.amazonaws.com/groups/s3/LogDelivery";
+/// As at AWS.
+const GRANTS_MAX: usize = 100;
+
+/// What headers can grant.
+pub struct Headers<'a> {
+    pub full_control: Option<&'a String>,
+    pub read: Option<&'a String>,
+    pub read_acp: Option<&'a String>,
+    pub write: Option<&'a String>,
+    pub write_acp: Option<&'a String>,
+}
+
+fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+    S3Error::with_message(code, text.into())
+}
+
+fn user(name: &str, permission: &'static str) -> Grant {
+    let grantee = Grantee {
+        display_name: Some(name.to_owned()),
+        email_address: None,
+        id: Some(name.to_owned()),
+        type_: Type::from_static(Type::CANONICAL_USER),
+        uri: None,
+    };
+    Grant { grantee: Some(grantee), permission: Some(Permission::from_static(permission)) }
+}
+
+fn group(uri: &str, permission: &'static str) -> Grant {
+    let grantee = Grantee {
+        display_name: None,
+        email_address: None,
+        id: None,
+        type_: Type::from_static(Type::GROUP),
+        uri: Some(uri.to_owned()),
+    };
+    Grant { grantee: Some(grantee), permission: Some(Permission::from_static(permission)) }
+}
+
+/// Who owns what an ACL is for, and the bucket that it is in.
+#[derive(Clone, Copy)]
+pub struct Owners<'a> {
+    pub owner: &'a str,
+    pub bucket_owner: &'a str,
+}
+
+/// The grants of an ACL that is kept as `text`; nothing is `private`.
+///
+/// # Errors
+/// It is no ACL.
+pub fn of_text(text: &str, owners: Owners<'_>) -> S3Result<Vec<Grant>> {
+    if text.starts_with('<') {
+        let read = AccessControlPolicy::deserialize(&mut Deserializer::new(text.as_bytes()));
+        let read = read.map_err(|error| {
+            refusal(S3ErrorCode::InternalError, format!("an ACL cannot be read: {error}"))
+        })?;
+        return Ok(read.grants.unwrap_or_default());
+    }
+    let mut grants = match text {
+        "public-read" => vec![group(ALL_USERS, Permission::READ)],
+        "public-read-write" => {
+            vec![group(ALL_USERS, Permission::READ), group(ALL_USERS, Permission::WRITE)]
+        }
+        "authenticated-read" => vec![group(AUTHENTICATED, Permission::READ)],
+        "log-delivery-write" => {
+            vec![group(LOG_DELIVERY, Permission::WRITE), group(LOG_DELIVERY, Permission::READ_ACP)]
+        }
+        _ => Vec::new(),
+    };
+    grants.push(user(owners.owner, Permission::FULL_CONTROL));
+    if owners.owner != owners.bucket_owner {
+        match text {
+            "bucket-owner-read" => grants.push(user(owners.bucket_owner, Permission::READ)),
+            "bucket-owner-full-control" => {
+                grants.push(user(owners.bucket_owner, Permission::FULL_CONTROL));
+            }
+            _ => {}
+        }
+    }
+    Ok(grants)
+}
+
+/// `id="alice", uri="http://…"`.
+fn of_header(text: &str, permission: &'static str) -> S3Result<Vec<Grant>> {
+    let grants = text.split(',').map(|one| {
+        let (kind, value) = one.trim().split_once('=').unwrap_or_default();
+        let value = value.trim_matches('"');
+        match kind {
+            "id" => Ok(user(value, permission)),
+            "uri" => Ok(group(value, permission)),
+            "emailAddress" => Err(refusal(
+                S3ErrorCode::UnresolvableGrantByEmailAddress,
+                "users have no addresses here",
+            )),
+            _ => Err(refusal(S3ErrorCode::InvalidArgument, format!("{one:?} grants nothing"))),
+        }
+    });
+    grants.collect()
+}
+
+fn check(grants: &[Grant]) -> S3Result<()> {
+    if grants.len() > GRANTS_MAX {
+        return Err(refusal(S3ErrorCode::MalformedACLError, "there are too many grants"));
+    }
+    for grant in grants {
+        let permissions = [
+            Permission::FULL_CONTROL,
+            Permission::READ,
+            Permission::WRITE,
+            Permission::READ_ACP,
+            Permission::WRITE_ACP,
+        ];
+        let is_known = grant.permission.as_ref().is_some_and(|p| permissions.contains(&p.as_str()));
+        let Some(grantee) = grant.grantee.as_ref().filter(|_| is_known) else {
+            return Err(refusal(S3ErrorCode::MalformedACLError, "a grant lacks who may do what"));
+        };
+        if grantee.email_address.is_some() {
+            let text = "users have no addresses here";
+            return Err(refusal(S3ErrorCode::UnresolvableGrantByEmailAddress, text));
+        }
+        let groups = [ALL_USERS, AUTHENTICATED, LOG_DELIVERY];
+        let is_group = grantee.uri.as_deref().is_some_and(|uri| groups.contains(&uri));
+        if !is_group && grantee.id.as_ref().is_none_or(String::is_empty) {
+            return Err(refusal(S3ErrorCode::InvalidArgument, "a grant is for nobody"));
+        }
+    }
+    Ok(())
+}
+
+/// The text of the ACL that a request gives; `None` if it gives none.
+///
+/// # Errors
+/// It makes no sense.
+pub fn to_keep(
+    canned: Option<&str>,
+    headers: &Headers<'_>,
+    policy: Option<&AccessControlPolicy>,
+) -> S3Result<Option<String>> {
+    if let Some(name) = canned {
+        if !CANNED.contains(&name) {
+            let text = format!("there is no ACL of the name {name:?}");
+            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        }
+        return Ok(Some(name.to_owned()));
+    }
+    let given = [
+        (headers.full_control, Permission::FULL_CONTROL),
+        (headers.read, Permission::READ),
+        (headers.read_acp, Permission::READ_ACP),
+        (headers.write, Permission::WRITE),
+        (headers.write_acp, Permission::WRITE_ACP),
+    ];
+    let mut grants = Vec::new();
+    for (text, permission) in given {
+        if let Some(text) = text {
+            grants.append(&mut of_header(text, permission)?);
+        }
+    }
+    if grants.is_empty() {
+        match policy {
+            None => return Ok(None),
+            Some(policy) => grants.clone_from(policy.grants.as_ref().unwrap_or(&Vec::new())),
+        }
+    }
+    check(&grants)?;
+    let owner = policy.and_then(|policy| policy.owner.clone());
+    to_text(&AccessControlPolicy { grants: Some(grants), owner }).map(Some)
+}
+
+/// As they are told: groups first.
+pub fn told(mut grants: Vec<Grant>) -> Vec<Grant> {
+    grants.sort_by_key(|grant| grant.grantee.as_ref().is_none_or(|grantee| grantee.uri.is_none()));
+    grants
+}
+
+/// The users that an ACL names.
+pub fn users(grants: &[Grant]) -> impl Iterator<Item = &str> {
+    grants.iter().filter_map(|grant| grant.grantee.as_ref()?.id.as_deref())
+}
+
+/// Whether an ACL opens something to all, with or without a key.
+pub fn is_public(grants: &[Grant]) -> bool {
+    let uris = grants.iter().filter_map(|grant| grant.grantee.as_ref()?.uri.as_deref());
+    uris.into_iter().any(|uri| uri != LOG_DELIVERY)
+}
+
+/// Whether somebody has a right; groups count if they may.
+pub fn grant(grants: &[Grant], caller: Option<&str>, right: &str, with_groups: bool) -> bool {
+    grants.iter().any(|grant| {
+        let Some(grantee) = &grant.grantee else { return false };
+        let is_meant = match grantee.uri.as_deref() {
+            Some(ALL_USERS) => with_groups,
+            Some(AUTHENTICATED) => with_groups && caller.is_some(),
+            Some(_) => false,
+            None => grantee.id.is_some() && grantee.id.as_deref() == caller,
+        };
+        let permission = grant.permission.as_ref().map(Permission::as_str);
+        is_meant && (permission == Some(Permission::FULL_CONTROL) || permission == Some(right))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWNERS: Owners<'_> = Owners { owner: "alice", bucket_owner: "bob" };
+    const NOTHING: Headers<'_> =
+        Headers { full_control: None, read: None, read_acp: None, write: None, write_acp: None };
+
+    fn may(text: &str, caller: Option<&str>, right: &str) -> bool {
+        grant(&of_text(text, OWNERS).unwrap(), caller, right, true)
+    }
+
+    #[test]
+    fn a_canned_acl_stands_for_its_grants() {
+        let (read, write) = (Permission::READ, Permission::WRITE);
+        assert!(
+            may("", Some("alice"), write) && !may("", Some("bob"), read) && !may("", None, read)
+        );
+        assert!(may("public-read", None, read) && !may("public-read", Some("eve"), write));
+        assert!(may("public-read-write", None, write));
+        assert!(
+            may("authenticated-read", Some("eve"), read) && !may("authenticated-read", None, read)
+        );
+        assert!(
+            may("bucket-owner-read", Some("bob"), read)
+                && !may("bucket-owner-read", Some("bob"), write)
+        );
+        assert!(may("bucket-owner-full-control", Some("bob"), Permission::WRITE_ACP));
+        let open = of_text("public-read", OWNERS).unwrap();
+        assert!(is_public(&open) && !grant(&open, None, read, false));
+    }
+
+    #[test]
+    fn grants_of_a_client_are_kept_as_they_came() {
+        let given =
+            "id=\"carol\", uri=\"http://acs.amazonaws.com/groups/global/AllUsers\"".to_owned();
+        let text =
+            to_keep(None, &Headers { read: Some(&given), ..NOTHING }, None).unwrap().unwrap();
+        assert!(
+            may(&text, Some("carol"), Permission::READ)
+                && !may(&text, Some("carol"), Permission::WRITE)
+        );
+        assert!(
+            may(&text, None, Permission::READ) && !may(&text, Some("alice"), Permission::WRITE)
+        );
+        let nobody = AccessControlPolicy { grants: Some(Vec::new()), owner: None };
+        let text = to_keep(None, &NOTHING, Some(&nobody)).unwrap().unwrap();
+        assert_eq!(of_text(&text, OWNERS).unwrap(), []);
+        assert_eq!(to_keep(None, &NOTHING, None).unwrap(), None);
+        assert!(to_keep(Some("nonsense"), &NOTHING, None).is_err());
+        for wrong in ["emailAddress=\"a@b\"", "alice", "uri=\"http://example.org\""] {
+            let wrong = wrong.to_owned();
+            assert!(
+                to_keep(None, &Headers { write: Some(&wrong), ..NOTHING }, None).is_err(),
+                "{wrong}"
+            );
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Bodies as they come in: none stands still for long, and what is gathered of them in memory is bounded.
+//!
+//! Whatever is read before a call begins is a document that s3s gathers whole, or the fields of a form; anybody can send those. The data of an
+//! object are read by the call itself, which has its share of the [`Room`].
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body::{Body as _, Frame, SizeHint};
+use ozone_http::axum::{self, body::Body};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Sleep, sleep};
+
+use crate::http::memory_budget::{self, Room};
+
+/// The longest document: 10,000 parts with all their checksums, or 1,000 of the longest names, fit.
+pub const DOCUMENT_BYTES_MAX: u64 = 6 << 20;
+/// How long the next bytes of a body may take.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// What becomes of one body: an extension of its request.
+#[derive(Clone, Default)]
+pub struct Intake(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    streams: bool,
+    gathered: u64,
+    share: Option<OwnedSemaphorePermit>,
+    refusal: Option<S3Error>,
+}
+
+impl Intake {
+    /// Watches a body. The length of a form says nothing of its fields.
+    pub fn watch(body: Body, room: &Room, is_form: bool) -> (Option<Self>, Body) {
+        if body.is_end_stream() {
+            return (None, body);
+        }
+        let intake = Self::default();
+        let watched =
+            Watched { body, intake: intake.clone(), room: room.clone(), is_form, silence: None };
+        (Some(intake), Body::new(watched))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The call begins: what is read from now on is not gathered.
+    pub fn stream(&self) {
+        self.state().streams = true;
+    }
+
+    /// Why the body was cut off, if it was.
+    pub fn refusal(&self) -> Option<S3Error> {
+        self.state().refusal.take()
+    }
+}
+
+struct Watched {
+    body: Body,
+    intake: Intake,
+    room: Room,
+    is_form: bool,
+    silence: Option<Pin<Box<Sleep>>>,
+}
+
+type Next = Option<Result<Frame<Bytes>, axum::Error>>;
+
+impl Watched {
+    /// So many bytes more have come.
+    fn count(&self, bytes: u64) -> S3Result<()> {
+        let mut state = self.intake.state();
+        if state.streams {
+            return Ok(());
+        }
+        state.gathered += bytes;
+        let announced = if self.is_form { 0 } else { self.body.size_hint().lower() };
+        if state.gathered.saturating_add(announced) > DOCUMENT_BYTES_MAX {
+            let text = format!("a document has {} MB at most", DOCUMENT_BYTES_MAX >> 20);
+            return Err(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, text));
+        }
+        let more = self.room.try_take(bytes).ok_or_else(memory_budget::full)?;
+        match &mut state.share {
+            Some(share) => share.merge(more),
+            None => state.share = Some(more),
+        }
+        Ok(())
+    }
+
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<S3Result<Next>> {
+        self.count(0)?;
+        let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) else {
+            ready!(
+                self.silence
+                    .get_or_insert_with(|| Box::pin(sleep(SILENCE_MAX)))
+                    .as_mut()
+                    .poll(context)
+            );
+            let text = format!("nothing of the body came for {} s", SILENCE_MAX.as_secs());
+            return Poll::Ready(Err(S3Error::with_message(S3ErrorCode::RequestTimeout, text)));
+        };
+        self.silence = None;
+        if let Some(Ok(frame)) = &next {
+            self.count(frame.data_ref().map_or(0, Bytes::len) as u64)?;
+        }
+        Poll::Ready(Ok(next))
+    }
+}
+
+impl http_body::Body for Watched {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Next> {
+        Poll::Ready(ready!(self.poll_next(context)).unwrap_or_else(|refusal| {
+            let error = axum::Error::new(refusal.message().unwrap_or_default().to_owned());
+            self.intake.state().refusal = Some(refusal);
+            Some(Err(error))
+        }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{StreamExt, stream};
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    /// So many megabytes, each after a pause.
+    async fn refusal(
+        megabytes: usize,
+        pause: u64,
+        room: u64,
+        streams: bool,
+    ) -> Option<S3ErrorCode> {
+        let pieces = stream::iter(0..megabytes).then(move |_| async move {
+            sleep(Duration::from_secs(pause)).await;
+            std::io::Result::Ok(vec![0; 1 << 20])
+        });
+        let (intake, body) =
+            Intake::watch(Body::from_stream(pieces), &Room::new(room << 20), false);
+        intake.iter().filter(|_| streams).for_each(Intake::stream);
+        body.collect().await.err().map(|_| intake.unwrap().refusal().unwrap().code().clone())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_may_be_long_and_slow_but_not_stand_still() {
+        assert_eq!(refusal(9, 59, 2, true).await, None);
+        assert_eq!(refusal(9, 61, 2, true).await, Some(S3ErrorCode::RequestTimeout));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_document_is_bounded_alone_and_with_all_others() {
+        assert_eq!(refusal(6, 0, 99, false).await, None);
+        assert_eq!(refusal(7, 0, 99, false).await, Some(S3ErrorCode::MaxMessageLengthExceeded));
+        assert_eq!(refusal(3, 0, 2, false).await, Some(S3ErrorCode::SlowDown));
+    }
+}

@@ -1,0 +1,199 @@
+//! Bodies that SDKs send in chunks of their own (`aws-chunked`), with checksums behind the last one.
+//!
+//! ```text
+//!  10000;chunk-signature=…\r\n <data> \r\n … 0;chunk-signature=…\r\n x-amz-checksum-crc32:…\r\n \r\n
+//! ```
+//! Data are passed on as they come, however large a chunk is.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::{Stream, StreamExt, stream};
+
+use crate::http::signed_body::ChunkGuard;
+
+/// Longer lines are none.
+const LINE_BYTES_MAX: usize = 4096;
+const TRAILERS_MAX: usize = 32;
+
+/// Names in lower case and values that come after the data; complete once the body has ended.
+#[derive(Clone, Default, Debug)]
+pub struct Trailers(Arc<Mutex<Vec<(String, String)>>>);
+
+impl Trailers {
+    /// The value of a trailer.
+    pub fn get(&self, name: &str) -> Option<String> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
+    }
+}
+
+struct Decoder<S> {
+    body: S,
+    buffer: BytesMut,
+    /// Of the chunk that is being read; `None` between chunks.
+    left: Option<u64>,
+    is_first: bool,
+    trailers: Trailers,
+    /// Where chunks are signed, and signatures count.
+    guard: Option<ChunkGuard>,
+}
+
+/// The data of such a body.
+pub fn decode<S, E>(
+    body: S,
+    trailers: Trailers,
+    guard: Option<ChunkGuard>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static
+where
+    S: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
+    E: std::error::Error + Send + Sync + 'static,
+{
+    let body = body.map(|piece| piece.map_err(io::Error::other));
+    let buffer = BytesMut::new();
+    let decoder = Decoder { body, buffer, left: None, is_first: true, trailers, guard };
+    stream::try_unfold(decoder, |mut decoder| async move {
+        Ok(decoder.next().await?.map(|data| (data, decoder)))
+    })
+}
+
+impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
+    async fn next(&mut self) -> io::Result<Option<Bytes>> {
+        loop {
+            match self.left {
+                None => {
+                    if !self.is_first && !self.line().await?.is_empty() {
+                        return Err(malformed("a chunk is longer than it says"));
+                    }
+                    self.is_first = false;
+                    let line = self.line().await?;
+                    let (size, extension) = line.split_once(';').unwrap_or((&line, ""));
+                    let size = u64::from_str_radix(size.trim(), 16)
+                        .map_err(|_| malformed("a chunk does not begin with its size"))?;
+                    if let Some(guard) = &mut self.guard {
+                        guard.begin(extension);
+                    }
+                    if size == 0 {
+                        self.end_chunk()?;
+                        self.read_trailers().await?;
+                        return Ok(None);
+                    }
+                    self.left = Some(size);
+                }
+                Some(left) => {
+                    if self.buffer.is_empty() && !self.fill().await? {
+                        return Err(io::ErrorKind::UnexpectedEof.into());
+                    }
+                    let there = self.buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+                    let rest = left - there as u64;
+                    self.left = (rest > 0).then_some(rest);
+                    let data = self.buffer.split_to(there).freeze();
+                    if let Some(guard) = &mut self.guard {
+                        guard.update(&data);
+                    }
+                    if rest == 0 {
+                        self.end_chunk()?;
+                    }
+                    return Ok(Some(data));
+                }
+            }
+        }
+    }
+
+    fn end_chunk(&mut self) -> io::Result<()> {
+        self.guard.as_mut().map_or(Ok(()), ChunkGuard::end)
+    }
+
+    async fn fill(&mut self) -> io::Result<bool> {
+        while let Some(piece) = self.body.next().await {
+            let piece = piece?;
+            if !piece.is_empty() {
+                self.buffer.extend_from_slice(&piece);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn line(&mut self) -> io::Result<String> {
+        loop {
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line = self.buffer.split_to(end);
+                self.buffer.advance(1);
+                let text =
+                    std::str::from_utf8(&line).map_err(|_| malformed("a line is no text"))?;
+                return Ok(text.trim_end_matches('\r').to_owned());
+            }
+            if self.buffer.len() > LINE_BYTES_MAX {
+                return Err(malformed("a line has no end"));
+            }
+            if !self.fill().await? {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+
+    /// Some clients leave out the empty line at the end.
+    async fn read_trailers(&mut self) -> io::Result<()> {
+        let mut lines = Vec::new();
+        self.read_lines(&mut lines).await?;
+        if let Some(guard) = &mut self.guard {
+            guard.trailers(&lines)?;
+        }
+        self.trailers.0.lock().unwrap_or_else(PoisonError::into_inner).append(&mut lines);
+        Ok(())
+    }
+
+    async fn read_lines(&mut self, lines: &mut Vec<(String, String)>) -> io::Result<()> {
+        for _ in 0..TRAILERS_MAX {
+            let line = match self.line().await {
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+                line => line?,
+            };
+            let Some((name, value)) = line.split_once(':') else { return Ok(()) };
+            lines.push((name.trim().to_ascii_lowercase(), value.trim().to_owned()));
+        }
+        Err(malformed("there are too many trailers"))
+    }
+}
+
+fn malformed(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the aws-chunked body is malformed: {what}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::TryStreamExt;
+
+    use super::*;
+
+    async fn decoded(body: &str, piece: usize) -> io::Result<(String, Trailers)> {
+        let pieces: Vec<io::Result<Bytes>> =
+            body.as_bytes().chunks(piece).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
+        let trailers = Trailers::default();
+        let data: Vec<Bytes> =
+            decode(stream::iter(pieces), trailers.clone(), None).try_collect().await?;
+        Ok((String::from_utf8(data.concat()).unwrap(), trailers))
+    }
+
+    #[tokio::test]
+    async fn chunks_are_data_however_they_are_cut() {
+        let body = "5;chunk-signature=ab\r\nhello\r\n6\r\n world\r\n0;chunk-signature=cd\r\nX-Amz-Checksum-Crc32: sum\r\n\r\n";
+        for piece in [1, 2, 7, 1000] {
+            let (data, trailers) = decoded(body, piece).await.unwrap();
+            assert_eq!(data, "hello world");
+            assert_eq!(trailers.get("x-amz-checksum-crc32").as_deref(), Some("sum"));
+        }
+        assert_eq!(decoded("0\r\n", 9).await.unwrap().0, "");
+    }
+
+    #[tokio::test]
+    async fn what_is_cut_short_or_no_chunk_is_an_error() {
+        for body in ["", "5\r\nhel", "5\r\nhello\r\n", "hello", "3\r\nhello\r\n0\r\n\r\n", "-1\r\n"]
+        {
+            assert!(decoded(body, 3).await.is_err(), "{body:?}");
+        }
+        assert!(decoded(&"x".repeat(10_000), 100).await.is_err());
+    }
+}

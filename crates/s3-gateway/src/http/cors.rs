@@ -1,0 +1,221 @@
+//! Which pages of other sites may call (CORS): browsers ask before, and look at what an answer says.
+
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
+    ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
+};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
+use ozone_client::OzoneClient;
+use s3s::dto::{CORSConfiguration, CORSRule};
+use s3s::{Body, S3Error, S3ErrorCode, S3Result};
+
+use crate::api::configuration::{self, CORS};
+use crate::place::Place;
+use crate::settings::Settings;
+
+/// As at AWS.
+const RULES_MAX: usize = 100;
+const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
+
+/// Rules make sense.
+pub fn check(configuration: &CORSConfiguration) -> S3Result<()> {
+    let refuse = |text: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+    let rules = &configuration.cors_rules;
+    if rules.is_empty() || rules.len() > RULES_MAX {
+        return refuse(format!("a bucket has 1 to {RULES_MAX} rules for other sites"));
+    }
+    for rule in rules {
+        if let Some(method) = rule.allowed_methods.iter().find(|m| !METHODS.contains(&m.as_str())) {
+            return refuse(format!("{method} is not one of {}", METHODS.join(", ")));
+        }
+        let texts = rule.allowed_origins.iter().chain(rule.allowed_headers.iter().flatten());
+        if let Some(text) = texts.into_iter().find(|text| text.matches('*').count() > 1) {
+            return refuse(format!("{text:?} has more than one *"));
+        }
+    }
+    Ok(())
+}
+
+/// A text with one `*` at most, which stands for anything.
+fn fits(pattern: &str, text: &str) -> bool {
+    match pattern.split_once('*') {
+        None => pattern == text,
+        Some((begin, end)) => {
+            text.len() >= begin.len() + end.len() && text.starts_with(begin) && text.ends_with(end)
+        }
+    }
+}
+
+/// A call from a page of another site.
+#[derive(Debug)]
+pub struct Visit {
+    bucket: String,
+    origin: String,
+    method: String,
+    /// Headers that it wants to send, in small letters.
+    headers: Vec<String>,
+}
+
+impl Visit {
+    /// What a request says of the page that makes it; `None` if it is none.
+    pub fn of(parts: &Parts, domains: &[String]) -> Option<Self> {
+        let header = |name: HeaderName| parts.headers.get(name)?.to_str().ok();
+        let asked = header(ACCESS_CONTROL_REQUEST_METHOD);
+        let method = match &parts.method {
+            &Method::OPTIONS => asked?,
+            method => asked.unwrap_or(method.as_str()),
+        };
+        let headers = header(ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default().split(',');
+        let headers = headers.map(|name| name.trim().to_ascii_lowercase());
+        Some(Self {
+            bucket: Place::of(&parts.uri, &parts.headers, domains).bucket,
+            origin: header(ORIGIN)?.to_owned(),
+            method: method.to_owned(),
+            headers: headers.filter(|name| !name.is_empty()).collect(),
+        })
+    }
+
+    /// The first rule that allows it.
+    fn rule<'a>(&self, configuration: &'a CORSConfiguration) -> Option<&'a CORSRule> {
+        let allows = |names: &Option<Vec<String>>, header: &String| {
+            names.iter().flatten().any(|name| fits(&name.to_ascii_lowercase(), header))
+        };
+        configuration.cors_rules.iter().find(|rule| {
+            rule.allowed_methods.contains(&self.method)
+                && rule.allowed_origins.iter().any(|allowed| fits(allowed, &self.origin))
+                && self.headers.iter().all(|header| allows(&rule.allowed_headers, header))
+        })
+    }
+
+    /// What tells the browser that it may go on.
+    fn tell(&self, rule: &CORSRule, headers: &mut HeaderMap) {
+        let anybody = rule.allowed_origins.iter().any(|allowed| allowed == "*");
+        let exposed = rule.expose_headers.as_deref().unwrap_or_default().join(", ");
+        let age = rule.max_age_seconds.map(|age| age.to_string()).unwrap_or_default();
+        for (name, value) in [
+            (ACCESS_CONTROL_ALLOW_ORIGIN, if anybody { "*" } else { &self.origin }),
+            (ACCESS_CONTROL_ALLOW_METHODS, &rule.allowed_methods.join(", ")),
+            (ACCESS_CONTROL_ALLOW_HEADERS, &self.headers.join(", ")),
+            (ACCESS_CONTROL_EXPOSE_HEADERS, &exposed),
+            (ACCESS_CONTROL_MAX_AGE, &age),
+            (VARY, "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"),
+        ] {
+            if let Ok(value) = HeaderValue::from_str(value)
+                && !value.is_empty()
+            {
+                headers.insert(name, value);
+            }
+        }
+    }
+}
+
+/// Knows the rules of buckets.
+pub struct Visitors {
+    client: OzoneClient,
+    volume: String,
+    domains: Vec<String>,
+}
+
+impl Visitors {
+    /// Of the buckets that a gateway serves.
+    pub fn new(client: OzoneClient, settings: &Settings) -> Self {
+        Self { client, volume: settings.volume.clone(), domains: settings.domains.clone() }
+    }
+
+    /// See [`Visit::of`].
+    pub fn visit(&self, parts: &Parts) -> Option<Visit> {
+        Visit::of(parts, &self.domains)
+    }
+
+    async fn rules(&self, visit: &Visit) -> Option<CORSConfiguration> {
+        let bucket = self.client.bucket(&self.volume, &visit.bucket).await.ok()?;
+        configuration::read(&bucket.metadata, CORS).ok()?
+    }
+
+    /// Answers a browser that asks whether a page may call.
+    pub async fn answer(&self, visit: Option<Visit>) -> S3Result<Response<Body>> {
+        let Some(visit) = visit else {
+            let text = "OPTIONS needs the headers Origin and Access-Control-Request-Method";
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+        };
+        let rules = self.rules(&visit).await;
+        let Some(rule) = rules.as_ref().and_then(|rules| visit.rule(rules)) else {
+            let text = "no rule of the bucket allows this call from a page of another site (CORS)";
+            return Err(S3Error::with_message(S3ErrorCode::AccessDenied, text));
+        };
+        let mut answer = Response::new(Body::empty());
+        visit.tell(rule, answer.headers_mut());
+        Ok(answer)
+    }
+
+    /// Adds to an answer what the page needs to see it.
+    pub async fn tell(&self, visit: Option<Visit>, headers: &mut HeaderMap) {
+        let Some(visit) = visit else { return };
+        if let Some(rules) = self.rules(&visit).await
+            && let Some(rule) = visit.rule(&rules)
+        {
+            visit.tell(rule, headers);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Request;
+
+    use super::*;
+
+    fn visit(method: &str, headers: &[(&str, &str)]) -> Option<Visit> {
+        let mut request = Request::builder().method(method).uri("/photos/a%20b");
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        Visit::of(&request.body(()).unwrap().into_parts().0, &["s3.example.com".to_owned()])
+    }
+
+    fn rules(origin: &str) -> CORSConfiguration {
+        let rule = CORSRule {
+            allowed_headers: Some(vec!["X-Amz-*".to_owned()]),
+            allowed_methods: vec!["PUT".to_owned()],
+            allowed_origins: vec![origin.to_owned()],
+            expose_headers: Some(vec!["ETag".to_owned()]),
+            id: None,
+            max_age_seconds: Some(60),
+        };
+        CORSConfiguration { cors_rules: vec![rule] }
+    }
+
+    #[test]
+    fn a_page_may_call_as_the_rules_of_the_bucket_say() {
+        let asks = |origin, header| {
+            let headers = [
+                ("origin", origin),
+                ("access-control-request-method", "PUT"),
+                ("access-control-request-headers", header),
+            ];
+            visit("OPTIONS", &headers).unwrap()
+        };
+        let rules = rules("https://*.example.org");
+        let page = asks("https://a.example.org", "X-Amz-Date");
+        let mut headers = HeaderMap::new();
+        page.tell(page.rule(&rules).unwrap(), &mut headers);
+        assert_eq!(headers[ACCESS_CONTROL_ALLOW_ORIGIN], "https://a.example.org");
+        assert_eq!(headers[ACCESS_CONTROL_MAX_AGE], "60");
+        assert!(asks("https://a.example.net", "x-amz-date").rule(&rules).is_none());
+        assert!(asks("https://a.example.org", "cookie").rule(&rules).is_none());
+        assert!(
+            visit("GET", &[("origin", "https://a.example.org")]).unwrap().rule(&rules).is_none()
+        );
+        assert!(visit("GET", &[]).is_none());
+        assert!(visit("OPTIONS", &[("origin", "x")]).is_none());
+    }
+
+    #[test]
+    fn rules_that_make_no_sense_are_refused() {
+        assert!(check(&rules("*")).is_ok());
+        assert!(check(&rules("*.*")).is_err());
+        assert!(check(&CORSConfiguration { cors_rules: Vec::new() }).is_err());
+    }
+}

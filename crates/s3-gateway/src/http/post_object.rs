@@ -1,0 +1,375 @@
+//! Uploads of browsers: a form with the file as its last field, and a policy that says what the form may hold.
+//!
+//! A form becomes a `PutObject` request, with fields as headers and the file as its body, which is passed on as it comes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, LOCATION};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use multer::{Constraints, Field, Multipart, SizeLimit};
+use ozone_http::axum;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use s3s::dto::{Tagging, Timestamp};
+use s3s::post_policy::{PostPolicy, PostPolicyCondition};
+use s3s::xml::{Deserialize, Deserializer};
+use s3s::{Body, S3Error, S3ErrorCode, S3Result};
+
+use crate::authn::caller::{Caller, check_signer, scope};
+use crate::authn::signature;
+use crate::authn::signing_keys::Keys;
+
+/// All fields before the file, in bytes, as at AWS.
+const FIELDS_BYTES_MAX: usize = 20 << 10;
+const FILE: &str = "file";
+
+/// Fields by their names in small letters.
+type Fields = BTreeMap<String, String>;
+
+/// What separates the fields, if this is a form for a bucket.
+pub fn boundary(parts: &Parts) -> Option<String> {
+    let kind = parts.headers.get(CONTENT_TYPE)?.to_str().ok()?;
+    (parts.method == Method::POST).then(|| multer::parse_boundary(kind).ok()).flatten()
+}
+
+fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+    S3Error::with_message(code, text.into())
+}
+
+fn malformed(error: impl std::fmt::Display) -> S3Error {
+    refusal(S3ErrorCode::MalformedPOSTRequest, format!("the form cannot be read: {error}"))
+}
+
+/// Stores the file of a form.
+///
+/// # Errors
+/// The form or its policy makes no sense, or the policy does not allow the form.
+pub async fn answer<F>(
+    mut parts: Parts,
+    body: axum::body::Body,
+    boundary: String,
+    keys: Option<&Keys>,
+    put: impl FnOnce(Request<Body>) -> F,
+) -> S3Result<Response<Body>>
+where
+    F: Future<Output = S3Result<Response<Body>>>,
+{
+    let limit = SizeLimit::new().per_field(FIELDS_BYTES_MAX as u64).for_field(FILE, u64::MAX);
+    let mut form = Multipart::with_constraints(
+        body.into_data_stream(),
+        boundary,
+        Constraints::new().size_limit(limit),
+    );
+    let (mut fields, file) = read_fields(&mut form).await?;
+    let bucket = bucket_of(&parts);
+    let (caller, policy) = signed_by(&fields)?;
+    let signed = signature::of_form(|name| fields.get(name).cloned());
+    if keys.is_some() {
+        check_signer(caller.as_ref(), signed.as_ref())?;
+    }
+    if let (Some(keys), Some(signed)) = (keys, signed) {
+        let token = fields.get("x-amz-security-token").map(String::as_str);
+        let policies = keys.check(&signed, token).await?.policies;
+        parts.extensions.insert(policies);
+        parts.extensions.insert(crate::authz::condition_keys::Signing::of_form(&signed));
+    }
+    if let Some(name) = file.file_name()
+        && let Some(key) = fields.get_mut("key")
+    {
+        *key = key.replace("${filename}", name);
+    }
+    if let Some(policy) = &policy {
+        check(policy, &fields, &bucket, SystemTime::now())?;
+    }
+    let key = fields.get("key").filter(|key| !key.is_empty());
+    let key = key.ok_or_else(|| refusal(S3ErrorCode::InvalidArgument, "the form has no key"))?;
+
+    let refused = Arc::new(OnceLock::new());
+    let range = policy.as_ref().and_then(PostPolicy::content_length_range);
+    let range = range.unwrap_or((0, u64::MAX));
+    let data = measured(file.map_err(io::Error::other), range, Arc::clone(&refused));
+    let path = format!(
+        "{}/{}",
+        parts.uri.path().trim_end_matches('/'),
+        utf8_percent_encode(key, NON_ALPHANUMERIC)
+    );
+    let mut request =
+        Request::new(Body::http_body_unsync(StreamBody::new(data.map_ok(Frame::data))));
+    *request.method_mut() = Method::PUT;
+    *request.uri_mut() = path.parse().map_err(|_| S3Error::new(S3ErrorCode::InvalidURI))?;
+    *request.headers_mut() = headers(&fields, parts.headers.get(HOST))?;
+    *request.extensions_mut() = parts.extensions;
+    if let Some(caller) = caller {
+        request.extensions_mut().insert(caller);
+    }
+    let answer = put(request).await?;
+    match refused.get() {
+        Some(code) => Err(S3Error::new(code.clone())),
+        None if answer.status() != StatusCode::OK => Ok(answer),
+        None => success(&fields, &bucket, key, answer.headers().get(ETAG)),
+    }
+}
+
+/// The fields, and the file, behind which nothing counts.
+async fn read_fields(form: &mut Multipart<'static>) -> S3Result<(Fields, Field<'static>)> {
+    let (mut fields, mut bytes) = (Fields::new(), 0);
+    while let Some(field) = form.next_field().await.map_err(malformed)? {
+        let name = field.name().unwrap_or_default().to_ascii_lowercase();
+        if name == FILE {
+            return Ok((fields, field));
+        }
+        let value = field.text().await.map_err(malformed)?;
+        bytes += name.len() + value.len();
+        if bytes > FIELDS_BYTES_MAX {
+            return Err(S3Error::new(S3ErrorCode::MaxPostPreDataLengthExceededError));
+        }
+        fields.insert(name, value);
+    }
+    Err(refusal(S3ErrorCode::InvalidArgument, "the form has no file"))
+}
+
+/// `/bucket`, or the first label of the host.
+fn bucket_of(parts: &Parts) -> String {
+    let path = parts.uri.path().trim_matches('/');
+    let path = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+    let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
+    let label = host.and_then(|host| host.split('.').next()).unwrap_or_default();
+    if path.is_empty() { label.to_owned() } else { path.into_owned() }
+}
+
+/// Who allows a form, and what; nobody has to where the bucket is open to all.
+fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> {
+    let Some(policy) = fields.get("policy") else { return Ok((None, None)) };
+    let id = match fields.get("x-amz-credential") {
+        Some(credential) => scope(credential),
+        None => fields.get("awsaccesskeyid").cloned(),
+    };
+    let id = id.filter(|id| !id.is_empty() && !id.contains(char::is_control));
+    let is_signed = fields.contains_key("signature") || fields.contains_key("x-amz-signature");
+    let Some(id) = id.filter(|_| is_signed) else {
+        let text = "the policy is not signed: the form needs an access key and a signature";
+        return Err(refusal(S3ErrorCode::InvalidArgument, text));
+    };
+    let text = STANDARD.decode(policy.trim()).unwrap_or_default();
+    let expiration = serde_json::from_slice::<serde_json::Value>(&text).ok();
+    let expiration = expiration.as_ref().and_then(|policy| policy.get("expiration")?.as_str());
+    if expiration.is_some_and(|date| !date.contains('T')) {
+        let text = "the policy expires at no date of ISO 8601";
+        return Err(refusal(S3ErrorCode::InvalidPolicyDocument, text));
+    }
+    let policy = PostPolicy::from_base64(policy);
+    let policy = policy.map_err(|error| {
+        refusal(S3ErrorCode::InvalidPolicyDocument, format!("the policy is malformed: {error}"))
+    })?;
+    Ok((Some(Caller::new(id)), Some(policy)))
+}
+
+/// Every condition holds, and every field has one.
+fn check(policy: &PostPolicy, fields: &Fields, bucket: &str, now: SystemTime) -> S3Result<()> {
+    let denied = |text: String| Err(refusal(S3ErrorCode::AccessDenied, text));
+    if policy.expiration < Timestamp::from(now) {
+        return denied("the policy has expired".to_owned());
+    }
+    let value = |field: &str| match field {
+        "bucket" => bucket,
+        _ => fields.get(field).map_or("", String::as_str),
+    };
+    let mut named = Vec::new();
+    for condition in &policy.conditions {
+        let (field, holds) = match condition {
+            PostPolicyCondition::Eq { field, value: wanted } => (field, value(field) == wanted),
+            PostPolicyCondition::StartsWith { field, prefix } => {
+                (field, value(field).starts_with(prefix.as_str()))
+            }
+            PostPolicyCondition::ContentLengthRange { .. } => continue,
+        };
+        if !holds {
+            return denied(format!("the policy does not allow this value of {field}"));
+        }
+        named.push(field.as_str());
+    }
+    let is_free = |field: &str| {
+        matches!(field, "policy" | "signature" | "awsaccesskeyid" | "x-amz-signature" | "submit")
+            || field.starts_with("x-ignore-")
+            || field.starts_with("x-amz-checksum-")
+    };
+    let mut given = fields.keys().map(String::as_str).chain(["bucket"]);
+    match given.find(|field| !is_free(field) && !named.contains(field)) {
+        Some(field) => denied(format!("the policy says nothing of the field {field}")),
+        None => Ok(()),
+    }
+}
+
+/// The data of a file, which ends with an error if it is larger or smaller than it may be.
+fn measured(
+    file: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    (least, most): (u64, u64),
+    refused: Arc<OnceLock<S3ErrorCode>>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+    let state = (Box::pin(file), 0_u64, refused);
+    stream::try_unfold(state, move |(mut file, before, refused)| async move {
+        let piece = file.next().await.transpose()?;
+        let size = before + piece.as_ref().map_or(0, |piece| piece.len() as u64);
+        let code = match piece {
+            _ if size > most => Some(S3ErrorCode::EntityTooLarge),
+            None if size < least => Some(S3ErrorCode::EntityTooSmall),
+            _ => None,
+        };
+        if let Some(code) = code {
+            let _ = refused.set(code);
+            return Err(io::Error::other("the policy does not allow a file of this size"));
+        }
+        Ok(piece.map(|piece| (piece, (file, size, refused))))
+    })
+}
+
+fn headers(fields: &Fields, host: Option<&HeaderValue>) -> S3Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    if let Some(host) = host {
+        headers.insert(HOST, host.clone());
+    }
+    for (field, value) in fields {
+        let (name, value) = match field.as_str() {
+            "acl" => ("x-amz-acl", value.clone()),
+            "tagging" => ("x-amz-tagging", tags(value)?),
+            "content-type"
+            | "cache-control"
+            | "content-disposition"
+            | "content-encoding"
+            | "content-language"
+            | "expires" => (field.as_str(), value.clone()),
+            _ if field.starts_with("x-amz-meta-")
+                || field.starts_with("x-amz-checksum-")
+                || field.starts_with("x-amz-server-side-encryption")
+                || field.starts_with("x-amz-object-lock-")
+                || ["x-amz-storage-class", "x-amz-website-redirect-location"]
+                    .contains(&field.as_str()) =>
+            {
+                (field.as_str(), value.clone())
+            }
+            _ => continue,
+        };
+        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+        let (name, value) = header.ok_or_else(|| malformed(format!("{field} is no header")))?;
+        headers.insert(name, value);
+    }
+    headers.remove(CONTENT_LENGTH);
+    Ok(headers)
+}
+
+/// Forms have tags as XML, headers as a query.
+fn tags(xml: &str) -> S3Result<String> {
+    let mut reader = Deserializer::new(xml.as_bytes());
+    let tagging = Tagging::deserialize(&mut reader);
+    let tagging = tagging.map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))?;
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    for tag in tagging.tag_set {
+        query.append_pair(&tag.key.unwrap_or_default(), &tag.value.unwrap_or_default());
+    }
+    Ok(query.finish())
+}
+
+/// What the form wants to see.
+fn success(
+    fields: &Fields,
+    bucket: &str,
+    key: &str,
+    etag: Option<&HeaderValue>,
+) -> S3Result<Response<Body>> {
+    let etag_text = etag.and_then(|etag| etag.to_str().ok()).unwrap_or_default();
+    let mut answer = Response::new(Body::empty());
+    if let Some(etag) = etag {
+        answer.headers_mut().insert(ETAG, etag.clone());
+    }
+    let redirect = fields.get("success_action_redirect").or_else(|| fields.get("redirect"));
+    if let Some(to) = redirect.filter(|to| !to.is_empty()) {
+        let mut query = form_urlencoded::Serializer::new(String::new());
+        query.extend_pairs([("bucket", bucket), ("key", key), ("etag", etag_text)]);
+        let mark = if to.contains('?') { '&' } else { '?' };
+        let to =
+            HeaderValue::try_from(format!("{to}{mark}{}", query.finish())).map_err(malformed)?;
+        answer.headers_mut().insert(LOCATION, to);
+        *answer.status_mut() = StatusCode::SEE_OTHER;
+        return Ok(answer);
+    }
+    *answer.status_mut() = match fields.get("success_action_status").map(String::as_str) {
+        Some("200") => StatusCode::OK,
+        Some("201") => {
+            let location = format!("/{bucket}/{}", utf8_percent_encode(key, NON_ALPHANUMERIC));
+            let mut text = Vec::new();
+            let mut xml = s3s::xml::Serializer::new(&mut text);
+            let rows =
+                [("Location", &*location), ("Bucket", bucket), ("Key", key), ("ETag", etag_text)];
+            let written = xml.decl().and_then(|()| {
+                xml.element("PostResponse", |xml| {
+                    rows.iter().try_for_each(|(name, value)| xml.content(name, *value))
+                })
+            });
+            written.map_err(S3Error::internal_error)?;
+            *answer.body_mut() = Body::from(Bytes::from(text));
+            answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+            StatusCode::CREATED
+        }
+        _ => StatusCode::NO_CONTENT,
+    };
+    Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn checked(conditions: &str, fields: &[(&str, &str)]) -> Option<String> {
+        let policy =
+            format!("{{\"expiration\":\"2026-12-22T12:00:00Z\",\"conditions\":[{conditions}]}}");
+        let policy = PostPolicy::from_json(&policy).unwrap();
+        let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_797_940_000);
+        let failure = check(&policy, &fields.collect(), "photos", now).err()?;
+        Some(failure.message().unwrap_or_default().to_owned())
+    }
+
+    #[test]
+    fn a_policy_speaks_of_every_field_and_each_is_as_it_says() {
+        let policy = r#"{"bucket":"photos"},["starts-with","$key","a/"]"#;
+        assert_eq!(checked(policy, &[("key", "a/1"), ("x-ignore-me", "x")]), None);
+        assert!(checked(policy, &[("key", "b/1")]).unwrap().contains("value of key"));
+        assert!(checked(policy, &[("key", "a/1"), ("acl", "x")]).unwrap().contains("field acl"));
+        let open = r#"["starts-with","$key",""]"#;
+        assert!(checked(open, &[("key", "a")]).unwrap().contains("field bucket"));
+    }
+
+    #[tokio::test]
+    async fn a_file_of_another_size_than_allowed_ends_with_an_error() {
+        for (range, code) in [
+            ((0, 10), None),
+            ((0, 9), Some(S3ErrorCode::EntityTooLarge)),
+            ((11, 20), Some(S3ErrorCode::EntityTooSmall)),
+        ] {
+            let pieces =
+                stream::iter([Ok(Bytes::from_static(b"hello")), Ok(Bytes::from_static(b"world"))]);
+            let refused = Arc::new(OnceLock::new());
+            let read: io::Result<Vec<Bytes>> =
+                measured(pieces, range, Arc::clone(&refused)).try_collect().await;
+            assert_eq!((read.is_err(), refused.get()), (code.is_some(), code.as_ref()));
+        }
+    }
+
+    #[test]
+    fn tags_of_a_form_become_those_of_a_header() {
+        let xml = "<Tagging><TagSet><Tag><Key>a b</Key><Value>ü</Value></Tag></TagSet></Tagging>";
+        assert_eq!(tags(xml).unwrap(), "a+b=%C3%BC");
+        assert!(tags("<Tagging>").is_err());
+    }
+}

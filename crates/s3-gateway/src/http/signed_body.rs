@@ -1,0 +1,134 @@
+//! Bodies that are what their request was signed for: by a sum over all of it, or by a signature of each chunk.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use s3s::S3ErrorCode;
+use sha2::{Digest, Sha256};
+
+use crate::authn::signature::{Scope, text_of_chunk, text_of_trailers};
+use crate::authn::signing_keys::SigningKey;
+
+/// Why a body was refused while it was read: whoever reads it learns of an error, but not of which.
+#[derive(Clone, Default, Debug)]
+pub struct Refused(Arc<OnceLock<S3ErrorCode>>);
+
+impl Refused {
+    /// Notes it, and ends the body.
+    pub fn with(&self, code: S3ErrorCode) -> io::Error {
+        let text = format!("the body is not what was signed: {}", code.as_str());
+        let _ = self.0.set(code);
+        io::Error::new(io::ErrorKind::InvalidData, text)
+    }
+
+    /// Why, if it was.
+    pub fn code(&self) -> Option<S3ErrorCode> {
+        self.0.get().cloned()
+    }
+}
+
+/// A body that ends with an error if its SHA-256 is another one.
+pub fn with_sum<S, E>(
+    body: S,
+    sum: [u8; 32],
+    refused: Refused,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static
+where
+    S: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
+    E: std::error::Error + Send + Sync + 'static,
+{
+    let state = (body, Sha256::new(), refused);
+    stream::try_unfold(state, move |(mut body, mut seen, refused)| async move {
+        match body.next().await.transpose().map_err(io::Error::other)? {
+            Some(piece) => {
+                seen.update(&piece);
+                Ok(Some((piece, (body, seen, refused))))
+            }
+            None if seen.finalize().as_slice() == sum => Ok(None),
+            None => Err(refused.with(S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into()))),
+        }
+    })
+}
+
+/// Follows the signatures of chunks, each of which covers the one before.
+pub struct ChunkGuard {
+    key: SigningKey,
+    time: String,
+    scope: Scope,
+    before: String,
+    chunk: Sha256,
+    expected: String,
+    refused: Refused,
+}
+
+impl ChunkGuard {
+    /// Begins with the signature of the request.
+    pub fn new(
+        key: SigningKey,
+        time: String,
+        scope: Scope,
+        first: String,
+        refused: Refused,
+    ) -> Self {
+        Self {
+            key,
+            time,
+            scope,
+            before: first,
+            chunk: Sha256::new(),
+            expected: String::new(),
+            refused,
+        }
+    }
+
+    /// A chunk begins, whose line has this behind its size.
+    pub fn begin(&mut self, extension: &str) {
+        let signature = extension.trim().strip_prefix("chunk-signature=");
+        self.expected = signature.unwrap_or_default().to_owned();
+        self.chunk = Sha256::new();
+    }
+
+    /// Some of its data.
+    pub fn update(&mut self, data: &[u8]) {
+        self.chunk.update(data);
+    }
+
+    fn check(&mut self, text: &str, given: String) -> io::Result<()> {
+        if hex::encode(self.key.sign(text)) != given {
+            return Err(self.refused.with(S3ErrorCode::SignatureDoesNotMatch));
+        }
+        self.before = given;
+        Ok(())
+    }
+
+    /// It has ended.
+    ///
+    /// # Errors
+    /// It was signed otherwise.
+    pub fn end(&mut self) -> io::Result<()> {
+        let sum = std::mem::take(&mut self.chunk).finalize();
+        let text = text_of_chunk(&self.time, &self.scope, &self.before, &sum);
+        let expected = std::mem::take(&mut self.expected);
+        self.check(&text, expected)
+    }
+
+    /// The lines behind the last chunk, with their own signature as the last of them.
+    ///
+    /// # Errors
+    /// They were signed otherwise.
+    pub fn trailers(&mut self, lines: &[(String, String)]) -> io::Result<()> {
+        let (own, others): (Vec<_>, Vec<_>) =
+            lines.iter().partition(|(name, _)| name == "x-amz-trailer-signature");
+        if others.is_empty() {
+            return Ok(());
+        }
+        let signed: String =
+            others.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+        let sum = Sha256::digest(signed);
+        let text = text_of_trailers(&self.time, &self.scope, &self.before, &sum);
+        let given = own.first().map(|(_, signature)| signature.clone()).unwrap_or_default();
+        self.check(&text, given)
+    }
+}

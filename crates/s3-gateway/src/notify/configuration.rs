@@ -1,0 +1,188 @@
+//! Which changes of a bucket are told to whom. Only webhooks count that an administrator has listed.
+
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::configuration::to_text;
+use crate::notify::webhooks::Webhooks;
+use crate::service::Service;
+
+/// The property of a bucket that says it.
+pub const PROPERTY: &str = "s3.notifications";
+/// What can be told; a star stands for the rest of a name.
+const EVENTS: [&str; 9] = [
+    "s3:ObjectCreated:Put",
+    "s3:ObjectCreated:Post",
+    "s3:ObjectCreated:Copy",
+    "s3:ObjectCreated:CompleteMultipartUpload",
+    "s3:ObjectRemoved:Delete",
+    "s3:ObjectRemoved:DeleteMarkerCreated",
+    "s3:ObjectTagging:Put",
+    "s3:ObjectTagging:Delete",
+    "s3:ObjectAcl:Put",
+];
+
+fn covers(pattern: &str, event: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(beginning) => event.starts_with(beginning),
+        None => pattern == event,
+    }
+}
+
+fn refusal(text: String) -> S3Error {
+    S3Error::with_message(S3ErrorCode::InvalidArgument, text)
+}
+
+/// The webhook that an ARN names: `arn:aws:sqs:us-east-1:any:NAME`, or `arn:minio:sqs::NAME:webhook`.
+pub fn target_of(arn: &str) -> &str {
+    let parts: Vec<&str> = arn.split(':').collect();
+    match parts[..] {
+        [.., name, "webhook"] => name,
+        [.., name] => name,
+        [] => arn,
+    }
+}
+
+/// Names and their values, which say where the name of an object begins or ends.
+fn rules(filter: Option<&NotificationConfigurationFilter>) -> Vec<(String, &str)> {
+    let key = filter.and_then(|filter| filter.key.as_ref());
+    let rules = key.and_then(|key| key.filter_rules.as_ref()).into_iter().flatten();
+    let text = |rule: &FilterRuleName| rule.as_str().to_ascii_lowercase();
+    rules
+        .map(|rule| {
+            (rule.name.as_ref().map(text).unwrap_or_default(), rule.value.as_deref().unwrap_or(""))
+        })
+        .collect()
+}
+
+/// Refuses what would never be told.
+fn check(configuration: &NotificationConfiguration, known: &Webhooks) -> S3Result<()> {
+    let has_others = configuration.topic_configurations.as_ref().is_some_and(|all| !all.is_empty())
+        || configuration.lambda_function_configurations.as_ref().is_some_and(|all| !all.is_empty())
+        || configuration.event_bridge_configuration.is_some();
+    if has_others {
+        let text = "notifications go to webhooks, which are queues (QueueConfiguration)";
+        return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+    }
+    for rule in configuration.queue_configurations.iter().flatten() {
+        let target = target_of(&rule.queue_arn);
+        if !known.has(target) {
+            return Err(refusal(format!(
+                "there is no webhook {target:?}: an administrator lists them in ozonide.s3.webhooks"
+            )));
+        }
+        for event in &rule.events {
+            if !EVENTS.iter().any(|known| covers(event.as_ref(), known)) {
+                return Err(refusal(format!("{} is never told", event.as_ref())));
+            }
+        }
+        for (name, _) in rules(rule.filter.as_ref()) {
+            if !["prefix", "suffix"].contains(&&*name) {
+                return Err(refusal(format!("a filter is a prefix or a suffix, not {name:?}")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The rules that ask for an event of this object, each with the webhook it is told to.
+pub fn asked<'a>(
+    configuration: &'a NotificationConfiguration,
+    event: &'a str,
+    key: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let queues = configuration.queue_configurations.iter().flatten();
+    let wanted = queues.filter(move |rule| {
+        rule.events.iter().any(|pattern| covers(pattern.as_ref(), event))
+            && rules(rule.filter.as_ref()).iter().all(|(name, value)| match &**name {
+                "prefix" => key.starts_with(value),
+                _ => key.ends_with(value),
+            })
+    });
+    wanted.map(|rule| (target_of(&rule.queue_arn), rule.id.as_deref().unwrap_or_default()))
+}
+
+impl Service {
+    pub(crate) async fn put_bucket_notification_configuration(
+        &self,
+        request: S3Request<PutBucketNotificationConfigurationInput>,
+    ) -> S3Result<S3Response<PutBucketNotificationConfigurationOutput>> {
+        let input = &request.input;
+        check(&input.notification_configuration, &self.webhooks)?;
+        let text = match input.notification_configuration.queue_configurations {
+            Some(ref queues) if !queues.is_empty() => to_text(&input.notification_configuration)?,
+            _ => String::new(),
+        };
+        self.configure(&request, &input.bucket, PROPERTY, text).await?;
+        Ok(S3Response::new(PutBucketNotificationConfigurationOutput::default()))
+    }
+
+    pub(crate) async fn get_bucket_notification_configuration(
+        &self,
+        request: S3Request<GetBucketNotificationConfigurationInput>,
+    ) -> S3Result<S3Response<GetBucketNotificationConfigurationOutput>> {
+        let bucket = &request.input.bucket;
+        let found: Option<NotificationConfiguration> =
+            self.configuration(&request, bucket, PROPERTY).await?;
+        Ok(S3Response::new(GetBucketNotificationConfigurationOutput {
+            queue_configurations: found.unwrap_or_default().queue_configurations,
+            ..Default::default()
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(arn: &str, events: &[&str], filter: &[(&str, &str)]) -> NotificationConfiguration {
+        let filter_rules = filter.iter().map(|(name, value)| FilterRule {
+            name: Some(FilterRuleName::from((*name).to_owned())),
+            value: Some((*value).to_owned()),
+        });
+        let key = S3KeyFilter { filter_rules: Some(filter_rules.collect()) };
+        let queue = QueueConfiguration {
+            events: events.iter().map(|event| Event::from((*event).to_owned())).collect(),
+            filter: Some(NotificationConfigurationFilter { key: Some(key) }),
+            id: Some("mine".to_owned()),
+            queue_arn: arn.to_owned(),
+        };
+        NotificationConfiguration {
+            queue_configurations: Some(vec![queue]),
+            ..NotificationConfiguration::default()
+        }
+    }
+
+    #[test]
+    fn an_event_is_told_to_those_that_ask_for_it() {
+        let rule = rule(
+            "arn:minio:sqs::audit:webhook",
+            &["s3:ObjectCreated:*", "s3:ObjectRemoved:Delete"],
+            &[("Prefix", "in/"), ("suffix", ".jpg")],
+        );
+        let told = |event, key| asked(&rule, event, key).collect::<Vec<_>>();
+        assert_eq!(told("s3:ObjectCreated:Put", "in/a.jpg"), [("audit", "mine")]);
+        assert_eq!(told("s3:ObjectRemoved:Delete", "in/a.jpg"), [("audit", "mine")]);
+        assert!(told("s3:ObjectRemoved:DeleteMarkerCreated", "in/a.jpg").is_empty());
+        assert!(told("s3:ObjectCreated:Put", "out/a.jpg").is_empty());
+        assert!(told("s3:ObjectCreated:Put", "in/a.png").is_empty());
+    }
+
+    #[test]
+    fn what_would_never_be_told_is_refused() {
+        let known = Webhooks::named(&["audit"]);
+        let arn = "arn:aws:sqs:us-east-1:1:audit";
+        assert!(check(&rule(arn, &["s3:ObjectCreated:*"], &[("prefix", "a")]), &known).is_ok());
+        for (wrong, text) in [
+            (
+                rule("arn:aws:sqs:us-east-1:1:other", &["s3:ObjectCreated:*"], &[]),
+                "ozonide.s3.webhooks",
+            ),
+            (rule(arn, &["s3:ObjectEaten:*"], &[]), "never told"),
+            (rule(arn, &["s3:ObjectCreated:*"], &[("middle", "a")]), "prefix or a suffix"),
+        ] {
+            let error = check(&wrong, &known).unwrap_err();
+            assert!(error.message().unwrap().contains(text), "{error:?}");
+        }
+    }
+}

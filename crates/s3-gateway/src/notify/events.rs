@@ -1,0 +1,222 @@
+//! What calls have done to objects, as it is told to webhooks: the records of AWS, in the envelope of MinIO.
+
+use std::any::Any;
+
+use chrono::{SecondsFormat, Utc};
+use ozone_http::Remote;
+use s3s::dto::*;
+use serde_json::json;
+
+use crate::api::configuration;
+use crate::authn::caller::Caller;
+use crate::notify::configuration::{self, PROPERTY};
+use crate::place::Place;
+use crate::service::{RequestId, Service};
+
+/// Something that has happened to an object.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Event {
+    name: &'static str,
+    key: String,
+    etag: Option<String>,
+    version: Option<String>,
+}
+
+/// Who has made a call, and how.
+#[derive(Clone, Default)]
+pub struct Origin {
+    pub caller: Option<Caller>,
+    pub remote: Option<Remote>,
+    pub id: RequestId,
+    /// Bytes of its body.
+    pub length: Option<u64>,
+}
+
+fn etag(tag: Option<&ETag>) -> Option<String> {
+    tag.map(|tag| tag.value().to_owned())
+}
+
+fn removed(key: String, is_marker: Option<bool>, version: Option<String>) -> Event {
+    let name = match is_marker {
+        Some(true) => "s3:ObjectRemoved:DeleteMarkerCreated",
+        _ => "s3:ObjectRemoved:Delete",
+    };
+    Event { name, key, version, ..Event::default() }
+}
+
+/// Nothing for calls that leave objects as they are.
+pub fn of(places: &[Place], output: &dyn Any) -> Vec<Event> {
+    let key = places.first().map(|place| place.key.clone()).unwrap_or_default();
+    let one = |name, etag, version: &Option<String>| {
+        vec![Event { name, key: key.clone(), etag, version: version.clone() }]
+    };
+    if let Some(put) = output.downcast_ref::<PutObjectOutput>() {
+        return one("s3:ObjectCreated:Put", etag(put.e_tag.as_ref()), &put.version_id);
+    }
+    if let Some(copy) = output.downcast_ref::<CopyObjectOutput>() {
+        let tag = copy.copy_object_result.as_ref().and_then(|result| result.e_tag.as_ref());
+        return one("s3:ObjectCreated:Copy", etag(tag), &copy.version_id);
+    }
+    if let Some(done) = output.downcast_ref::<CompleteMultipartUploadOutput>() {
+        let name = "s3:ObjectCreated:CompleteMultipartUpload";
+        return one(name, etag(done.e_tag.as_ref()), &done.version_id);
+    }
+    if let Some(put) = output.downcast_ref::<PutObjectTaggingOutput>() {
+        return one("s3:ObjectTagging:Put", None, &put.version_id);
+    }
+    if let Some(deleted) = output.downcast_ref::<DeleteObjectTaggingOutput>() {
+        return one("s3:ObjectTagging:Delete", None, &deleted.version_id);
+    }
+    if output.is::<PutObjectAclOutput>() {
+        return one("s3:ObjectAcl:Put", None, &None);
+    }
+    if let Some(deleted) = output.downcast_ref::<DeleteObjectOutput>() {
+        return vec![removed(key, deleted.delete_marker, deleted.version_id.clone())];
+    }
+    if let Some(deleted) = output.downcast_ref::<DeleteObjectsOutput>() {
+        let told = deleted.deleted.as_deref().unwrap_or_default();
+        let errors = deleted.errors.as_deref().unwrap_or_default();
+        let has_failed = |key: &str| errors.iter().any(|error| error.key.as_deref() == Some(key));
+        if told.is_empty() {
+            // Who asked wanted to hear of errors only.
+            let gone = places.iter().filter(|place| !has_failed(&place.key));
+            return gone.map(|place| removed(place.key.clone(), None, None)).collect();
+        }
+        let gone = told.iter().map(|one| {
+            let version = one.version_id.clone().or_else(|| one.delete_marker_version_id.clone());
+            let is_marker = one.delete_marker.filter(|_| one.version_id.is_none());
+            removed(one.key.clone().unwrap_or_default(), is_marker, version)
+        });
+        return gone.collect();
+    }
+    Vec::new()
+}
+
+fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin) -> String {
+    let time = Utc::now();
+    let key: String = form_urlencoded::byte_serialize(event.key.as_bytes()).collect();
+    let caller = origin.caller.as_ref().map_or("anonymous", |caller| &*caller.id);
+    let mut object = json!({
+        "key": key,
+        "sequencer": format!("{:016X}", time.timestamp_nanos_opt().unwrap_or_default()),
+    });
+    if event.name == "s3:ObjectCreated:Put" {
+        object["size"] = origin.length.unwrap_or(0).into();
+    }
+    if let Some(etag) = &event.etag {
+        object["eTag"] = etag.as_str().into();
+    }
+    if let Some(version) = &event.version {
+        object["versionId"] = version.as_str().into();
+    }
+    let record = json!({
+        "eventVersion": "2.1",
+        "eventSource": "aws:s3",
+        "awsRegion": "us-east-1",
+        "eventTime": time.to_rfc3339_opts(SecondsFormat::Millis, true),
+        "eventName": event.name.trim_start_matches("s3:"),
+        "userIdentity": { "principalId": caller },
+        "requestParameters": {
+            "sourceIPAddress": origin.remote.map(|remote| remote.0.to_string()),
+        },
+        "responseElements": { "x-amz-request-id": &*origin.id.0 },
+        "s3": {
+            "s3SchemaVersion": "1.0",
+            "configurationId": rule,
+            "bucket": {
+                "name": bucket,
+                "ownerIdentity": { "principalId": owner },
+                "arn": format!("arn:aws:s3:::{bucket}"),
+            },
+            "object": object,
+        },
+    });
+    let key = format!("{bucket}/{}", event.key);
+    json!({ "EventName": event.name, "Key": key, "Records": [record] }).to_string()
+}
+
+impl Service {
+    /// Tells webhooks what a call has done, if its bucket wants that.
+    pub(crate) async fn tell(&self, places: &[Place], events: Vec<Event>, origin: &Origin) {
+        let Some(Place { bucket, .. }) = places.first().filter(|_| !events.is_empty()) else {
+            return;
+        };
+        let found = match self.bucket_for_all(bucket).await {
+            Ok(found) => found,
+            Err(error) => {
+                tracing::warn!(%error, bucket, "webhooks are not told: the bucket cannot be read");
+                return;
+            }
+        };
+        let wanted: Option<NotificationConfiguration> =
+            match configuration::read(&found.metadata, PROPERTY) {
+                Ok(wanted) => wanted,
+                Err(error) => {
+                    tracing::warn!(%error, bucket, "webhooks are not told");
+                    return;
+                }
+            };
+        let Some(wanted) = wanted else { return };
+        let owner = found.owner.as_deref().unwrap_or_default();
+        for event in &events {
+            for (target, rule) in configuration::asked(&wanted, event.name, &event.key) {
+                self.webhooks.send(target, message(event, rule, bucket, owner, origin));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn places(keys: &[&str]) -> Vec<Place> {
+        let place = |key: &&str| Place { bucket: "b".into(), key: (*key).into() };
+        keys.iter().map(place).collect()
+    }
+
+    #[test]
+    fn a_message_has_what_consumers_of_aws_and_of_minio_look_for() {
+        let put = PutObjectOutput {
+            e_tag: Some(ETag::Strong("abc".to_owned())),
+            version_id: Some("v1".to_owned()),
+            ..PutObjectOutput::default()
+        };
+        let events = of(&places(&["a b/ü"]), &put);
+        let origin = Origin { length: Some(7), ..Origin::default() };
+        let text = message(&events[0], "mine", "b", "alice", &origin);
+        let told: serde_json::Value = serde_json::from_str(&text).unwrap();
+        for (place, value) in [
+            ("/EventName", json!("s3:ObjectCreated:Put")),
+            ("/Key", json!("b/a b/ü")),
+            ("/Records/0/eventName", json!("ObjectCreated:Put")),
+            ("/Records/0/s3/configurationId", json!("mine")),
+            ("/Records/0/s3/bucket/name", json!("b")),
+            ("/Records/0/s3/object/key", json!("a+b%2F%C3%BC")),
+            ("/Records/0/s3/object/size", json!(7)),
+            ("/Records/0/s3/object/eTag", json!("abc")),
+            ("/Records/0/s3/object/versionId", json!("v1")),
+        ] {
+            assert_eq!(told.pointer(place), Some(&value), "{place}: {text}");
+        }
+    }
+
+    #[test]
+    fn each_object_of_a_batch_is_told_but_those_that_stay() {
+        let error = Error { key: Some("stays".to_owned()), ..Error::default() };
+        let quiet = DeleteObjectsOutput { errors: Some(vec![error]), ..Default::default() };
+        let events = of(&places(&["goes", "stays"]), &quiet);
+        assert_eq!(events, [removed("goes".to_owned(), None, None)]);
+        let marked = DeletedObject {
+            key: Some("k".to_owned()),
+            delete_marker: Some(true),
+            delete_marker_version_id: Some("v".to_owned()),
+            ..DeletedObject::default()
+        };
+        let loud = DeleteObjectsOutput { deleted: Some(vec![marked]), ..Default::default() };
+        let events = of(&places(&["k"]), &loud);
+        assert_eq!(events[0].name, "s3:ObjectRemoved:DeleteMarkerCreated");
+        assert_eq!(events[0].version.as_deref(), Some("v"));
+        assert!(of(&places(&["k"]), &HeadObjectOutput::default()).is_empty());
+    }
+}

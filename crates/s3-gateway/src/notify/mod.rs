@@ -1,0 +1,5 @@
+//! Event notifications.
+
+pub(crate) mod configuration;
+pub(crate) mod events;
+pub(crate) mod webhooks;

@@ -1,0 +1,160 @@
+//! Objects that are encrypted with a key which only their client has (SSE-C).
+//!
+//! The gateway encrypts and decrypts and forgets the key; with the object it keeps where the stream begins, and the MD5 of the key, to know
+//! it again.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use md5::{Digest, Md5};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::sse::cipher::Secret;
+
+/// Properties of such an object. Those of users are in small letters.
+pub const PROPERTIES: [&str; 2] = [KEY_MD5, BEGINNING];
+const KEY_MD5: &str = "Customer-Key-MD5";
+const BEGINNING: &str = "Customer-Key-IV";
+/// What begins the names of the headers with the key of an object, and with that of the source of a copy.
+pub const OWN: &str = "x-amz-server-side-encryption-customer-";
+pub const OF_SOURCE: &str = "x-amz-copy-source-server-side-encryption-customer-";
+/// The only algorithm, as clients name it.
+pub const ALGORITHM: &str = "AES256";
+
+/// The key of a client.
+pub struct CustomerKey {
+    key: [u8; 32],
+    /// As clients tell it.
+    pub md5: String,
+}
+
+fn refusal(code: S3ErrorCode, text: &str) -> S3Error {
+    S3Error::with_message(code, text.to_owned())
+}
+
+impl CustomerKey {
+    /// The key that headers with this beginning have.
+    ///
+    /// # Errors
+    /// They are incomplete, or do not go together.
+    pub fn of(headers: &HeaderMap, beginning: &str) -> S3Result<Option<Self>> {
+        let header = |name: &str| headers.get(format!("{beginning}{name}"))?.to_str().ok();
+        let given = ["algorithm", "key", "key-md5"].map(header);
+        let [algorithm, key, md5] = match given {
+            [None, None, None] => return Ok(None),
+            [Some(algorithm), Some(key), Some(md5)] => [algorithm, key, md5],
+            _ => {
+                let text =
+                    "an object with a key of the client needs algorithm, key, and MD5 of the key";
+                return Err(refusal(S3ErrorCode::InvalidArgument, text));
+            }
+        };
+        if algorithm != ALGORITHM {
+            let text = "the algorithm for keys of clients is AES256";
+            return Err(refusal(S3ErrorCode::InvalidEncryptionAlgorithmError, text));
+        }
+        let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
+        let wrong = || refusal(S3ErrorCode::InvalidArgument, "a key has 256 bits, in Base64");
+        let key = key.ok_or_else(wrong)?;
+        if STANDARD.encode(Md5::digest(key)) != md5 {
+            return Err(refusal(S3ErrorCode::InvalidArgument, "the MD5 is not that of the key"));
+        }
+        Ok(Some(Self { key, md5: md5.to_owned() }))
+    }
+
+    /// What an answer says of it.
+    pub fn told(&self) -> HeaderMap {
+        let values = [("algorithm", ALGORITHM), ("key-md5", &self.md5)];
+        let header = |(name, value): (&str, &str)| {
+            let name = HeaderName::try_from(format!("{OWN}{name}")).ok()?;
+            Some((name, HeaderValue::try_from(value).ok()?))
+        };
+        values.into_iter().filter_map(header).collect()
+    }
+
+    /// Encrypts a new object, and notes with it what is needed to read it.
+    pub fn begin(&self, properties: &mut BTreeMap<String, String>) -> Secret {
+        let beginning = uuid::Uuid::new_v4();
+        properties.insert(KEY_MD5.to_owned(), self.md5.clone());
+        properties.insert(BEGINNING.to_owned(), beginning.simple().to_string());
+        Secret { key: self.key, beginning: beginning.into_bytes() }
+    }
+}
+
+/// What an object is encrypted with; `None` for one that is in clear.
+///
+/// # Errors
+/// The object has another key, or needs one, or has none.
+pub fn open(
+    properties: &BTreeMap<String, String>,
+    key: Option<&CustomerKey>,
+) -> S3Result<Option<Secret>> {
+    let (known, key) = match (properties.get(KEY_MD5), key) {
+        (None, None) => return Ok(None),
+        (Some(known), Some(key)) => (known, key),
+        (None, Some(_)) => {
+            let text = "the object is not encrypted with a key of a client";
+            return Err(refusal(S3ErrorCode::InvalidRequest, text));
+        }
+        (Some(_), None) => {
+            let text =
+                "the object is encrypted with a key of its client, which the request must bring";
+            return Err(refusal(S3ErrorCode::InvalidRequest, text));
+        }
+    };
+    if *known != key.md5 {
+        let text = "the object is encrypted with another key";
+        return Err(refusal(S3ErrorCode::InvalidRequest, text));
+    }
+    let beginning = properties.get(BEGINNING).and_then(|text| hex::decode(text).ok());
+    let beginning = beginning.and_then(|beginning| beginning.try_into().ok());
+    let lost = || refusal(S3ErrorCode::InternalError, "the object lacks where its stream begins");
+    Ok(Some(Secret { key: key.key, beginning: beginning.ok_or_else(lost)? }))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    fn headers(key: &[u8]) -> HeaderMap {
+        let values = [
+            ("algorithm", ALGORITHM.to_owned()),
+            ("key", STANDARD.encode(key)),
+            ("key-md5", STANDARD.encode(Md5::digest(key))),
+        ];
+        let header = |(name, value): (&str, String)| {
+            let name = http::HeaderName::try_from(format!("{OWN}{name}")).unwrap();
+            (name, HeaderValue::try_from(value).unwrap())
+        };
+        values.map(header).into_iter().collect()
+    }
+
+    #[test]
+    fn an_object_is_read_with_its_key_and_with_no_other() {
+        let key = CustomerKey::of(&headers(&[7; 32]), OWN).unwrap().unwrap();
+        let mut properties = BTreeMap::new();
+        let secret = key.begin(&mut properties);
+        let found = open(&properties, Some(&key)).unwrap().unwrap();
+        assert_eq!((found.key, found.beginning), (secret.key, secret.beginning));
+        let other = CustomerKey::of(&headers(&[8; 32]), OWN).unwrap().unwrap();
+        assert!(open(&properties, Some(&other)).is_err());
+        assert!(open(&properties, None).is_err());
+        assert!(open(&BTreeMap::new(), Some(&key)).is_err());
+        assert!(open(&BTreeMap::new(), None).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_key_comes_whole_or_not_at_all() {
+        assert!(CustomerKey::of(&HeaderMap::new(), OWN).unwrap().is_none());
+        for name in ["algorithm", "key", "key-md5"] {
+            let mut headers = headers(&[7; 32]);
+            headers.remove(format!("{OWN}{name}"));
+            assert!(CustomerKey::of(&headers, OWN).is_err(), "{name}");
+        }
+        assert!(CustomerKey::of(&headers(&[7; 16]), OWN).is_err());
+    }
+}

@@ -1,0 +1,257 @@
+//! Which objects are encrypted, and with what: a key that only the client has (SSE-C), or one that is made from a master key
+//! (SSE-S3, SSE-KMS), since the request or the bucket wants it.
+//!
+//! The gateway encrypts and decrypts. Whoever reads such an object through another door sees what is stored.
+
+use std::collections::BTreeMap;
+
+use http::{HeaderMap, HeaderValue, StatusCode};
+use ozone_client::key::KeyPart;
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::configuration::{self, missing, to_text};
+use crate::service::Service;
+use crate::sse::cipher::{Cipher, Secret};
+use crate::sse::customer_keys::{self, CustomerKey};
+
+/// Properties of an object that the server encrypts. Those of users are in small letters.
+pub const PROPERTIES: [&str; 4] = [ALGORITHM, MASTER, BEGINNING, SEALED];
+const ALGORITHM: &str = "Server-Side-Encryption";
+const MASTER: &str = "Encryption-Key-Id";
+const BEGINNING: &str = "Encryption-IV";
+const SEALED: &str = "Encryption-Data-Key";
+/// The property that says how a bucket wants its objects encrypted.
+const ENCRYPTION: &str = "s3.encryption";
+
+const HEADER: &str = "x-amz-server-side-encryption";
+const KEY_HEADER: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+const S3: &str = "AES256";
+const KMS: &str = "aws:kms";
+
+/// What a request or a bucket wants.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Wanted {
+    algorithm: &'static str,
+    master: Option<String>,
+}
+
+fn invalid(text: &str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::InvalidArgument, text.to_owned())
+}
+
+impl Wanted {
+    fn new(algorithm: &str, master: Option<&str>) -> S3Result<Self> {
+        match (algorithm, master) {
+            (S3, None) => Ok(Self { algorithm: S3, master: None }),
+            (S3, Some(_)) => Err(invalid("a key is named with aws:kms, not with AES256")),
+            (KMS, master) => Ok(Self { algorithm: KMS, master: master.map(str::to_owned) }),
+            _ => Err(invalid("the server encrypts with AES256 or aws:kms")),
+        }
+    }
+
+    fn of_request(headers: &HeaderMap) -> S3Result<Option<Self>> {
+        let header = |name: &str| headers.get(name)?.to_str().ok();
+        if header("x-amz-server-side-encryption-context").is_some() {
+            let text = "contexts of encryption are not supported";
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+        }
+        let master = header(KEY_HEADER);
+        match header(HEADER) {
+            Some(algorithm) => Self::new(algorithm, master).map(Some),
+            None if master.is_some() => Err(invalid("a key is named, but no algorithm")),
+            None => Ok(None),
+        }
+    }
+}
+
+/// How an object is encrypted is said when it is written, and not when it is read.
+pub fn check_read(headers: &HeaderMap) -> S3Result<()> {
+    if headers.contains_key(HEADER) || headers.contains_key(KEY_HEADER) {
+        return Err(invalid("the server knows how the object is encrypted: leave out the headers"));
+    }
+    Ok(())
+}
+
+/// What an answer about an object says of its encryption.
+pub fn told(
+    properties: &BTreeMap<String, String>,
+) -> (Option<ServerSideEncryption>, Option<String>) {
+    let Some(algorithm) = properties.get(ALGORITHM) else { return (None, None) };
+    let master = properties.get(MASTER).filter(|_| algorithm == KMS).cloned();
+    (Some(ServerSideEncryption::from(algorithm.clone())), master)
+}
+
+/// The same as headers.
+pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
+    let (algorithm, master) = told(properties);
+    let mut headers = HeaderMap::new();
+    let texts =
+        [(HEADER, algorithm.map(|algorithm| algorithm.as_str().to_owned())), (KEY_HEADER, master)];
+    for (name, value) in texts {
+        if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
+            headers.insert(name, value);
+        }
+    }
+    headers
+}
+
+impl Service {
+    /// How a bucket wants the objects that say nothing themselves.
+    async fn wanted_by<T>(&self, request: &S3Request<T>, bucket: &str) -> S3Result<Option<Wanted>> {
+        let bucket = match self.bucket_of_request(request, bucket).await {
+            // Who may only write is not kept from it where nothing can be encrypted.
+            Err(error) if *error.code() == S3ErrorCode::AccessDenied && self.masters.is_none() => {
+                return Ok(None);
+            }
+            bucket => bucket?,
+        };
+        let found: Option<ServerSideEncryptionConfiguration> =
+            configuration::read(&bucket.metadata, ENCRYPTION)?;
+        let rule = found.and_then(|found| found.rules.into_iter().next());
+        let rule = rule.and_then(|rule| rule.apply_server_side_encryption_by_default);
+        rule.map(|rule| Wanted::new(rule.sse_algorithm.as_str(), rule.kms_master_key_id.as_deref()))
+            .transpose()
+    }
+
+    /// What a new object is encrypted with; notes with it what is needed to read it.
+    pub(crate) async fn encrypt<T>(
+        &self,
+        request: &S3Request<T>,
+        bucket: &str,
+        properties: &mut BTreeMap<String, String>,
+    ) -> S3Result<Option<Secret>> {
+        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
+        let wanted = Wanted::of_request(&request.headers)?;
+        if let Some(customer) = customer {
+            if wanted.is_some() {
+                return Err(invalid(
+                    "an object is encrypted by its client's key or by the server's, not both",
+                ));
+            }
+            return Ok(Some(customer.begin(properties)));
+        }
+        let wanted = match wanted {
+            Some(wanted) => wanted,
+            None => match self.wanted_by(request, bucket).await? {
+                Some(wanted) => wanted,
+                None => return Ok(None),
+            },
+        };
+        let beginning = uuid::Uuid::new_v4().into_bytes();
+        let made = self.masters.make(wanted.master.as_deref(), &beginning).await?;
+        properties.insert(ALGORITHM.to_owned(), wanted.algorithm.to_owned());
+        properties.insert(MASTER.to_owned(), made.master);
+        properties.insert(BEGINNING.to_owned(), hex::encode(beginning));
+        if let Some(sealed) = made.sealed {
+            properties.insert(SEALED.to_owned(), sealed);
+        }
+        Ok(Some(Secret { key: made.key, beginning }))
+    }
+
+    /// What an object with these properties is encrypted with; `None` for one that is in clear.
+    pub(crate) async fn secret(
+        &self,
+        properties: &BTreeMap<String, String>,
+        customer: Option<&CustomerKey>,
+    ) -> S3Result<Option<Secret>> {
+        if !properties.contains_key(ALGORITHM) {
+            return customer_keys::open(properties, customer);
+        }
+        if customer.is_some() {
+            let text = "the object is not encrypted with a key of a client";
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+        }
+        let lost = || {
+            S3Error::with_message(
+                S3ErrorCode::InternalError,
+                "the object lacks where its stream begins",
+            )
+        };
+        let beginning = properties.get(BEGINNING).and_then(|text| hex::decode(text).ok());
+        let beginning = beginning.and_then(|bytes| bytes.try_into().ok()).ok_or_else(lost)?;
+        let master = properties.get(MASTER).map(String::as_str).unwrap_or_default();
+        let sealed = properties.get(SEALED).map(String::as_str);
+        let key = self.masters.find(master, sealed, &beginning).await?;
+        Ok(Some(Secret { key, beginning }))
+    }
+
+    /// What decrypts an object from an offset on.
+    pub(crate) async fn decrypt(
+        &self,
+        properties: &BTreeMap<String, String>,
+        customer: Option<&CustomerKey>,
+        (parts, offset): (&[KeyPart], u64),
+    ) -> S3Result<Option<Cipher>> {
+        let secret = self.secret(properties, customer).await?;
+        Ok(secret.map(|secret| secret.cipher(parts, offset)))
+    }
+
+    pub(crate) async fn put_bucket_encryption(
+        &self,
+        request: S3Request<PutBucketEncryptionInput>,
+    ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
+        let PutBucketEncryptionInput { bucket, server_side_encryption_configuration, .. } =
+            &request.input;
+        let rules = &server_side_encryption_configuration.rules;
+        let rule = rules.first().filter(|_| rules.len() == 1);
+        let rule = rule.and_then(|rule| rule.apply_server_side_encryption_by_default.as_ref());
+        let rule = rule.ok_or_else(|| {
+            let text = "a bucket has one rule for its encryption";
+            S3Error::with_message(S3ErrorCode::MalformedXML, text)
+        })?;
+        let wanted = Wanted::new(rule.sse_algorithm.as_str(), rule.kms_master_key_id.as_deref())?;
+        // A key that is not there would keep all objects out.
+        self.masters.make(wanted.master.as_deref(), &[0; 16]).await?;
+        let text = to_text(server_side_encryption_configuration)?;
+        self.configure(&request, bucket, ENCRYPTION, text).await?;
+        Ok(S3Response::new(PutBucketEncryptionOutput::default()))
+    }
+
+    pub(crate) async fn get_bucket_encryption(
+        &self,
+        request: S3Request<GetBucketEncryptionInput>,
+    ) -> S3Result<S3Response<GetBucketEncryptionOutput>> {
+        let bucket = self.find_bucket(&request, &request.input.bucket).await?;
+        let found = configuration::read(&bucket.metadata, ENCRYPTION)?;
+        let none =
+            || missing(S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError, "encryption");
+        let server_side_encryption_configuration = Some(found.ok_or_else(none)?);
+        Ok(S3Response::new(GetBucketEncryptionOutput { server_side_encryption_configuration }))
+    }
+
+    pub(crate) async fn delete_bucket_encryption(
+        &self,
+        request: S3Request<DeleteBucketEncryptionInput>,
+    ) -> S3Result<S3Response<DeleteBucketEncryptionOutput>> {
+        self.configure(&request, &request.input.bucket, ENCRYPTION, String::new()).await?;
+        let output = DeleteBucketEncryptionOutput::default();
+        Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_asked_for_makes_sense_or_is_refused() {
+        let wanted = |pairs: &[(&'static str, &'static str)]| {
+            let headers = pairs.iter().map(|(name, value)| {
+                (http::HeaderName::from_static(name), HeaderValue::from_static(value))
+            });
+            Wanted::of_request(&headers.collect())
+        };
+        assert_eq!(wanted(&[]).unwrap(), None);
+        assert_eq!(wanted(&[(HEADER, S3)]).unwrap().unwrap().algorithm, S3);
+        assert_eq!(
+            wanted(&[(HEADER, KMS), (KEY_HEADER, "k")]).unwrap().unwrap().master.as_deref(),
+            Some("k")
+        );
+        for wrong in
+            [&[(HEADER, "aes:kms")][..], &[(KEY_HEADER, "k")], &[(HEADER, S3), (KEY_HEADER, "k")]]
+        {
+            assert_eq!(wanted(wrong).unwrap_err().code(), &S3ErrorCode::InvalidArgument);
+        }
+    }
+}
