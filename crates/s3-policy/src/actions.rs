@@ -1,0 +1,61 @@
+//! The actions that a policy can name, after AWS's Service Authorization Reference.
+//!
+//! Actions of features that Ozonide lacks are included, so that a policy written for AWS can be set.
+
+/// Actions whose resource is an object.
+const ON_OBJECTS: &str = "\
+    s3:AbortMultipartUpload s3:BypassGovernanceRetention s3:DeleteObject s3:DeleteObjectTagging \
+    s3:DeleteObjectVersion s3:DeleteObjectVersionTagging s3:GetObject s3:GetObjectAcl s3:GetObjectAttributes \
+    s3:GetObjectLegalHold s3:GetObjectRetention s3:GetObjectTagging s3:GetObjectTorrent s3:GetObjectVersion \
+    s3:GetObjectVersionAcl s3:GetObjectVersionAttributes s3:GetObjectVersionForReplication \
+    s3:GetObjectVersionTagging s3:GetObjectVersionTorrent s3:InitiateReplication s3:ListMultipartUploadParts \
+    s3:ObjectOwnerOverrideToBucketOwner s3:PutObject s3:PutObjectAcl s3:PutObjectLegalHold s3:PutObjectRetention \
+    s3:PutObjectTagging s3:PutObjectVersionAcl s3:PutObjectVersionTagging s3:ReplicateDelete s3:ReplicateObject \
+    s3:ReplicateTags s3:RestoreObject s3:UpdateObjectEncryption";
+/// Actions whose resource is a bucket.
+const ON_BUCKETS: &str = "\
+    s3:CreateBucket s3:CreateBucketMetadataTableConfiguration s3:DeleteBucket \
+    s3:DeleteBucketMetadataTableConfiguration s3:DeleteBucketPolicy s3:DeleteBucketWebsite \
+    s3:GetAccelerateConfiguration s3:GetAnalyticsConfiguration s3:GetBucketAbac s3:GetBucketAcl s3:GetBucketCORS \
+    s3:GetBucketLocation s3:GetBucketLogging s3:GetBucketMetadataTableConfiguration s3:GetBucketNotification \
+    s3:GetBucketObjectLockConfiguration s3:GetBucketOwnershipControls s3:GetBucketPolicy s3:GetBucketPolicyStatus \
+    s3:GetBucketPublicAccessBlock s3:GetBucketRequestPayment s3:GetBucketTagging s3:GetBucketVersioning \
+    s3:GetBucketWebsite s3:GetEncryptionConfiguration s3:GetIntelligentTieringConfiguration \
+    s3:GetInventoryConfiguration s3:GetLifecycleConfiguration s3:GetMetricsConfiguration \
+    s3:GetReplicationConfiguration s3:ListBucket s3:ListBucketMultipartUploads s3:ListBucketVersions \
+    s3:ListTagsForResource s3:PauseReplication s3:PutAccelerateConfiguration s3:PutAnalyticsConfiguration \
+    s3:PutBucketAbac s3:PutBucketAcl s3:PutBucketCORS s3:PutBucketLogging s3:PutBucketNotification \
+    s3:PutBucketObjectLockConfiguration s3:PutBucketOwnershipControls s3:PutBucketPolicy \
+    s3:PutBucketPublicAccessBlock s3:PutBucketRequestPayment s3:PutBucketTagging s3:PutBucketVersioning \
+    s3:PutBucketWebsite s3:PutEncryptionConfiguration s3:PutIntelligentTieringConfiguration \
+    s3:PutInventoryConfiguration s3:PutLifecycleConfiguration s3:PutMetricsConfiguration \
+    s3:PutReplicationConfiguration s3:TagResource s3:UntagResource";
+/// Actions without a resource of their own.
+const ON_SERVICE: &str = "\
+    s3:GetAccountPublicAccessBlock s3:ListAllMyBuckets s3:PutAccountPublicAccessBlock";
+/// Actions whose resource is a user.
+const ON_USERS: &str = "\
+    iam:DeleteUserPolicy iam:GetUserPolicy iam:ListUserPolicies iam:PutUserPolicy";
+
+/// What an action is performed on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ResourceType {
+    Object,
+    Bucket,
+    Service,
+    User,
+}
+
+/// Every action, in lower case, with its resource type.
+pub(crate) fn all() -> Vec<(String, ResourceType)> {
+    let lists = [
+        (ON_OBJECTS, ResourceType::Object),
+        (ON_BUCKETS, ResourceType::Bucket),
+        (ON_SERVICE, ResourceType::Service),
+        (ON_USERS, ResourceType::User),
+    ];
+    let each = |(names, kind): (&'static str, ResourceType)| {
+        names.split_whitespace().map(move |name| (name.to_ascii_lowercase(), kind))
+    };
+    lists.into_iter().flat_map(each).collect()
+}

@@ -1,0 +1,81 @@
+//! Condition keys: what conditions and policy variables can ask about a request.
+
+use std::collections::BTreeMap;
+
+use chrono::DateTime;
+
+/// In lower case. Besides, `s3:x-amz-…` is the header of that name.
+const KEYS: [&str; 19] = [
+    "aws:currenttime",
+    "aws:epochtime",
+    "aws:referer",
+    "aws:securetransport",
+    "aws:sourceip",
+    "aws:useragent",
+    "aws:userid",
+    "aws:username",
+    "s3:authtype",
+    "s3:delimiter",
+    "s3:if-match",
+    "s3:if-none-match",
+    "s3:locationconstraint",
+    "s3:max-keys",
+    "s3:prefix",
+    "s3:requestobjecttagkeys",
+    "s3:signatureversion",
+    "s3:versionid",
+    "aws:principaltype",
+];
+/// Precedes the key of a tag that the object has.
+pub(crate) const EXISTING_TAG: &str = "s3:existingobjecttag/";
+/// Precedes the key of a tag that the request sets.
+pub(crate) const REQUEST_TAG: &str = "s3:requestobjecttag/";
+/// Precedes the rest of a header's name.
+pub(crate) const HEADER: &str = "s3:x-amz-";
+/// The keys that can be policy variables. Each has at most one value.
+pub(crate) const VARIABLES: [&str; 12] = [
+    "aws:currenttime",
+    "aws:epochtime",
+    "aws:principaltype",
+    "aws:referer",
+    "aws:securetransport",
+    "aws:sourceip",
+    "aws:useragent",
+    "aws:userid",
+    "aws:username",
+    "s3:max-keys",
+    "s3:prefix",
+    "s3:x-amz-acl",
+];
+
+/// Whether requests can have this key, given as [`condition_key`] returns it.
+pub(crate) fn is_supported(key: &str) -> bool {
+    KEYS.contains(&key) || [HEADER, EXISTING_TAG, REQUEST_TAG].iter().any(|it| key.starts_with(it))
+}
+
+/// Whether the value of this key is the name of the caller.
+pub(crate) fn is_user_name(key: &str) -> bool {
+    matches!(key, "aws:username" | "aws:userid")
+}
+
+/// What conditions can ask about a request, by their names in small letters.
+pub type Context = BTreeMap<String, Vec<String>>;
+
+/// A key of conditions as a [`Context`] has it. Tags are told apart by the case of their names.
+pub fn condition_key(name: &str) -> String {
+    let (kind, tag) = name.split_at(name.find('/').unwrap_or(name.len()));
+    kind.to_ascii_lowercase() + tag
+}
+
+/// What is known of every request: who asks, and when, in milliseconds since 1970.
+pub fn context(caller: Option<&str>, now_ms: i64) -> Context {
+    let now = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
+    let facts = [
+        ("aws:username", caller.map(str::to_owned)),
+        ("aws:userid", caller.map(str::to_owned)),
+        ("aws:principaltype", Some(caller.map_or("Anonymous", |_| "User").to_owned())),
+        ("aws:currenttime", Some(now.to_rfc3339())),
+        ("aws:epochtime", Some(now.timestamp().to_string())),
+    ];
+    facts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), vec![value?]))).collect()
+}

@@ -1,0 +1,183 @@
+//! Strings with wildcards and policy variables.
+
+use crate::dialect::Dialect;
+use crate::{Question, keys};
+
+/// One position of a pattern whose variables are substituted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Token {
+    Literal(char),
+    /// `?`
+    AnyChar,
+    /// `*`
+    AnyString,
+}
+
+fn tokens(text: &str) -> impl Iterator<Item = Token> {
+    text.chars().map(|character| match character {
+        '*' => Token::AnyString,
+        '?' => Token::AnyChar,
+        other => Token::Literal(other),
+    })
+}
+
+/// Whether a text matches a pattern in which `*` stands for any string and `?` for any character.
+pub fn fits(pattern: &str, text: &str) -> bool {
+    matches(&tokens(pattern).collect::<Vec<_>>(), text)
+}
+
+fn matches(pattern: &[Token], text: &str) -> bool {
+    let text: Vec<char> = text.chars().collect();
+    // After a mismatch the last `*` takes one more character.
+    let (mut at, mut seen, mut backtrack) = (0, 0, None);
+    while seen < text.len() {
+        match pattern.get(at) {
+            Some(Token::AnyString) => {
+                backtrack = Some((at + 1, seen));
+                at += 1;
+            }
+            Some(&token) if token == Token::AnyChar || token == Token::Literal(text[seen]) => {
+                at += 1;
+                seen += 1;
+            }
+            _ => {
+                let Some((after_star, from)) = backtrack else { return false };
+                backtrack = Some((after_star, from + 1));
+                (at, seen) = (after_star, from + 1);
+            }
+        }
+    }
+    pattern[at..].iter().all(|token| *token == Token::AnyString)
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Segment {
+    /// May contain wildcards.
+    Text(String),
+    /// `${*}`, `${?}` or `${$}`.
+    Escaped(char),
+    /// `${key}` or `${key, 'default'}`.
+    Variable { key: String, default: Option<String> },
+}
+
+impl Segment {
+    /// Parses what stands between `${` and `}`.
+    fn variable(inner: &str, dialect: Dialect) -> Option<Self> {
+        if dialect == Dialect::Legacy {
+            return keys::is_user_name(inner)
+                .then(|| Self::Variable { key: inner.to_owned(), default: None });
+        }
+        if let "*" | "?" | "$" = inner {
+            return inner.chars().next().map(Self::Escaped);
+        }
+        let (key, default) = match inner.split_once(',') {
+            Some((key, default)) => {
+                (key, Some(default.trim().strip_prefix('\'')?.strip_suffix('\'')?.to_owned()))
+            }
+            None => (inner, None),
+        };
+        let key = key.trim().to_ascii_lowercase();
+        keys::VARIABLES.contains(&key.as_str()).then_some(Self::Variable { key, default })
+    }
+}
+
+fn value_of<'a>(key: &str, question: &Question<'a>) -> Option<&'a str> {
+    if keys::is_user_name(key) {
+        // A name that looks like a wildcard never had a value, and stored policies rely on that.
+        return question.caller.filter(|name| !name.contains(['*', '?']));
+    }
+    question.context.get(key)?.first().map(String::as_str)
+}
+
+/// An action, a resource or the value of a condition. It matches nothing while one of its variables has no value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Pattern {
+    source: String,
+    segments: Vec<Segment>,
+}
+
+impl Pattern {
+    /// An unknown variable stays text: see [`Self::has_unknown_variable`].
+    pub fn parse(source: String, dialect: Dialect) -> Self {
+        let (mut segments, mut text_start) = (Vec::new(), 0);
+        for (start, _) in source.match_indices("${") {
+            let Some((inner, _)) = source[start + 2..].split_once('}') else { break };
+            if start >= text_start
+                && let Some(variable) = Segment::variable(inner, dialect)
+            {
+                segments.extend([Segment::Text(source[text_start..start].to_owned()), variable]);
+                text_start = start + inner.len() + "${}".len();
+            }
+        }
+        segments.push(Segment::Text(source[text_start..].to_owned()));
+        Self { source, segments }
+    }
+
+    /// As the policy spells it.
+    pub fn source(&self) -> &str {
+        &self.source
+    }
+
+    pub fn has_unknown_variable(&self) -> bool {
+        self.segments.iter().any(|it| matches!(it, Segment::Text(text) if text.contains("${")))
+    }
+
+    /// Its text and wildcards, with a placeholder for each variable.
+    pub fn shape(&self) -> String {
+        let parts = self.segments.iter().map(|segment| match segment {
+            Segment::Text(text) => text.as_str(),
+            Segment::Escaped(_) | Segment::Variable { .. } => "x",
+        });
+        parts.collect()
+    }
+
+    /// The value of a variable is literal, whatever characters it has.
+    fn substitute(&self, question: &Question<'_>) -> Option<Vec<Token>> {
+        let mut all = Vec::with_capacity(self.source.len());
+        for segment in &self.segments {
+            match segment {
+                Segment::Text(text) => all.extend(tokens(text)),
+                Segment::Escaped(character) => all.push(Token::Literal(*character)),
+                Segment::Variable { key, default } => {
+                    let value = value_of(key, question).or(default.as_deref())?;
+                    all.extend(value.chars().map(Token::Literal));
+                }
+            }
+        }
+        Some(all)
+    }
+
+    /// For operators without wildcards.
+    pub fn text(&self, question: &Question<'_>) -> Option<String> {
+        let characters = self.substitute(question)?.into_iter().map(|token| match token {
+            Token::Literal(character) => character,
+            Token::AnyChar => '?',
+            Token::AnyString => '*',
+        });
+        Some(characters.collect())
+    }
+
+    pub fn matches(&self, text: &str, question: &Question<'_>) -> bool {
+        self.substitute(question).is_some_and(|pattern| matches(&pattern, text))
+    }
+
+    /// Whether it matches every text with this prefix.
+    pub fn matches_all_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+        self.substitute(question)
+            .is_some_and(|it| it.last() == Some(&Token::AnyString) && matches(&it, prefix))
+    }
+
+    /// Whether it may match a text with this prefix. From the first wildcard on, it is assumed to.
+    pub fn may_match_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+        let Some(pattern) = self.substitute(question) else { return false };
+        let mut pattern = pattern.into_iter();
+        for character in prefix.chars() {
+            match pattern.next() {
+                Some(Token::AnyChar | Token::AnyString) => return true,
+                Some(token) if token == Token::Literal(character) => {}
+                _ => return false,
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,168 @@
+//! A policy document: loading it, and evaluating a request against it.
+
+use serde_json::Value;
+
+use crate::condition::Condition;
+use crate::dialect::{self, Dialect};
+use crate::principal::Principals;
+use crate::statement::Statement;
+use crate::{ARN, Context, POLICY_BYTES_MAX, Question, Verdict, fits, keys};
+
+/// The versions of the policy language, the current one first.
+pub(crate) const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
+
+/// A policy that was loaded.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    pub(crate) statements: Vec<Statement>,
+    /// The same as earlier releases read it, if that differs and still counts: see [`dialect`].
+    pub(crate) legacy: Option<Vec<Statement>>,
+}
+
+/// The statements of a document whose outer grammar is correct.
+pub(crate) fn statements_of(document: &Value) -> Result<&[Value], String> {
+    let document = document.as_object().ok_or("a policy must be a JSON object")?;
+    if let Some(name) =
+        document.keys().find(|name| !["Version", "Id", "Statement"].contains(&name.as_str()))
+    {
+        return Err(format!("{name} is not an element of a policy"));
+    }
+    let statements = match document.get("Statement") {
+        Some(Value::Array(statements)) => statements.as_slice(),
+        Some(statement) => std::slice::from_ref(statement),
+        None => &[],
+    };
+    if statements.is_empty() {
+        return Err("the policy has no statement".to_owned());
+    }
+    if let Some(version) = document.get("Version")
+        && !VERSIONS.iter().any(|known| version == known)
+    {
+        return Err(format!("Version must be {}, got {version}", VERSIONS[0]));
+    }
+    // MinIO's tools write empty ones.
+    let ids = statements.iter().filter_map(|statement| statement.get("Sid"));
+    let ids: Vec<_> = ids.filter(|id| *id != "").collect();
+    if let Some(at) = (1..ids.len()).find(|at| ids[..*at].contains(&ids[*at])) {
+        return Err(format!("Sid must be unique, got {} twice", ids[at]));
+    }
+    Ok(statements)
+}
+
+pub(crate) fn parse_json(text: &str) -> Result<Value, String> {
+    if text.len() > POLICY_BYTES_MAX {
+        return Err(format!("a policy has at most {POLICY_BYTES_MAX} bytes, got {}", text.len()));
+    }
+    serde_json::from_str(text).map_err(|error| format!("the policy is not valid JSON: {error}"))
+}
+
+impl Policy {
+    /// Loads the stored policy of a bucket, or of a user. This checks the grammar only; a policy that is being set goes through
+    /// [`crate::validate_bucket_policy`] or [`crate::validate_user_policy`] first.
+    ///
+    /// # Errors
+    /// It is malformed, or uses an unsupported operator or condition key.
+    pub fn read(stored: &str, of_user: bool) -> Result<Self, String> {
+        let text = dialect::document(stored);
+        let document = parse_json(text)?;
+        let values = statements_of(&document)?;
+        let read = |dialect| -> Result<Vec<_>, String> {
+            values.iter().map(|value| Statement::read(value, of_user, dialect)).collect()
+        };
+        let statements = read(Dialect::Current)?;
+        // Policies are loaded for each request, and most have nothing that the dialects disagree about.
+        let may_differ = text.len() == stored.len()
+            && ["${", "Arn", "ForAnyValue", ":iam:", "\\"].iter().any(|it| text.contains(it));
+        let legacy = may_differ.then(|| read(Dialect::Legacy)).transpose()?;
+        Ok(Self { legacy: legacy.filter(|legacy| *legacy != statements), statements })
+    }
+
+    /// Replaces each user name in `Principal` and `NotPrincipal`, for users who have several names.
+    #[must_use]
+    pub fn map_principals(mut self, name_of: impl Fn(&str) -> String) -> Self {
+        for statement in self.statements.iter_mut().chain(self.legacy.iter_mut().flatten()) {
+            if let Principals::These(names) | Principals::AllBut(names) = &mut statement.principals
+            {
+                for name in names {
+                    *name = name_of(name);
+                }
+            }
+        }
+        self
+    }
+
+    /// Whether all its resources are in this bucket.
+    pub fn is_within(&self, bucket: &str) -> bool {
+        let mut resources = self.statements.iter().flat_map(|it| &it.resources.patterns);
+        resources.all(|resource| {
+            let resource = resource.source();
+            let Some(rest) = resource.strip_prefix(ARN) else { return resource == "*" };
+            fits(rest.split('/').next().unwrap_or(rest), bucket)
+        })
+    }
+
+    /// The combined effect of the statements that apply.
+    fn evaluate(&self, applies: impl Fn(&Statement) -> bool) -> Verdict {
+        let of = |statements: &[Statement]| {
+            let applying = statements.iter().filter(|statement| applies(statement));
+            applying.map(Statement::verdict).fold(Verdict::Silent, Verdict::and)
+        };
+        match (of(&self.statements), self.legacy.as_deref().map(of)) {
+            (_, Some(Verdict::Deny)) => Verdict::Deny,
+            (Verdict::Allow, Some(legacy)) => legacy,
+            (current, _) => current,
+        }
+    }
+
+    /// Evaluates a request.
+    pub fn judge(&self, question: &Question<'_>) -> Verdict {
+        self.evaluate(|statement| {
+            statement.resources.include(question.resource, question)
+                && statement.matches_request(question)
+        })
+    }
+
+    /// Evaluates a request for all resources that start with the one named: denied if any may be, allowed if all are.
+    pub fn judge_all_below(&self, question: &Question<'_>) -> Verdict {
+        self.evaluate(|statement| {
+            let is_meant = match statement.allows {
+                true => statement.resources.include_all_below(question.resource, question),
+                false => statement.resources.may_include_below(question.resource, question),
+            };
+            is_meant && statement.matches_request(question)
+        })
+    }
+
+    /// Whether it may allow any action on a bucket or in it; without a name, on any bucket.
+    pub fn opens(&self, bucket: Option<&str>, caller: Option<&str>) -> bool {
+        let question = &Question { action: "", resource: "", caller, context: &Context::new() };
+        let verdict = self.evaluate(|Statement { allows, resources, .. }| match bucket {
+            _ if !allows => false,
+            None => resources.may_include_below(ARN, question),
+            Some(bucket) => {
+                resources.include(&format!("{ARN}{bucket}"), question)
+                    || resources.may_include_below(&format!("{ARN}{bucket}/"), question)
+            }
+        });
+        verdict == Verdict::Allow
+    }
+
+    /// Whether Block Public Access counts it as public: it allows something to others than fixed users or networks.
+    pub fn is_public(&self) -> bool {
+        self.statements.iter().any(|statement| {
+            statement.allows_everybody()
+                && !statement.conditions.iter().any(Condition::restricts_callers)
+        })
+    }
+
+    /// Whether its evaluation needs the tags of the object.
+    pub fn asks_for_tags(&self) -> bool {
+        let mut conditions = self.statements.iter().flat_map(|statement| &statement.conditions);
+        conditions.any(|condition| condition.key.starts_with(keys::EXISTING_TAG))
+    }
+
+    /// Whether it only allows things to everybody, which needs no authentication.
+    pub fn only_opens(&self) -> bool {
+        self.statements.iter().all(Statement::allows_everybody)
+    }
+}

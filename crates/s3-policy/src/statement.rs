@@ -1,0 +1,137 @@
+//! One statement of a policy: its grammar, and which requests it applies to.
+
+use serde_json::{Map, Value};
+
+use crate::condition::Condition;
+use crate::dialect::Dialect;
+use crate::pattern::Pattern;
+use crate::principal::Principals;
+use crate::{Question, Verdict};
+
+const ELEMENTS: [&str; 9] = [
+    "Sid",
+    "Effect",
+    "Principal",
+    "NotPrincipal",
+    "Action",
+    "NotAction",
+    "Resource",
+    "NotResource",
+    "Condition",
+];
+
+/// One string, or a list of them.
+pub(crate) fn strings(value: &Value, element: &str) -> Result<Vec<String>, String> {
+    let string = |value: &Value| match value {
+        Value::String(text) => Ok(text.clone()),
+        Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),
+        _ => Err(format!("{element} must be a string or a list of strings")),
+    };
+    match value {
+        Value::Array(values) => values.iter().map(string).collect(),
+        value => Ok(vec![string(value)?]),
+    }
+}
+
+/// `Action` or `Resource`; with `all_but`, `NotAction` or `NotResource`.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Patterns {
+    pub patterns: Vec<Pattern>,
+    pub all_but: bool,
+}
+
+impl Patterns {
+    fn read(
+        statement: &Map<String, Value>,
+        name: &str,
+        parse: impl Fn(String) -> Pattern,
+    ) -> Result<Self, String> {
+        let not = format!("Not{name}");
+        let (value, all_but) = match (statement.get(name), statement.get(&not)) {
+            (Some(value), None) => (value, false),
+            (None, Some(value)) => (value, true),
+            _ => return Err(format!("a statement must have either {name} or {not}")),
+        };
+        Ok(Self { patterns: strings(value, name)?.into_iter().map(parse).collect(), all_but })
+    }
+
+    pub fn include(&self, text: &str, question: &Question<'_>) -> bool {
+        self.patterns.iter().any(|pattern| pattern.matches(text, question)) != self.all_but
+    }
+
+    /// Whether it may include a text with this prefix.
+    pub fn may_include_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+        if self.all_but {
+            return !self.patterns.iter().any(|it| it.matches_all_below(prefix, question));
+        }
+        self.patterns.iter().any(|pattern| pattern.may_match_below(prefix, question))
+    }
+
+    /// Whether it certainly includes every text with this prefix.
+    pub fn include_all_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+        !self.all_but && self.patterns.iter().any(|it| it.matches_all_below(prefix, question))
+    }
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Statement {
+    pub allows: bool,
+    pub principals: Principals,
+    /// In lower case.
+    pub actions: Patterns,
+    pub resources: Patterns,
+    pub conditions: Vec<Condition>,
+}
+
+impl Statement {
+    pub fn read(value: &Value, of_user: bool, dialect: Dialect) -> Result<Self, String> {
+        let statement = value.as_object().ok_or("a statement must be a JSON object")?;
+        if let Some(name) = statement.keys().find(|name| !ELEMENTS.contains(&name.as_str())) {
+            return Err(format!("{name} is not an element of a statement"));
+        }
+        let allows = match statement.get("Effect").and_then(Value::as_str) {
+            Some("Allow") => true,
+            Some("Deny") => false,
+            _ => return Err("Effect must be Allow or Deny".to_owned()),
+        };
+        let principals = Principals::read(statement, of_user, dialect)?;
+        if allows && matches!(principals, Principals::AllBut(_)) {
+            return Err("NotPrincipal requires the Effect Deny".to_owned());
+        }
+        let actions = Patterns::read(statement, "Action", |action| {
+            Pattern::parse(action.to_ascii_lowercase(), dialect)
+        })?;
+        let resources = Patterns::read(statement, "Resource", |it| Pattern::parse(it, dialect))?;
+        let mut sources = resources.patterns.iter().map(Pattern::source);
+        if let Some(other) = sources.find(|it| *it != "*" && !it.starts_with("arn:aws:")) {
+            return Err(format!("Policy has invalid resource: {other} is not an ARN"));
+        }
+        let mut conditions = Vec::new();
+        if let Some(given) = statement.get("Condition") {
+            for (operator, keys) in given.as_object().ok_or("Condition must be a JSON object")? {
+                let keys = keys.as_object();
+                for (key, value) in
+                    keys.ok_or_else(|| format!("{operator} must be a JSON object"))?
+                {
+                    conditions.push(Condition::read(operator, key, value, dialect)?);
+                }
+            }
+        }
+        Ok(Self { allows, principals, actions, resources, conditions })
+    }
+
+    pub fn verdict(&self) -> Verdict {
+        if self.allows { Verdict::Allow } else { Verdict::Deny }
+    }
+
+    /// Whether principal, action and conditions match; the resource is not considered.
+    pub fn matches_request(&self, question: &Question<'_>) -> bool {
+        self.principals.include(question.caller)
+            && self.actions.include(&question.action.to_ascii_lowercase(), question)
+            && self.conditions.iter().all(|condition| condition.holds(question))
+    }
+
+    pub fn allows_everybody(&self) -> bool {
+        self.allows && self.principals == Principals::Everybody
+    }
+}
