@@ -88,7 +88,7 @@ impl Gateway {
             );
         };
         let client = OzoneClient::new(conf, &OmAddress::default())?;
-        client.om().set_pipeline_timeout(failures::PIPELINE_TIMEOUT);
+        client.om().set_pipeline_timeout(http::errors::PIPELINE_TIMEOUT);
         let is_guarded = settings.signatures;
         let host = address.ip().to_string();
         let audit = AuditLog::open(conf, "s3g", "S3GAudit", &host)?;

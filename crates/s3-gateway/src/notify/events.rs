@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::api::configuration;
 use crate::authn::caller::Caller;
-use crate::notify::configuration::{self, PROPERTY};
+use crate::notify::configuration::{PROPERTY, asked};
 use crate::place::Place;
 use crate::service::{RequestId, Service};
 
@@ -159,7 +159,7 @@ impl Service {
         let Some(wanted) = wanted else { return };
         let owner = found.owner.as_deref().unwrap_or_default();
         for event in &events {
-            for (target, rule) in configuration::asked(&wanted, event.name, &event.key) {
+            for (target, rule) in asked(&wanted, event.name, &event.key) {
                 self.webhooks.send(target, message(event, rule, bucket, owner, origin));
             }
         }
