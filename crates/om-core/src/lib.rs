@@ -18,6 +18,7 @@ pub mod command;
 pub mod deletion;
 pub mod encryption;
 pub mod error;
+pub mod feature_level;
 pub mod key;
 pub mod layout;
 pub mod lease;
@@ -40,5 +41,6 @@ pub mod versions;
 
 pub use cache::{Applied, TableCache};
 pub use error::{Failure, OmError};
+pub use feature_level::FeatureLevel;
 pub use namespace::{At, Namespace};
 pub use rules::{Agreed, Rules};

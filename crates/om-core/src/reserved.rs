@@ -45,9 +45,9 @@ pub struct ReservationChange {
 }
 
 impl ReservationChange {
-    /// The field `agreed` of an entry: the leader's settings (`stamp`) and this.
-    pub fn behind(&self, stamp: &[u8]) -> Bytes {
-        [stamp, &self.encode_to_vec()].concat().into()
+    /// For the field `agreed` of a request. The leader's settings are put in front when it is proposed.
+    pub fn encoded(&self) -> Bytes {
+        self.encode_to_vec().into()
     }
 
     pub(crate) fn of(request: &OmRequest) -> Self {

@@ -14,7 +14,7 @@ use om_proto::{BucketLayoutProto, Status};
 use prost::Message;
 
 use crate::command::Caller;
-use crate::{OmError, replication};
+use crate::{FeatureLevel, OmError, replication};
 
 /// Users and groups with rights of their own.
 #[derive(Clone, Debug, Default)]
@@ -92,6 +92,8 @@ pub struct Agreed {
     pub volumes_per_user_max: usize,
     /// Buckets may keep versions of their keys. Leaders that do not know how, as Java's, do not say so.
     pub versions: bool,
+    /// The lowest feature level among the members when the entry was logged.
+    pub level: FeatureLevel,
 }
 
 impl Default for Agreed {
@@ -103,6 +105,7 @@ impl Default for Agreed {
             filesystem_paths: false,
             volumes_per_user_max: 1024,
             versions: true,
+            level: FeatureLevel::CURRENT,
         }
     }
 }
@@ -120,6 +123,7 @@ impl Agreed {
             filesystem_paths: self.filesystem_paths,
             volumes_per_user_max: self.volumes_per_user_max as u64,
             versions: self.versions,
+            level: self.level.number(),
         };
         stamp.encode_to_vec().into()
     }
@@ -134,6 +138,8 @@ impl Agreed {
             filesystem_paths: stamp.filesystem_paths,
             volumes_per_user_max: usize::try_from(stamp.volumes_per_user_max).ok()?,
             versions: stamp.versions,
+            level: Some(FeatureLevel::from_number(stamp.level))
+                .filter(|level| *level <= FeatureLevel::CURRENT)?,
         })
     }
 }
@@ -153,6 +159,8 @@ struct Stamp {
     volumes_per_user_max: u64,
     #[prost(bool, tag = "6")]
     versions: bool,
+    #[prost(uint32, tag = "7")]
+    level: u32,
 }
 
 /// Settings that the leader consults.
@@ -250,10 +258,19 @@ mod tests {
             filesystem_paths: true,
             volumes_per_user_max: 7,
             versions: false,
+            level: FeatureLevel::BASE,
         };
         for agreed in [agreed, Agreed::default()] {
             assert_eq!(Agreed::from_stamp(&agreed.stamp()), Some(agreed));
         }
         assert_eq!(Agreed::from_stamp(b"\xff"), None);
+    }
+
+    #[test]
+    fn an_entry_without_a_feature_level_has_the_lowest_and_one_of_a_later_level_is_not_applied() {
+        let stamp = Stamp::decode(Agreed::default().stamp()).unwrap();
+        let read = |level| Agreed::from_stamp(&Stamp { level, ..stamp.clone() }.encode_to_vec());
+        assert_eq!(read(0).unwrap().level, FeatureLevel::BASE);
+        assert_eq!(read(FeatureLevel::CURRENT.number() + 1), None);
     }
 }

@@ -69,7 +69,7 @@ impl Service {
                 self.reserved.cancel(user, &mut local_ids);
                 match local_ids.is_empty() {
                     true => None,
-                    false => Some(self.write_own(self.releasing(local_ids)).await?),
+                    false => Some(self.write_own(Self::releasing(local_ids)).await?),
                 }
             }
             _ => None,
@@ -94,12 +94,12 @@ impl Service {
         &self,
         local_ids: Vec<i64>,
     ) -> Result<(), crate::service::Stopped> {
-        self.must_write(self.releasing(local_ids)).await
+        self.must_write(Self::releasing(local_ids)).await
     }
 
     /// For members that know no reservations, this entry deletes no open keys and does nothing else.
-    fn releasing(&self, release: Vec<i64>) -> OmRequest {
-        let agreed = Some(ReservationChange { reserve: None, release }.behind(&self.agreed));
+    fn releasing(release: Vec<i64>) -> OmRequest {
+        let agreed = Some(ReservationChange { reserve: None, release }.encoded());
         OmRequest { agreed, ..entry(DeleteOpenKeysRequest::default()) }
     }
 }

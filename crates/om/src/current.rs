@@ -51,6 +51,6 @@ impl Service {
     /// Looks at the namespace as it is now.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Namespace<'_>) -> T) -> T {
         let tables = self.tables.get();
-        look(&Namespace::new(&tables, &self.settings.rules.agreed))
+        look(&Namespace::new(&tables, &self.levels.agreed()))
     }
 }

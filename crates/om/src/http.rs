@@ -9,7 +9,7 @@ use ozone_http::axum::{Router, response::IntoResponse, routing::get};
 use ozone_http::{Bean, Daemon, HttpServer, Ports, digests};
 use serde_json::{Map, Value, json};
 
-use crate::ring::checkpoint;
+use crate::ring::{checkpoint, feature_level};
 use crate::server::Service;
 
 /// Serves the port until it is shut down.
@@ -47,6 +47,7 @@ fn own_routes(service: &Arc<Service>) -> Router {
     Router::new()
         .route("/serviceList", get(page))
         .merge(checkpoint::routes(service))
+        .merge(feature_level::route())
         .merge(digests::page(move || seen.tables.get().digests()))
 }
 
@@ -87,6 +88,7 @@ fn info(service: &Service) -> Bean {
         ("Namespace", json!(settings.service)),
         ("Version", json!(ozone_http::version())),
         ("SoftwareVersion", json!(ozone_http::OZONE_VERSION)),
+        ("FeatureLevel", json!(service.levels.agreed().level.number())),
         ("StartedTimeInMillis", json!(service.started_ms)),
     ];
     Bean {

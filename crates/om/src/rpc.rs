@@ -288,7 +288,8 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         let answer = {
             let caller = self.sender(request, &context.user, &context.principal);
-            let namespace = Namespace::new(tables, &self.settings.rules.agreed);
+            let agreed = self.levels.agreed();
+            let namespace = Namespace::new(tables, &agreed);
             command::read(request, &namespace, &caller)
         };
         match answer {

@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hadoop_auth::{Login, NameRules};
 use hadoop_rpc::name_uuid_from_bytes;
@@ -48,6 +47,7 @@ use crate::metrics::OmMetrics;
 use crate::quota_repair::Repair;
 use crate::reserved_blocks::ReservedBlocks;
 use crate::ring::change::Newcomer;
+use crate::ring::feature_level::{self, FeatureLevels};
 use crate::ring::install::Installer;
 use crate::ring::{Member, agreement};
 use crate::rpc::{self, OzoneManagerProtocol};
@@ -109,8 +109,8 @@ pub(crate) struct Service {
     pub scm_addresses: Vec<HostPort>,
     pub groups: Arc<Groups>,
     pub ids: UniqueIds,
-    /// What entries of this OM say of its settings.
-    pub agreed: Bytes,
+    /// The settings and the feature level that this OM stamps on its entries.
+    pub levels: FeatureLevels,
     /// Client id of the OM's own writes in the log.
     pub own_client: [u8; 16],
     pub own_client_name: String,
@@ -157,6 +157,12 @@ impl Service {
         let found = peers.into_iter().find(|other| other.id == peer.to_string().as_bytes());
         found.map(|peer| peer.address).unwrap_or_default()
     }
+}
+
+/// Node ids of the members of the Raft group.
+pub(crate) fn peer_ids(raft: &MultiRaft, group: GroupId) -> Vec<String> {
+    let peers = raft.info(group).map(|info| info.peers).unwrap_or_default();
+    peers.iter().map(|peer| String::from_utf8_lossy(&peer.id).into_owned()).collect()
 }
 
 /// A running Ozone Manager.
@@ -292,6 +298,7 @@ impl Om {
             tokio::spawn(service::token_removal::run(service.clone(), stop.clone())),
             tokio::spawn(service::trash::run(service.clone(), stop.clone())),
             tokio::spawn(encryption::warm_up(service.clone(), stop.clone())),
+            tokio::spawn(feature_level::watch(service.clone(), stop.clone())),
             tokio::spawn(agreement::watch(service.clone(), stop.clone())),
             tokio::spawn(service.clone().give_way_without_disk(stop.clone())),
         ];
@@ -452,7 +459,7 @@ fn service(
         network: Arc::new(Schema { costs: ozone_daemon::topology_schema::costs(conf)? }),
         key_provider: KeyProvider::new(&settings.encryption),
         own_client_name: format!("om-{}", Uuid::from_bytes(own_client)),
-        agreed: settings.rules.agreed.stamp(),
+        levels: FeatureLevels::restore(&settings, peer_ids(&raft, group)),
         own_client,
         own_calls: AtomicU64::new(1),
         metrics: OmMetrics::default(),

@@ -295,7 +295,7 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
             .boolean("ozone.om.enable.filesystem.paths", default.agreed.filesystem_paths)?,
         volumes_per_user_max: conf
             .integer("ozone.om.user.max.volume", default.agreed.volumes_per_user_max)?,
-        versions: default.agreed.versions,
+        ..default.agreed
     };
     Ok(Rules {
         agreed,

@@ -71,7 +71,7 @@ impl Service {
         };
         if let Some((id, _)) = &next {
             let change = ReservationChange { reserve: Some(*id), release: Vec::new() };
-            request.agreed = Some(change.behind(&self.agreed));
+            request.agreed = Some(change.encoded());
         }
         let reply = match taken {
             Some(taken) => self.create_and_commit(context, client, call, request, taken).await,
@@ -130,7 +130,7 @@ impl Service {
             return Ok(refusal(&request, not_open()));
         }
         let change = ReservationChange { reserve: None, release: vec![taken.block.local_id()] };
-        create.agreed = Some(change.behind(&self.agreed));
+        create.agreed = Some(change.encoded());
         if let (Some(commit), Some(created)) =
             (request.commit_key_request.as_mut(), &create.create_key_request)
         {

@@ -11,7 +11,7 @@ use multiraft::{
 };
 use om_core::command::Outcome;
 use om_core::namespace::At;
-use om_core::{Agreed, Applied, Namespace, TableCache, command};
+use om_core::{Agreed, Applied, FeatureLevel, Namespace, TableCache, command};
 use om_proto::OmRequest;
 use ozone_db::DbError;
 use prost::Message;
@@ -64,13 +64,16 @@ impl OmStateMachine {
         let parsed = committed.context.and_then(|context| context.downcast::<OmRequest>().ok());
         let (request, agreed) = match parsed {
             // Logged by this process.
-            Some(request) => (request, self.agreed),
+            Some(request) => {
+                let stamped = request.agreed.as_deref().and_then(Agreed::from_stamp);
+                (request, stamped.unwrap_or(self.agreed))
+            }
             None => match takeover::served(&committed.entry.log_data) {
                 Ok((request, Some(agreed))) => (request, agreed),
                 Ok((mut request, None)) => {
                     command::adopt(&mut request, &*self.groups);
                     // Java keeps no versions, and all members do the same.
-                    (request, Agreed { versions: false, ..self.agreed })
+                    (request, Agreed { versions: false, level: FeatureLevel::BASE, ..self.agreed })
                 }
                 Err(what) => self.stop_before(committed.at, &what),
             },

@@ -232,7 +232,11 @@ impl Service {
         call: u64,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
-        request.agreed.get_or_insert_with(|| self.agreed.clone());
+        let stamp = self.levels.stamp();
+        request.agreed = Some(match &request.agreed {
+            Some(extension) => [&stamp[..], &extension[..]].concat().into(),
+            None => stamp,
+        });
         let message = Bytes::from(request.encode_to_vec());
         let kind = kind_of(&request);
         let context: multiraft::Context = request;

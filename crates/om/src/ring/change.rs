@@ -66,7 +66,9 @@ impl Service {
         listeners.retain(|peer| peer.id != new.id);
         if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
         tracing::info!(node = request.node_id, ?role, "taking an Ozone Manager into the ring");
+        let joining = self.levels.joining(&request.node_id);
         let done = self.raft.set_configuration(self.group, voters, listeners).await;
+        drop(joining);
         Ok(match done {
             Ok(()) => BootstrapOmResponse { success: true, error_code: None, error_msg: None },
             Err(error) => BootstrapOmResponse {

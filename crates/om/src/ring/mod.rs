@@ -6,6 +6,7 @@
 //!  fetch       the state of the leader, file by file
 //!  install     puts what was fetched in the place of om.db, while everything runs
 //!  agreement   whether all hold the same rows
+//!  feature_level  what all can apply
 //!  change      taking members in, and letting them go
 //!  tuning      settings of the log and of elections
 //! ```
@@ -13,6 +14,7 @@
 pub(crate) mod agreement;
 pub(crate) mod change;
 pub(crate) mod checkpoint;
+pub(crate) mod feature_level;
 mod fetch;
 pub(crate) mod install;
 mod member;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use hadoop_rpc::client::CallError;
 use om::Start;
-use om_core::tables;
+use om_core::{FeatureLevel, tables};
 use ozone_db::digest::Digests;
 use ozone_db::{Range, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
@@ -172,16 +172,35 @@ impl Ring {
         rows
     }
 
-    /// What a node shows others of its rows.
-    async fn digests(&self, node: usize) -> Digests {
+    async fn page(&self, node: usize, path: &str) -> String {
         let address = self.nodes[node].om.as_ref().unwrap().http_address().unwrap();
         let mut stream = TcpStream::connect(address).await.unwrap();
-        let request = "GET /digests HTTP/1.1\r\nHost: om\r\nConnection: close\r\n\r\n";
+        let request = format!("GET {path} HTTP/1.1\r\nHost: om\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.unwrap();
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        serde_json::from_str(body).unwrap()
+        answer.split_once("\r\n\r\n").unwrap().1.to_owned()
+    }
+
+    /// What a node shows others of its rows.
+    async fn digests(&self, node: usize) -> Digests {
+        serde_json::from_str(&self.page(node, "/digests").await).unwrap()
+    }
+
+    /// The feature level of the group, as a node knows it.
+    async fn level(&self, node: usize) -> FeatureLevel {
+        let page = self.page(node, "/jmx?qry=Hadoop:service=OzoneManager,name=OzoneManagerInfo,*");
+        let beans: serde_json::Value = serde_json::from_str(&page.await).unwrap();
+        let number = beans["beans"][0]["FeatureLevel"].as_u64().unwrap();
+        FeatureLevel::from_number(number.try_into().unwrap())
+    }
+
+    async fn await_level(&self, node: usize, level: FeatureLevel) {
+        let end = Instant::now() + DEADLINE;
+        while self.level(node).await != level {
+            assert!(Instant::now() < end, "{} is not at level {level}", self.nodes[node].id);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 
     async fn roles(&self) -> BTreeMap<String, String> {
@@ -435,4 +454,35 @@ async fn a_new_leader_deletes_the_reserved_blocks_that_no_key_has() {
     for node in (0..3).filter(|node| *node != leader) {
         ring.stop(node).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_feature_level_is_the_lowest_of_all_members_and_outlasts_their_failures() {
+    let mut ring = Ring::of(3, &[]).await;
+    ring.start(0).await;
+    ring.start(1).await;
+    assert_eq!(ring.level(0).await, FeatureLevel::BASE, "om3 has never reported");
+    ring.start(2).await;
+    ring.await_level(0, FeatureLevel::CURRENT).await;
+    let address = ring.nodes[2].om.as_ref().unwrap().http_address().unwrap();
+    ring.stop(2).await;
+    ring.stop(0).await;
+    ring.start(0).await;
+    assert_eq!(ring.level(0).await, FeatureLevel::CURRENT);
+
+    // An older release takes the place of om3: it has no such page.
+    let listener = tokio::net::TcpListener::bind(address).await.unwrap();
+    let older = tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let response =
+                "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+            if stream.read(&mut [0; 1024]).await.is_ok() {
+                let _ = stream.write_all(response.as_bytes()).await;
+            }
+        }
+    });
+    ring.await_level(0, FeatureLevel::BASE).await;
+    older.abort();
+    ring.stop(0).await;
+    ring.stop(1).await;
 }

@@ -113,7 +113,7 @@ fn the_log_of_a_java_service_makes_the_rows_that_java_has() {
             Some(stamp) => Agreed::from_stamp(stamp).unwrap(),
             None => {
                 adopt(&mut request, &OnlyRoot);
-                om.rules.agreed
+                Agreed { level: crate::FeatureLevel::BASE, ..om.rules.agreed }
             }
         };
         let ns = Namespace::new(&om.cache, &agreed);

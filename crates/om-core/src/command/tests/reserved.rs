@@ -8,7 +8,7 @@ use crate::reserved::{self, ReservationChange};
 fn carrying(om: &Om, request: OmRequest, reserve: Option<i64>, release: &[i64]) -> OmRequest {
     let reserve = reserve.map(|local_id| ContainerBlockId { container_id: 1, local_id });
     let change = ReservationChange { reserve, release: release.to_vec() };
-    let agreed = change.behind(&om.rules.agreed.stamp());
+    let agreed = Bytes::from([om.rules.agreed.stamp(), change.encoded()].concat());
     assert_eq!(crate::Agreed::from_stamp(&agreed), Some(om.rules.agreed));
     OmRequest { agreed: Some(agreed), ..request }
 }

@@ -1,0 +1,35 @@
+//! Feature levels: what every member of the OM Raft group can apply.
+//!
+//! The leader stamps the lowest level of all members on each log entry, and apply follows the stamp. An entry therefore
+//! has the same effect on an older member, and on a member that replays it after an upgrade.
+
+use std::fmt;
+
+/// A set of apply rules. A release that changes what an entry does adds a level, and keeps the rules of the lower ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FeatureLevel(u32);
+
+impl FeatureLevel {
+    /// Members that report no level: Java Ozone, and Ozonide up to data format 2.
+    pub const BASE: Self = Self(1);
+    /// The rules of the object model, retention in calendar years, and parts in rows of their own.
+    pub const OBJECT_MODEL: Self = Self(2);
+    /// The highest level that this release applies.
+    pub const CURRENT: Self = Self::OBJECT_MODEL;
+
+    /// The level that a member reports or an entry carries; 0 stands for none.
+    pub fn from_number(number: u32) -> Self {
+        Self(number).max(Self::BASE)
+    }
+
+    /// The inverse of [`Self::from_number`].
+    pub fn number(self) -> u32 {
+        self.0
+    }
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

@@ -1,0 +1,190 @@
+//! Finds the feature level of the Raft group: the lowest that any member reports at `/featureLevel`.
+//!
+//! A member that is down counts with its last report, which is kept on disk: neither its failure nor a restart of the
+//! leader lowers the level. A member that has never reported, or has no such page, counts as [`FeatureLevel::BASE`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use om_core::{Agreed, FeatureLevel};
+use ozone_daemon::durable;
+use ozone_http::PageClient;
+use ozone_http::axum::{Router, routing::get};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::members;
+use crate::server::{Service, peer_ids};
+use crate::settings::Settings;
+
+const PATH: &str = "/featureLevel";
+/// The last reports as JSON, beside `om.db`.
+const FILE: &str = "om.feature-levels";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: usize = 64;
+
+/// The levels of the members, and the stamp that follows from them.
+pub(crate) struct FeatureLevels {
+    node: String,
+    file: PathBuf,
+    members: Mutex<Members>,
+    stamped: ArcSwap<(Agreed, Bytes)>,
+}
+
+struct Members {
+    /// Node ids of the other members.
+    others: BTreeSet<String>,
+    /// Nodes that are being added to the group.
+    joining: Vec<String>,
+    reports: BTreeMap<String, u32>,
+}
+
+impl Members {
+    fn level_of(&self, node: &str) -> FeatureLevel {
+        FeatureLevel::from_number(self.reports.get(node).copied().unwrap_or(0))
+    }
+
+    fn level(&self) -> FeatureLevel {
+        let levels = self.others.iter().chain(&self.joining).map(|node| self.level_of(node));
+        levels.fold(FeatureLevel::CURRENT, Ord::min)
+    }
+}
+
+/// Counts a node as a member while it is added to the group.
+pub(crate) struct Joining<'a>(&'a FeatureLevels, String);
+
+impl Drop for Joining<'_> {
+    fn drop(&mut self) {
+        self.0.update(|members| {
+            members.joining.retain(|node| *node != self.1);
+            // The next poll removes it if it has not joined.
+            members.others.insert(self.1.clone());
+        });
+    }
+}
+
+impl FeatureLevels {
+    /// With the reports from before the start. `peers` are the node ids in the Raft configuration.
+    pub fn restore(settings: &Settings, peers: Vec<String>) -> Self {
+        let file = settings.directory.join(FILE);
+        let reports = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let members = Members {
+            others: others(settings, peers),
+            joining: Vec::new(),
+            reports: reports.unwrap_or_default(),
+        };
+        let agreed = Agreed { level: members.level(), ..settings.rules.agreed };
+        Self {
+            node: settings.node.clone(),
+            file,
+            members: Mutex::new(members),
+            stamped: ArcSwap::from_pointee((agreed, agreed.stamp())),
+        }
+    }
+
+    /// The settings of this OM, at the level of the group.
+    pub fn agreed(&self) -> Agreed {
+        self.stamped.load().0
+    }
+
+    /// The same as it stands in a log entry.
+    pub fn stamp(&self) -> Bytes {
+        self.stamped.load().1.clone()
+    }
+
+    /// Forgets what an earlier node of this id reported: the new one may run any release.
+    pub fn joining(&self, node: &str) -> Joining<'_> {
+        self.update(|members| {
+            members.reports.remove(node);
+            members.joining.push(node.to_owned());
+        });
+        Joining(self, node.to_owned())
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Members)) {
+        let mut members = self.members.lock();
+        change(&mut members);
+        members.others.remove(&self.node);
+        let (before, level) = (self.agreed(), members.level());
+        if level != before.level {
+            tracing::info!(%level, reports = ?members.reports, "OM feature level changed");
+            let agreed = Agreed { level, ..before };
+            self.stamped.store(Arc::new((agreed, agreed.stamp())));
+        }
+    }
+
+    async fn save(&self, reports: &BTreeMap<String, u32>) -> anyhow::Result<()> {
+        let (file, text) = (self.file.clone(), serde_json::to_vec(reports)?);
+        Ok(tokio::task::spawn_blocking(move || durable::replace(&file, &text)).await??)
+    }
+}
+
+/// The other nodes in the settings or in the Raft configuration.
+fn others(settings: &Settings, peers: Vec<String>) -> BTreeSet<String> {
+    let configured = settings.members.iter().map(|member| member.node.clone());
+    configured.chain(peers).filter(|node| *node != settings.node).collect()
+}
+
+/// The page that reports the level of this release.
+pub(crate) fn route() -> Router {
+    Router::new().route(PATH, get(|| std::future::ready(FeatureLevel::CURRENT.to_string())))
+}
+
+/// Polls the other members until stopped.
+pub(crate) async fn watch(service: Arc<Service>, stop: CancellationToken) {
+    let mut saved = service.levels.members.lock().reports.clone();
+    while stop.run_until_cancelled(poll(&service)).await.is_some() {
+        let reports = service.levels.members.lock().reports.clone();
+        if reports != saved {
+            if let Err(error) = service.levels.save(&reports).await {
+                tracing::warn!(%error, "failed to save the feature levels of the other OMs");
+            }
+            saved = reports;
+        }
+        stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await;
+    }
+}
+
+async fn poll(service: &Service) {
+    let settings = &service.settings;
+    let current = || others(settings, peer_ids(&service.raft, service.group));
+    let nodes = current();
+    let mut known = settings.members.clone();
+    if nodes.iter().any(|node| known.iter().all(|member| member.node != *node)) {
+        // A member that joined after the start has its address in the site file only.
+        let (conf, name) = (service.conf.clone(), settings.service.clone());
+        let reloaded = move || members(&conf.reloaded().ok()?, &name).ok();
+        known
+            .extend(tokio::task::spawn_blocking(reloaded).await.ok().flatten().unwrap_or_default());
+    }
+    let asked = nodes.iter().filter_map(|node| known.iter().find(|member| member.node == *node));
+    let reports = join_all(asked.map(|member| async {
+        let address = member.pages(&service.pages).to_string();
+        let report = tokio::time::timeout(RESPONSE_TIMEOUT, ask(&service.pages, &address)).await;
+        Some((member.node.clone(), report.ok()??.number()))
+    }))
+    .await;
+    service.levels.update(|members| {
+        members.others = current();
+        members.reports.extend(reports.into_iter().flatten());
+    });
+}
+
+/// `None` if the member does not respond.
+async fn ask(pages: &PageClient, address: &str) -> Option<FeatureLevel> {
+    let response = pages.send(address, PATH, Request::default()).await.ok()?;
+    if response.status() != StatusCode::OK {
+        return Some(FeatureLevel::BASE);
+    }
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.ok()?;
+    let number = String::from_utf8_lossy(&body.to_bytes()).trim().parse();
+    Some(FeatureLevel::from_number(number.unwrap_or(0)))
+}
