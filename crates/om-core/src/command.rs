@@ -535,15 +535,16 @@ fn read_one(
         }
         Type::ListKeys => {
             let body = body(request.list_keys_request.as_deref(), name)?;
-            key::list::read(body, ns, caller, reply, key::list::Form::Full)
+            key::list::read(body, ns, caller, reply, key::list::Form::Full, None)
         }
         Type::ListKeysLight => {
             let body = body(request.list_keys_request.as_deref(), name)?;
-            key::list::read(body, ns, caller, reply, key::list::Form::Light)
+            let delimiter = om_proto::listing::delimiter(request);
+            key::list::read(body, ns, caller, reply, key::list::Form::Light, delimiter)
         }
         Type::ListVersions => {
             let body = body(request.list_versions_request.as_deref(), name)?;
-            key::list_versions::read(body, ns, caller, reply)
+            key::list_versions::read(body, ns, caller, reply, om_proto::listing::delimiter(request))
         }
         Type::GetFileStatus => {
             file::status::read(body(request.get_file_status_request.as_deref(), name)?, ns, reply)

@@ -4,6 +4,7 @@
 pub mod abort;
 pub mod fsck;
 pub mod limits;
+pub mod listing;
 pub mod s3;
 
 mod messages {

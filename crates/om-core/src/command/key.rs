@@ -8,6 +8,7 @@ pub mod delete;
 pub mod delete_batch;
 pub mod delete_open;
 pub mod delete_versions;
+mod grouped_scan;
 pub mod info;
 pub mod list;
 pub mod list_open;

@@ -1,5 +1,7 @@
 //! From a stored key to the few fields of `BasicKeyInfo`, without decoding the rest.
 
+use om_proto::listing::{CHECKSUM_TYPE, CHECKSUMS_FIELD};
+use om_proto::s3::CHECKSUM;
 use om_proto::{BasicKeyInfo, KeyInfo};
 use ozone_db::CodecError;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -52,6 +54,7 @@ pub(crate) fn put_row(
                 if let Some(etag) = etag(pair)? {
                     put_bytes(&mut row, 8, etag);
                 }
+                put_checksum(&mut row, pair)?;
             }
             (ENCRYPTION, Content::Bytes(_)) => encrypted = true,
             (KEY_NAME, Content::Bytes(bytes)) => put_bytes(&mut row, 1, name.unwrap_or(bytes)),
@@ -65,6 +68,17 @@ pub(crate) fn put_row(
     encode_key(10, WireType::Varint, &mut row);
     row.push(u8::from(encrypted));
     put_bytes(to, into, &row);
+    Ok(())
+}
+
+/// Appends the name of a metadata pair that is about checksums ([`om_proto::listing::RowExtension`]).
+fn put_checksum(row: &mut Vec<u8>, pair: &[u8]) -> Result<(), CodecError> {
+    let Some(field) = Fields::of(pair).next().transpose()? else { return Ok(()) };
+    let name = field.bytes()?;
+    if field.number == 1 && name.starts_with(CHECKSUM.as_bytes()) {
+        let is_type = name == CHECKSUM_TYPE.as_bytes();
+        put_bytes(row, CHECKSUMS_FIELD, if is_type { pair } else { field.whole });
+    }
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use om_proto::{ListKeysRequest, OmResponse, Status};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
+use super::grouped_scan::GroupedScan;
 use crate::command::file::light;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
@@ -38,12 +39,14 @@ impl Form {
     }
 }
 
+/// `delimiter` is that of a listing of S3 ([`om_proto::listing`]), whose prefix and start are never normalized.
 pub(crate) fn read(
     request: &ListKeysRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
     reply: &OmResponse,
     form: Form,
+    delimiter: Option<&str>,
 ) -> Result<Read, Failure> {
     let bucket = ns.resolve(&request.volume_name, &request.bucket_name)?;
     if request.bucket_name.is_empty() {
@@ -53,7 +56,7 @@ pub(crate) fn read(
         usize::try_from(request.count.unwrap_or(0)).unwrap_or(0).min(caller.rules.list_rows_max);
     let name = |text: &Option<String>| {
         let text = text.as_deref().unwrap_or("");
-        if bucket.layout.normalizes() {
+        if bucket.layout.normalizes() && delimiter.is_none() {
             crate::names::normalize(text, true)
         } else {
             text.to_owned()
@@ -61,35 +64,44 @@ pub(crate) fn read(
     };
     let (start, prefix) = (name(&request.start_key), name(&request.prefix));
     let start_row = bucket.flat_row(&start);
-    let prefix_row = bucket.flat_row(&prefix);
     let skip_start = !start.trim().is_empty();
     let mut page = Vec::with_capacity(max.min(64) * 256);
     let (mut seen, mut taken) = (0, 0);
     let (mut malformed, mut is_cut) = (None, false);
     let (row_field, truncated_field) = form.page_fields();
-    if max > 0 {
-        let from = skip_start.then_some(start_row.as_slice());
-        ns.scan_prefix(tables::KEY.slot, &prefix_row, from, &mut |key, value| {
-            seen += 1;
-            let is_start = skip_start && key == start_row;
-            if !is_start && taken > 0 && page.len() + value.len() > PAGE_BYTES_MAX {
-                is_cut = true;
-                return ControlFlow::Break(());
-            }
-            if !is_start && taken < max {
-                match form {
-                    Form::Full => put_bytes(&mut page, row_field, value),
-                    Form::Light => {
-                        if let Err(error) = light::put_row(&mut page, row_field, value, None) {
-                            malformed = Some((key.to_vec(), error));
-                            return ControlFlow::Break(());
-                        }
+    let mut visit = |key: &[u8], value: &[u8]| {
+        seen += 1;
+        let is_start = skip_start && key == start_row;
+        if !is_start && taken > 0 && page.len() + value.len() > PAGE_BYTES_MAX {
+            is_cut = true;
+            return ControlFlow::Break(());
+        }
+        if !is_start && taken < max {
+            match form {
+                Form::Full => put_bytes(&mut page, row_field, value),
+                Form::Light => {
+                    if let Err(error) = light::put_row(&mut page, row_field, value, None) {
+                        malformed = Some((key.to_vec(), error));
+                        return ControlFlow::Break(());
                     }
                 }
-                taken += 1;
             }
-            if seen > max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
+            taken += 1;
+        }
+        if seen > max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let slot = tables::KEY.slot;
+    match delimiter {
+        _ if max == 0 => {}
+        Some(delimiter) => {
+            let scan =
+                GroupedScan { bucket: &bucket, slot, suffix_bytes: 0, prefix: &prefix, delimiter };
+            scan.run(ns, (&start, &[]), &mut visit)?;
+        }
+        None => {
+            let from = skip_start.then_some(start_row.as_slice());
+            ns.scan_prefix(slot, &bucket.flat_row(&prefix), from, &mut visit)?;
+        }
     }
     if let Some((key, source)) = malformed {
         let key = key.escape_ascii().to_string();

@@ -4,9 +4,11 @@ use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use om_proto::listing::common_prefix;
 use om_proto::{KeyInfo, ListVersionsRequest, ListVersionsResponse, OmResponse, Status};
 use ozone_db::DbError;
 
+use super::grouped_scan::GroupedScan;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::layout::Bucket;
@@ -44,6 +46,7 @@ pub(crate) fn read(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
     reply: &mut OmResponse,
+    delimiter: Option<&str>,
 ) -> Result<Read, Failure> {
     let bucket = ns.resolve(&request.volume_name, &request.bucket_name)?;
     if bucket.layout.is_tree() {
@@ -58,15 +61,16 @@ pub(crate) fn read(
         None => None,
     };
     let marker = Marker { name, place };
-    let prefix = bucket.flat_row(request.prefix.as_deref().unwrap_or_default());
-    let first = bucket.flat_row(name);
-    let older = match place {
-        Some(place) => versions::row_at(&bucket, name, place),
-        None => [first.as_slice(), &[1]].concat(),
-    };
-    let older = if name.is_empty() { first.clone() } else { older };
-    let newest = rows(ns, &tables::KEY, (&prefix, &first), &marker, count)?;
-    let mut older = rows(ns, &tables::VERSION, (&prefix, &older), &marker, count)?;
+    let (prefix, delimiter) = (request.prefix(), delimiter.unwrap_or_default());
+    let name_bytes = bucket.flat_row(name).len();
+    let suffix_of = |place| versions::row_at(&bucket, name, place).split_off(name_bytes);
+    let scan =
+        |slot, suffix_bytes| GroupedScan { bucket: &bucket, slot, suffix_bytes, prefix, delimiter };
+    let newest = rows(ns, &tables::KEY, (&scan(tables::KEY.slot, 0), &[]), &marker, count)?;
+    // Without a place, the listing begins behind all rows of the name.
+    let from = place.map_or_else(|| vec![1], suffix_of);
+    let scan = scan(tables::VERSION.slot, suffix_of(0).len());
+    let mut older = rows(ns, &tables::VERSION, (&scan, &from), &marker, count)?;
     add_null(ns, &bucket, &mut older, &marker)?;
 
     let ends = [&newest, &older].into_iter().filter(|rows| rows.is_cut);
@@ -81,6 +85,10 @@ pub(crate) fn read(
         let order = |version: &KeyInfo| Reverse(versions::place(version));
         a.key_name.cmp(&b.key_name).then_with(|| order(a).cmp(&order(b)))
     });
+    found.dedup_by(|a, b| {
+        let group = common_prefix(&a.key_name, prefix, delimiter);
+        group.is_some_and(|group| b.key_name.starts_with(group))
+    });
     let is_truncated = Some(is_cut || found.len() > count);
     found.truncate(count);
     let response = ListVersionsResponse { versions: found, is_truncated };
@@ -92,13 +100,13 @@ pub(crate) fn read(
 fn rows(
     ns: &Namespace<'_>,
     table: &Table<KeyInfo>,
-    (prefix, start): (&[u8], &[u8]),
+    (scan, suffix): (&GroupedScan<'_>, &[u8]),
     marker: &Marker<'_>,
     count: usize,
 ) -> Result<Rows, DbError> {
     let (mut versions, mut is_cut, mut bytes) = (Vec::new(), false, 0);
     let mut malformed = Ok(());
-    ns.scan_prefix(table.slot, prefix, Some(start), &mut |row, value| {
+    scan.run(ns, (marker.name, suffix), &mut |row, value| {
         if versions.len() > count || bytes > PAGE_BYTES_MAX {
             is_cut = true;
             return ControlFlow::Break(());
