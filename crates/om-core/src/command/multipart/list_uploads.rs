@@ -1,16 +1,25 @@
-//! `ListMultipartUploads`: uploads under way, in the order of their rows.
+//! `ListMultipartUploads`: uploads in progress, by key name and then by upload id.
+//!
+//! Their rows are `NAME/ID`, which sort differently: the rows of `a` follow those of `a-b` and lie among those of
+//! `a/b`. So a page keeps the least uploads that it has seen, and scans on until no row can hold a lesser one.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use om_proto::{
     ListMultipartUploadsRequest, ListMultipartUploadsResponse, MultipartUploadInfo, OmResponse,
 };
+use ozone_db::DbError;
 
 use crate::command::Read;
 use crate::error::Failure;
+use crate::layout::Bucket;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
 use crate::tables;
+
+/// Bytes of an upload in a response, without its name and id.
+const UPLOAD_BYTES: usize = 160;
 
 pub(crate) fn read(
     request: &ListMultipartUploadsRequest,
@@ -18,59 +27,33 @@ pub(crate) fn read(
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     let bucket = ns.resolve(&request.volume, &request.bucket)?;
-    let paged = request.with_pagination.unwrap_or(false);
-    // Clients without pages expect everything.
-    let max = if paged {
-        usize::try_from(request.max_uploads.unwrap_or(0)).unwrap_or(0)
-    } else {
-        usize::MAX
-    };
-    let key_marker = request.key_marker.as_deref().filter(|marker| !marker.trim().is_empty());
-    let id_marker = request.upload_id_marker.as_deref().filter(|marker| !marker.trim().is_empty());
     let front = bucket.flat_row("");
-    let prefix = bucket.flat_row(&request.prefix);
-    let start = key_marker.map(|marker| bucket.flat_row(&format!("{marker}/")));
-
-    let mut uploads: Vec<MultipartUploadInfo> = Vec::new();
-    let mut is_truncated = false;
-    let (mut broken, mut bytes) = (None, 0);
-    ns.scan_prefix(tables::MULTIPART_INFO.slot, &prefix, start.as_deref(), &mut |row, value| {
-        let named = std::str::from_utf8(&row[front.len().min(row.len())..]).ok();
-        let Some((name, id)) = named.and_then(|text| text.rsplit_once('/')) else {
-            return ControlFlow::Continue(());
-        };
-        if key_marker == Some(name) && id_marker.is_none_or(|marker| id <= marker) {
-            return ControlFlow::Continue(());
-        }
-        // Its name is all that an answer takes of a row.
-        bytes += row.len();
-        let is_full = paged && !uploads.is_empty() && bytes > PAGE_BYTES_MAX;
-        if uploads.len() >= max || is_full {
-            is_truncated = true;
+    let row_of = |name: &str| [front.as_slice(), name.as_bytes()].concat();
+    let (prefix, start) = (row_of(&request.prefix), row_of(request.key_marker()));
+    let (mut page, mut malformed) = (Page::new(request), None);
+    ns.scan_prefix(tables::MULTIPART_INFO.slot, &prefix, Some(&start), &mut |row, value| {
+        let text = row.get(front.len()..).and_then(|text| std::str::from_utf8(text).ok());
+        let Some(text) = text else { return ControlFlow::Continue(()) };
+        if page.end.as_deref().is_some_and(|end| text >= end) {
             return ControlFlow::Break(());
         }
-        match tables::MULTIPART_INFO.decode(row, value.to_vec().into()) {
-            Ok(upload) => uploads.push(MultipartUploadInfo {
-                volume_name: bucket.info.volume_name.clone(),
-                bucket_name: bucket.info.bucket_name.clone(),
-                key_name: name.to_owned(),
-                upload_id: id.to_owned(),
-                creation_time: upload.creation_time,
-                r#type: upload.r#type,
-                factor: upload.factor,
-                ec_replication_config: upload.ec_replication_config,
-                owner: None,
-            }),
-            Err(error) => {
-                broken = Some(error);
-                return ControlFlow::Break(());
+        let Some((name, id)) = text.rsplit_once('/') else { return ControlFlow::Continue(()) };
+        if page.wants(key_name(name), id) {
+            match upload(&bucket, (key_name(name), id), row, value) {
+                Ok(upload) => page.insert(upload),
+                Err(error) => {
+                    malformed = Some(error);
+                    return ControlFlow::Break(());
+                }
             }
         }
         ControlFlow::Continue(())
     })?;
-    if let Some(error) = broken {
+    if let Some(error) = malformed {
         return Err(error.into());
     }
+    let is_truncated = page.next.is_some();
+    let mut uploads: Vec<MultipartUploadInfo> = page.uploads.into_values().collect();
     if request.tell_owners == Some(true) {
         for upload in &mut uploads {
             let open = super::open_key(ns, &bucket, &upload.key_name, &upload.upload_id);
@@ -85,4 +68,88 @@ pub(crate) fn read(
         uploads_list: uploads,
     }));
     Ok(Read::Reply)
+}
+
+/// The key `/` is stored under the empty name.
+fn key_name(stored: &str) -> &str {
+    if stored.is_empty() { "/" } else { stored }
+}
+
+fn upload(
+    bucket: &Bucket,
+    (name, id): (&str, &str),
+    row: &[u8],
+    value: &[u8],
+) -> Result<MultipartUploadInfo, DbError> {
+    let upload = tables::MULTIPART_INFO.decode(row, value.to_vec().into())?;
+    Ok(MultipartUploadInfo {
+        volume_name: bucket.info.volume_name.clone(),
+        bucket_name: bucket.info.bucket_name.clone(),
+        key_name: name.to_owned(),
+        upload_id: id.to_owned(),
+        creation_time: upload.creation_time,
+        r#type: upload.r#type,
+        factor: upload.factor,
+        ec_replication_config: upload.ec_replication_config,
+        owner: None,
+    })
+}
+
+/// The least uploads behind the markers of a request, of those seen so far.
+struct Page<'a> {
+    request: &'a ListMultipartUploadsRequest,
+    /// By name and id.
+    uploads: BTreeMap<(String, String), MultipartUploadInfo>,
+    bytes: usize,
+    /// The least upload that did not fit.
+    next: Option<(String, String)>,
+    /// The row at which the scan can stop, without volume and bucket.
+    end: Option<String>,
+}
+
+impl<'a> Page<'a> {
+    fn new(request: &'a ListMultipartUploadsRequest) -> Self {
+        Self { request, uploads: BTreeMap::new(), bytes: 0, next: None, end: None }
+    }
+
+    fn wants(&self, name: &str, id: &str) -> bool {
+        let marker = (self.request.key_marker(), self.request.upload_id_marker().trim());
+        let is_behind = if marker.1.is_empty() { name > marker.0 } else { (name, id) > marker };
+        let fits = self.next.as_ref().is_none_or(|next| (name, id) < (&*next.0, &*next.1));
+        is_behind && fits && name.starts_with(&self.request.prefix)
+    }
+
+    fn insert(&mut self, upload: MultipartUploadInfo) {
+        let bytes = |(name, id): &(String, String)| name.len() + id.len() + UPLOAD_BYTES;
+        let position = (upload.key_name.clone(), upload.upload_id.clone());
+        self.bytes += bytes(&position);
+        self.uploads.insert(position, upload);
+        while self.is_overfull()
+            && let Some((last, _)) = self.uploads.pop_last()
+        {
+            self.bytes -= bytes(&last);
+            self.end = Some(self.end_of_scan(&last.0));
+            self.next = Some(last);
+        }
+    }
+
+    /// Clients that do not paginate expect all uploads.
+    fn is_overfull(&self) -> bool {
+        let count_max = usize::try_from(self.request.max_uploads()).unwrap_or(0);
+        let count = self.uploads.len();
+        self.request.with_pagination()
+            && (count > count_max || count > 1 && self.bytes > PAGE_BYTES_MAX)
+    }
+
+    /// The row before which all uploads up to those of `name` lie. Later rows than its own belong to a lesser name
+    /// only if `name` continues that one with a character up to `/`.
+    fn end_of_scan(&self, name: &str) -> String {
+        let stems = name.match_indices(|c| c <= '/').map(|(end, _)| &name[..end]);
+        let mut listed = stems.filter(|stem| {
+            key_name(stem).starts_with(&self.request.prefix)
+                && key_name(stem) >= self.request.key_marker()
+        });
+        // `0` follows `/`.
+        format!("{}0", listed.next().unwrap_or(name))
+    }
 }

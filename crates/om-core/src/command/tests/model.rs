@@ -107,8 +107,7 @@ impl Run {
         }
         let uploads = self.uploads.iter().filter(|upload| !upload.is_gone);
         let mut uploads: Vec<&Upload> = uploads.collect();
-        // By their rows, in which the id of the upload follows behind a slash.
-        uploads.sort_by_key(|upload| format!("{}/{}", upload.name, upload.id));
+        uploads.sort_by(|a, b| a.name.cmp(&b.name));
         let uploads: Vec<&str> = uploads.iter().map(|upload| upload.name.as_str()).collect();
         assert_eq!(subject.uploads(), uploads, "uploads");
         for name in [via, "buck"] {
