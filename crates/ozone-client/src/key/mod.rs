@@ -6,6 +6,7 @@ mod committed;
 mod encryption;
 pub mod gdpr;
 mod lease;
+pub mod listing;
 pub mod many;
 mod reader;
 mod retries;
@@ -22,10 +23,9 @@ use hdds_client::BlockLocation;
 use hdds_proto::convert;
 use hdds_types::ReplicationConfig;
 use om_proto::{
-    BasicKeyInfo, BucketLayoutProto, CreateDirectoryRequest, DeleteKeyArgs, DeleteKeyRequest,
-    DeleteKeysRequest, GetFileStatusRequest, GetKeyInfoRequest, KeyArgs, KeyInfo, KeyLocationList,
-    ListKeysRequest, ListStatusRequest, OmRequest, OzoneFileStatusProtoLight, RenameKeyRequest,
-    Status, Type,
+    BasicKeyInfo, BucketLayoutProto, DeleteKeyArgs, DeleteKeyRequest, DeleteKeysRequest,
+    GetFileStatusRequest, GetKeyInfoRequest, KeyArgs, KeyInfo, KeyLocationList, ListKeysRequest,
+    ListStatusRequest, OmRequest, OzoneFileStatusProtoLight, RenameKeyRequest, Status, Type,
 };
 
 pub use checksum::{Combine, FileChecksum};
@@ -530,17 +530,9 @@ impl OzoneClient {
         bucket: &str,
         path: &str,
     ) -> Result<(), ClientError> {
-        let args = KeyArgs { owner_name: Some(self.writer()), ..key_args(volume, bucket, path) };
-        names::check_new_key(path)?;
-        let make = CreateDirectoryRequest { key_args: args };
-        let request = OmRequest {
-            cmd_type: Type::CreateDirectory.into(),
-            create_directory_request: Some(Box::new(make)),
-            ..Default::default()
-        };
-        match self.om.submit(request).await {
+        match self.create_new_directory(volume, bucket, path).await {
             Err(ClientError::Om(OmError { status: Status::DirectoryAlreadyExists, .. })) => Ok(()),
-            other => other.map(drop),
+            other => other,
         }
     }
 }

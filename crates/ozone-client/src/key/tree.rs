@@ -7,10 +7,14 @@
 
 use std::collections::BTreeMap;
 
-use om_proto::Status;
+use om_proto::{CreateDirectoryRequest, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
 
-use super::{KeySummary, may_hold};
-use crate::{Bucket, ClientError, OmError, OzoneClient, paging};
+use super::listing::{Collector, ListedKey, Listing, Query};
+use super::{KeySummary, key_args, may_hold};
+use crate::{Bucket, ClientError, OzoneClient, names, paging};
+
+/// Children to ask for first where only some of a directory match the prefix.
+const PARTIAL_ROWS: u32 = 32;
 
 /// A directory that is listed piece by piece.
 struct Level {
@@ -23,14 +27,12 @@ struct Level {
 struct Walk<'a> {
     client: &'a OzoneClient,
     bucket: &'a Bucket,
-    prefix: &'a str,
-    /// The page begins after this name.
-    start: &'a str,
+    query: Query<'a>,
     rows: u32,
     /// Directories with children that were not listed yet.
     levels: Vec<Level>,
     /// Listed and not shown, by full name; directories with a slash at the end.
-    waiting: BTreeMap<String, KeySummary>,
+    waiting: BTreeMap<String, ListedKey>,
 }
 
 /// The keys and directories after `start` whose names begin with `prefix`, at most `count_max`, and whether
@@ -42,39 +44,66 @@ pub(super) async fn page(
     start: Option<&str>,
     count_max: u32,
 ) -> Result<(Vec<KeySummary>, bool), ClientError> {
-    let start = start.unwrap_or("");
-    if start > prefix && !start.starts_with(prefix) {
-        return Ok((Vec::new(), false));
-    }
-    let root = prefix.rsplit_once('/').map_or("", |(directory, _)| directory);
-    let rows = client.settings.list_page.min(count_max.saturating_add(2)).max(2);
-    let mut walk =
-        Walk { client, bucket, prefix, start, rows, levels: Vec::new(), waiting: BTreeMap::new() };
-    match prefix.strip_suffix('/').filter(|directory| !directory.is_empty()) {
-        // The directory itself has a name that begins so, too; what is in it follows.
-        Some(directory) => {
-            let (inside, name) = match directory.rsplit_once('/') {
-                Some((parent, name)) => (format!("{parent}/"), name),
-                None => (String::new(), directory),
-            };
-            walk.look_for_directory(&inside, name).await?;
-        }
-        None => walk.enter(root).await?,
-    }
-    let wanted = count_max as usize;
+    let query = Query::new(prefix, "", count_max).after(start.unwrap_or(""), "");
+    let mut walk = Walk::begin(client, bucket, query).await?;
     let mut keys = Vec::new();
     while let Some(key) = walk.next().await? {
-        if keys.len() == wanted {
+        if keys.len() == count_max as usize {
             return Ok((keys, true));
         }
-        keys.push(key);
+        keys.push(key.summary);
     }
     Ok((keys, false))
 }
 
-impl Walk<'_> {
-    /// The next key or directory that belongs to the listing.
-    async fn next(&mut self) -> Result<Option<KeySummary>, ClientError> {
+/// One page of the files and empty directories.
+pub(super) async fn objects(
+    client: &OzoneClient,
+    bucket: &Bucket,
+    query: Query<'_>,
+) -> Result<Listing<ListedKey>, ClientError> {
+    let mut collector = Collector::new(query);
+    let mut walk = Walk::begin(client, bucket, query).await?;
+    let mut next = walk.next().await?;
+    while let Some(key) = next {
+        next = walk.next().await?;
+        // The children of a directory follow it at once, unless they are within a common prefix.
+        let is_child = |next: &ListedKey| next.summary.name.starts_with(&key.summary.name);
+        let is_parent = !key.summary.is_file && next.as_ref().is_some_and(is_child);
+        if !is_parent && !collector.offer(key) {
+            break;
+        }
+    }
+    Ok(collector.finish())
+}
+
+impl<'a> Walk<'a> {
+    async fn begin(
+        client: &'a OzoneClient,
+        bucket: &'a Bucket,
+        query: Query<'a>,
+    ) -> Result<Self, ClientError> {
+        let Query { prefix, marker, count_max, .. } = query;
+        let rows = client.settings.list_page.min(count_max.saturating_add(3)).max(2);
+        let mut walk =
+            Self { client, bucket, query, rows, levels: Vec::new(), waiting: BTreeMap::new() };
+        if marker > prefix && !marker.starts_with(prefix) {
+            return Ok(walk);
+        }
+        match prefix.strip_suffix('/').filter(|directory| !directory.is_empty()) {
+            // The directory itself has a name that begins so, too; what is in it follows.
+            Some(directory) => {
+                let name = directory.rsplit('/').next().unwrap_or(directory);
+                walk.look_for_directory(&directory[..directory.len() - name.len()], name).await?;
+            }
+            None => walk.enter(prefix.rsplit_once('/').map_or("", |(parent, _)| parent)).await?,
+        }
+        Ok(walk)
+    }
+
+    /// The next key or directory that belongs to the listing. Directories within a common prefix are not entered.
+    async fn next(&mut self) -> Result<Option<ListedKey>, ClientError> {
+        let Query { prefix, marker, .. } = self.query;
         loop {
             let first = self.waiting.keys().next();
             // A child that is still to be listed has a name after the last one.
@@ -84,22 +113,23 @@ impl Walk<'_> {
                 .position(|level| first.is_none_or(|first| level.last.as_str() < first.as_str()));
             if let Some(position) = unsure {
                 let level = self.levels.swap_remove(position);
-                self.read(level, true).await?;
+                self.read(level, true, self.rows).await?;
                 continue;
             }
-            let Some((name, key)) = self.waiting.pop_first() else { return Ok(None) };
-            if name.as_str() > self.prefix && !name.starts_with(self.prefix) {
+            let Some((name, mut key)) = self.waiting.pop_first() else { return Ok(None) };
+            if name.as_str() > prefix && !name.starts_with(prefix) {
                 return Ok(None);
             }
-            if !key.is_file {
+            if !key.summary.is_file && self.query.common_prefix(&name).is_none() {
                 let path = name.trim_end_matches('/');
-                let is_after = name.as_str() > self.start || self.start.starts_with(&name);
-                if is_after && may_hold(path, self.prefix) {
+                let is_after = name.as_str() > marker || marker.starts_with(&name);
+                if is_after && may_hold(path, prefix) {
                     self.enter(path).await?;
                 }
             }
-            if name.as_str() > self.start && name.starts_with(self.prefix) {
-                return Ok(Some(KeySummary { name, ..key }));
+            if name.as_str() > marker && name.starts_with(prefix) {
+                key.summary.name = name;
+                return Ok(Some(key));
             }
         }
     }
@@ -109,24 +139,26 @@ impl Walk<'_> {
         let inside = if path.is_empty() { String::new() } else { format!("{path}/") };
         let after = |text: &str| text.strip_prefix(&inside).map(str::to_owned);
         let child = |rest: String| rest.split('/').next().unwrap_or("").to_owned();
-        let start = after(self.start).map(child).unwrap_or_default();
+        let start = after(self.query.marker).map(child).unwrap_or_default();
         // All names that begin with the prefix have this much of it in this directory.
-        let prefix = after(self.prefix).map(child).unwrap_or_default();
+        let prefix = after(self.query.prefix).map(child).unwrap_or_default();
         // Directories whose names are shorter sort after the start, though the server lists them before.
         for (end, _) in start.char_indices().filter(|(end, c)| *end > 0 && *c < '/') {
             self.look_for_directory(&inside, &start[..end]).await?;
         }
+        let rows = if prefix.is_empty() { self.rows } else { self.rows.min(PARTIAL_ROWS) };
         let first = start.max(prefix);
-        let last = if first.is_empty() { String::new() } else { format!("{inside}{first}") };
-        self.read(Level { path: path.to_owned(), last }, false).await
+        // The server would resolve dots to another directory.
+        let is_from_top = matches!(&*first, "" | "." | "..");
+        let last = if is_from_top { String::new() } else { format!("{inside}{first}") };
+        self.read(Level { path: path.to_owned(), last }, false, rows).await
     }
 
     async fn look_for_directory(&mut self, inside: &str, name: &str) -> Result<(), ClientError> {
         let (path, full) = (inside.trim_end_matches('/'), format!("{inside}{name}"));
-        let found = self.list(path, &full, 1).await?;
-        let found = found
-            .into_iter()
-            .find(|child| !child.is_file && child.name.trim_end_matches('/') == full);
+        let found = self.list(path, &full, 1).await?.into_iter().find(|child| {
+            !child.summary.is_file && child.summary.name.trim_end_matches('/') == full
+        });
         if let Some(directory) = found {
             self.waiting.insert(format!("{full}/"), directory);
         }
@@ -134,17 +166,17 @@ impl Walk<'_> {
     }
 
     /// The next piece of a directory; one that `continues` another begins behind its last child.
-    async fn read(&mut self, level: Level, continues: bool) -> Result<(), ClientError> {
+    async fn read(&mut self, level: Level, continues: bool, rows: u32) -> Result<(), ClientError> {
         let start = if continues { paging::behind(&level.last) } else { level.last.clone() };
-        let children = self.list(&level.path, &start, self.rows).await?;
+        let children = self.list(&level.path, &start, rows).await?;
         let mut last = None;
         for child in children {
-            let mut name = child.name.trim_end_matches('/').to_owned();
+            let mut name = child.summary.name.trim_end_matches('/').to_owned();
             if continues && name <= level.last {
                 continue;
             }
             last = Some(name.clone());
-            if !child.is_file {
+            if !child.summary.is_file {
                 name.push('/');
             }
             self.waiting.insert(name, child);
@@ -156,16 +188,82 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Children from `start` on, the start included; none if the directory has gone.
     async fn list(
         &self,
         path: &str,
         start: &str,
         rows: u32,
-    ) -> Result<Vec<KeySummary>, ClientError> {
-        match self.client.directory_piece(self.bucket, path, start, rows).await {
-            Err(ClientError::Om(OmError { status: Status::FileNotFound, .. })) => Ok(Vec::new()),
-            other => other,
-        }
+    ) -> Result<Vec<ListedKey>, ClientError> {
+        self.client
+            .listed_children((&self.bucket.volume, &self.bucket.name), path, start, rows)
+            .await
+    }
+}
+
+impl OzoneClient {
+    /// Children of a directory from `start` on, the start included; none if the directory has gone.
+    async fn listed_children(
+        &self,
+        (volume, bucket): (&str, &str),
+        path: &str,
+        start: &str,
+        rows: u32,
+    ) -> Result<Vec<ListedKey>, ClientError> {
+        let request = |rows: u32| OmRequest {
+            cmd_type: Type::ListStatusLight.into(),
+            list_status_request: Some(Box::new(ListStatusRequest {
+                key_args: key_args(volume, bucket, path),
+                recursive: false,
+                start_key: start.to_owned(),
+                num_entries: rows.into(),
+                allow_partial_prefix: Some(false),
+            })),
+            ..Default::default()
+        };
+        let (response, extensions) = match self.light_page(rows, request).await {
+            Err(error) if error.status() == Some(Status::FileNotFound) => return Ok(Vec::new()),
+            other => other?,
+        };
+        let statuses = response.list_status_light_response.unwrap_or_default().statuses;
+        let children = statuses.into_iter().zip(extensions).filter_map(|(status, extension)| {
+            let is_file = !status.is_directory();
+            let summary = KeySummary::from_basic(volume, bucket, status.basic_key_info?);
+            Some(ListedKey::new(KeySummary { is_file, ..summary }, extension))
+        });
+        Ok(children.collect())
+    }
+
+    /// Whether a directory holds a file or another directory.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn has_children(
+        &self,
+        volume: &str,
+        bucket: &str,
+        path: &str,
+    ) -> Result<bool, ClientError> {
+        Ok(!self.listed_children((volume, bucket), path, "", 1).await?.is_empty())
+    }
+
+    /// As [`Self::create_directory`], for a directory that must not exist yet.
+    ///
+    /// # Errors
+    /// `DIRECTORY_ALREADY_EXISTS`, or see [`ClientError`].
+    pub async fn create_new_directory(
+        &self,
+        volume: &str,
+        bucket: &str,
+        path: &str,
+    ) -> Result<(), ClientError> {
+        names::check_new_key(path)?;
+        let key_args =
+            KeyArgs { owner_name: Some(self.writer()), ..key_args(volume, bucket, path) };
+        let request = OmRequest {
+            cmd_type: Type::CreateDirectory.into(),
+            create_directory_request: Some(Box::new(CreateDirectoryRequest { key_args })),
+            ..Default::default()
+        };
+        self.om.submit(request).await.map(drop)
     }
 }

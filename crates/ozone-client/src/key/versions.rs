@@ -1,16 +1,19 @@
 //! Versions of keys, in buckets that keep them for S3. Only our Ozone Managers do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hdds_proto::hdds::KeyValue;
-use om_proto::s3::{DELETE_MARKER, NULL_VERSION, VERSION_ID};
+use om_proto::listing::set_delimiter;
+use om_proto::s3::{DELETE_MARKER, NULL_VERSION, VERSION_ID, VERSION_PLACE};
 use om_proto::{
     DeleteKeyArgs, DeleteKeyRequest, DeleteKeysRequest, DeleteVersionsRequest, KeyArgs, KeyInfo,
     KeyVersion, ListVersionsRequest, OmRequest, SetKeyPropertiesRequest, Status, Type,
 };
 
+use super::listing::Query;
 use super::{Key, KeyPart, key_args, parts};
 use crate::bucket::pairs;
+use crate::om::refusal;
 use crate::{ClientError, OmError, OzoneClient};
 
 /// A version of a key, as listings describe it.
@@ -30,6 +33,28 @@ impl Version {
         let id = key.metadata.get(VERSION_ID).map_or(NULL_VERSION, String::as_str).to_owned();
         Self { id, is_marker: key.metadata.contains_key(DELETE_MARKER), key }
     }
+
+    /// The version id marker with which a listing continues after this version, even if it has been deleted. For
+    /// the version `null` that is its position among the others, not its id.
+    pub fn marker(&self) -> &str {
+        if self.id != NULL_VERSION {
+            return &self.id;
+        }
+        self.key.metadata.get(VERSION_PLACE).map_or(OLDEST_PLACE, String::as_str)
+    }
+}
+
+/// The position of a version that was written before its bucket kept versions.
+const OLDEST_PLACE: &str = "0000000000000000";
+
+/// The outcome of [`OzoneClient::delete_batch`].
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DeletedBatch {
+    /// The ids of the delete markers that were added, by key.
+    pub markers: BTreeMap<String, String>,
+    /// Keys that were not deleted, and may exist.
+    pub failed: BTreeSet<String>,
 }
 
 /// What a key or one of its versions shall become.
@@ -83,20 +108,35 @@ impl OzoneClient {
         after: (&str, &str),
         count_max: u32,
     ) -> Result<(Vec<Version>, bool), ClientError> {
+        let query = Query::new(prefix, "", count_max).after(after.0, after.1);
+        self.versions_page(volume, bucket, query).await
+    }
+
+    /// As [`Self::list_versions`]; of a common prefix, the Ozone Manager may return only the first version.
+    pub(super) async fn versions_page(
+        &self,
+        volume: &str,
+        bucket: &str,
+        query: Query<'_>,
+    ) -> Result<(Vec<Version>, bool), ClientError> {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let request = |count: u32| OmRequest {
-            cmd_type: Type::ListVersions.into(),
-            list_versions_request: Some(Box::new(ListVersionsRequest {
-                volume_name: volume.to_owned(),
-                bucket_name: bucket.to_owned(),
-                prefix: text(prefix),
-                key_marker: text(after.0),
-                version_marker: text(after.1),
-                count: Some(count),
-            })),
-            ..Default::default()
+        let request = |count: u32| {
+            let mut request = OmRequest {
+                cmd_type: Type::ListVersions.into(),
+                list_versions_request: Some(Box::new(ListVersionsRequest {
+                    volume_name: volume.to_owned(),
+                    bucket_name: bucket.to_owned(),
+                    prefix: text(query.prefix),
+                    key_marker: text(query.marker),
+                    version_marker: text(query.id_marker),
+                    count: Some(count),
+                })),
+                ..Default::default()
+            };
+            set_delimiter(&mut request, query.delimiter);
+            request
         };
-        let response = self.om.submit_page(count_max, request).await?;
+        let response = self.om.submit_page(query.count_max, request).await?;
         let found = response.list_versions_response.unwrap_or_default();
         let versions = found.versions.into_iter().map(Version::from_wire);
         Ok((versions.collect(), found.is_truncated.unwrap_or_default()))
@@ -147,12 +187,11 @@ impl OzoneClient {
         loop {
             let page = self.list_versions(volume, bucket, "", (&name, &id), VERSIONS_MAX).await?;
             let (versions, more) = page;
-            let wanted: Vec<(String, String)> = versions
-                .into_iter()
-                .map(|version| (version.key.summary.name, version.id))
-                .collect();
-            if let Some(last) = wanted.last() {
-                (name, id) = last.clone();
+            if let Some(last) = versions.last() {
+                (name, id) = (last.key.summary.name.clone(), last.marker().to_owned());
+                let wanted =
+                    versions.into_iter().map(|version| (version.key.summary.name, version.id));
+                let wanted = wanted.collect();
                 let outcomes = self.delete_versions(volume, bucket, wanted, false).await?;
                 locked = locked.or(outcomes.into_iter().find_map(Result::err));
             }
@@ -205,7 +244,8 @@ impl OzoneClient {
         Ok(marker.map(|marker| marker.version_id))
     }
 
-    /// As [`Self::delete_object`] for many keys: the marks that stay, by key.
+    /// As [`Self::delete_object`] for many keys: the ids of the delete markers, by key. In a FILE_SYSTEM_OPTIMIZED
+    /// bucket, the name of a directory deletes everything below it.
     ///
     /// # Errors
     /// Some could not be deleted or were not there, or see [`ClientError`].
@@ -215,21 +255,35 @@ impl OzoneClient {
         bucket: &str,
         keys: Vec<String>,
     ) -> Result<BTreeMap<String, String>, ClientError> {
-        let delete =
-            DeleteKeyArgs { volume_name: volume.to_owned(), bucket_name: bucket.to_owned(), keys };
-        let request = OmRequest {
-            cmd_type: Type::DeleteKeys.into(),
-            delete_keys_request: Some(Box::new(DeleteKeysRequest {
-                delete_keys: Some(delete),
-                leave_markers: Some(true),
-                ..DeleteKeysRequest::default()
-            })),
-            ..Default::default()
-        };
-        let response = self.om.submit(request).await?;
+        let response = self.om.submit(batch_request(volume, bucket, keys)).await?;
         let markers = response.delete_keys_response.map(|deleted| deleted.markers);
         let markers = markers.unwrap_or_default().into_iter();
         Ok(markers.map(|marker| (marker.key, marker.version_id)).collect())
+    }
+
+    /// As [`Self::delete_objects`], but succeeds for some keys if it fails for others. A missing key is no failure.
+    ///
+    /// # Errors
+    /// The request as a whole failed, see [`ClientError`].
+    pub async fn delete_batch(
+        &self,
+        volume: &str,
+        bucket: &str,
+        keys: Vec<String>,
+    ) -> Result<DeletedBatch, ClientError> {
+        let response = self.om.exchange(batch_request(volume, bucket, keys)).await?;
+        if ![Status::Ok, Status::PartialDelete].map(i32::from).contains(&response.status) {
+            return Err(refusal(response.status, response.message));
+        }
+        let deleted = *response.delete_keys_response.unwrap_or_default();
+        let mut failed = BTreeSet::from_iter(deleted.un_deleted_keys.unwrap_or_default().keys);
+        for error in &deleted.errors {
+            if error.error_code() == Status::KeyNotFound.as_str_name() {
+                failed.remove(error.key());
+            }
+        }
+        let markers = deleted.markers.into_iter().map(|marker| (marker.key, marker.version_id));
+        Ok(DeletedBatch { markers: markers.collect(), failed })
     }
 
     /// Changes properties or tags of a key that is there, or of one of its versions if `id` is not empty; returns which one
@@ -269,5 +323,19 @@ impl OzoneClient {
     /// Whether the Ozone Managers can keep versions at all.
     pub async fn knows_versions(&self, volume: &str, bucket: &str) -> bool {
         self.delete_versions(volume, bucket, Vec::new(), false).await.is_ok()
+    }
+}
+
+fn batch_request(volume: &str, bucket: &str, keys: Vec<String>) -> OmRequest {
+    let delete =
+        DeleteKeyArgs { volume_name: volume.to_owned(), bucket_name: bucket.to_owned(), keys };
+    OmRequest {
+        cmd_type: Type::DeleteKeys.into(),
+        delete_keys_request: Some(Box::new(DeleteKeysRequest {
+            delete_keys: Some(delete),
+            leave_markers: Some(true),
+            ..DeleteKeysRequest::default()
+        })),
+        ..Default::default()
     }
 }

@@ -1,0 +1,344 @@
+//! Listings as S3 defines them: objects, versions or uploads in the order of their names, where all names that are
+//! equal up to a delimiter count as one common prefix.
+//!
+//! Ozonide's Ozone Managers skip the rest of a common prefix themselves ([`om_proto::listing`]). With others, a
+//! listing reads each row at most once, and jumps over common prefixes that are long.
+
+use std::collections::BTreeMap;
+
+use om_proto::listing::{ResponseExtension, RowExtension, common_prefix, set_delimiter};
+use om_proto::{BucketLayoutProto, ListKeysRequest, OmRequest, OmResponse, Status, Type};
+
+use super::upload::Upload;
+use super::versions::Version;
+use super::{KeySummary, tree};
+use crate::om::{decode, refusal};
+use crate::{Bucket, ClientError, OzoneClient};
+
+/// Rows to ask for after a page ended within a long common prefix: the next one is likely to be long, too.
+const PROBE_ROWS: u32 = 32;
+
+/// What to list.
+#[derive(Clone, Copy, Default, Debug)]
+#[non_exhaustive]
+pub struct Query<'a> {
+    /// All names begin with it.
+    pub prefix: &'a str,
+    /// Empty if names are not grouped.
+    pub delimiter: &'a str,
+    /// The listing begins after this name, and after its common prefix if it has one.
+    pub marker: &'a str,
+    /// If not empty, the listing begins after this version or upload of the marker instead.
+    pub id_marker: &'a str,
+    /// Items and common prefixes of a page, at most.
+    pub count_max: u32,
+}
+
+impl<'a> Query<'a> {
+    /// From the first name on.
+    pub fn new(prefix: &'a str, delimiter: &'a str, count_max: u32) -> Self {
+        Self { prefix, delimiter, count_max, ..Self::default() }
+    }
+
+    /// The same after a name, or after one of its versions or uploads.
+    #[must_use]
+    pub fn after(self, marker: &'a str, id_marker: &'a str) -> Self {
+        Self { marker, id_marker, ..self }
+    }
+
+    pub(super) fn common_prefix<'n>(&self, name: &'n str) -> Option<&'n str> {
+        common_prefix(name, self.prefix, self.delimiter)
+    }
+}
+
+/// One page.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Listing<T> {
+    /// What belongs to no common prefix.
+    pub items: Vec<T>,
+    /// Each ends with the delimiter.
+    pub common_prefixes: Vec<String>,
+    /// The name after which the next page begins; `None` on the last page.
+    pub next_marker: Option<String>,
+}
+
+impl<T> Default for Listing<T> {
+    fn default() -> Self {
+        Self { items: Vec::new(), common_prefixes: Vec::new(), next_marker: None }
+    }
+}
+
+/// A key in a listing of objects.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ListedKey {
+    /// The name of an empty directory ends with a slash.
+    pub summary: KeySummary,
+    /// Its checksum properties, see [`RowExtension::checksums`]. Java Ozone lists none.
+    pub checksums: BTreeMap<String, String>,
+}
+
+impl ListedKey {
+    pub(super) fn new(summary: KeySummary, extension: RowExtension) -> Self {
+        Self { summary, checksums: crate::volume::metadata(extension.checksums) }
+    }
+}
+
+/// An item of a listing.
+pub(super) trait Item {
+    /// Its name, and what distinguishes it from other items of that name.
+    fn position(&self) -> (&str, &str);
+}
+
+impl Item for ListedKey {
+    fn position(&self) -> (&str, &str) {
+        (&self.summary.name, "")
+    }
+}
+
+impl Item for Version {
+    fn position(&self) -> (&str, &str) {
+        (&self.key.summary.name, self.marker())
+    }
+}
+
+impl Item for Upload {
+    fn position(&self) -> (&str, &str) {
+        (&self.key, &self.id)
+    }
+}
+
+/// Builds a page from items in the order of their names.
+pub(super) struct Collector<'a, T> {
+    query: Query<'a>,
+    listing: Listing<T>,
+    /// The last common prefix, which an earlier page may have returned.
+    group: Option<String>,
+    /// Items of it that were skipped.
+    skipped: u32,
+    ends_with_group: bool,
+}
+
+impl<'a, T: Item> Collector<'a, T> {
+    pub(super) fn new(query: Query<'a>) -> Self {
+        let group = query.common_prefix(query.marker).map(str::to_owned);
+        Self { query, listing: Listing::default(), group, skipped: 0, ends_with_group: false }
+    }
+
+    /// Entries that the page still has room for.
+    fn room(&self) -> u32 {
+        let taken = self.listing.items.len() + self.listing.common_prefixes.len();
+        self.query.count_max.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX))
+    }
+
+    /// Returns false if the page is full and the item belongs to the next one.
+    pub(super) fn offer(&mut self, item: T) -> bool {
+        let group = self.query.common_prefix(item.position().0);
+        if group.is_some() && group == self.group.as_deref() {
+            self.skipped += 1;
+            return true;
+        }
+        if self.room() == 0 {
+            let last_item = self.listing.items.last().map(|last| last.position().0.to_owned());
+            self.listing.next_marker =
+                if self.ends_with_group { self.group.clone() } else { last_item };
+            return false;
+        }
+        (self.ends_with_group, self.skipped) = (group.is_some(), 0);
+        match group {
+            Some(group) => {
+                self.group = Some(group.to_owned());
+                self.listing.common_prefixes.push(group.to_owned());
+            }
+            None => self.listing.items.push(item),
+        }
+        true
+    }
+
+    pub(super) fn finish(self) -> Listing<T> {
+        self.listing
+    }
+}
+
+/// Decides which rows of a flat listing to ask the Ozone Manager for, until a page is complete.
+struct Pager<'a, T> {
+    collector: Collector<'a, T>,
+    /// The name and id after which the next request begins.
+    position: (String, String),
+    rows: u32,
+    is_done: bool,
+}
+
+impl<'a, T: Item> Pager<'a, T> {
+    fn new(query: Query<'a>) -> Self {
+        let (collector, is_done) = (Collector::new(query), query.count_max == 0);
+        let mut pager = Self { collector, position: Default::default(), rows: u32::MAX, is_done };
+        // Java's Ozone Manager returns nothing for a start before the prefix.
+        if query.marker >= query.prefix {
+            pager.advance((query.marker.to_owned(), query.id_marker.to_owned()));
+        }
+        pager
+    }
+
+    /// Rows of the next request, if one is needed. One more than fit shows whether the listing goes on.
+    fn rows(&self) -> Option<u32> {
+        (!self.is_done).then(|| self.rows.min(self.collector.room().saturating_add(1)))
+    }
+
+    fn position(&self) -> (&str, &str) {
+        (&self.position.0, &self.position.1)
+    }
+
+    /// Moves behind a row and, as far as a name can say so, behind its common prefix. The collector skips the
+    /// names that remain.
+    fn advance(&mut self, row: (String, String)) {
+        let group = self.collector.query.common_prefix(&row.0);
+        let behind = group.map(|group| format!("{group}{}", char::MAX));
+        let behind = behind.filter(|behind| *behind > row.0);
+        self.position = behind.map_or(row, |behind| (behind, String::new()));
+    }
+
+    fn take(&mut self, (rows, is_truncated): (Vec<T>, bool)) {
+        let query = self.collector.query;
+        let last = rows.last().map(Item::position).map(|(name, id)| (name.into(), id.into()));
+        self.is_done = !is_truncated;
+        for row in rows {
+            // Other Ozone Managers normalize the prefix, or compare it with more than the name.
+            let name = row.position().0;
+            if !name.starts_with(query.prefix) {
+                self.is_done |= name > query.prefix && name != "/";
+            } else if !self.collector.offer(row) {
+                self.is_done = true;
+                return;
+            }
+        }
+        match last.filter(|last| *last != self.position) {
+            Some(last) => self.advance(last),
+            None => self.is_done = true,
+        }
+        let is_long = self.collector.skipped >= PROBE_ROWS / 2;
+        self.rows = if is_long { PROBE_ROWS } else { self.rows.saturating_mul(2) };
+    }
+}
+
+impl OzoneClient {
+    /// One page of the objects of a bucket. A directory of a FILE_SYSTEM_OPTIMIZED bucket is an object only while
+    /// it is empty.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn object_listing(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+    ) -> Result<Listing<ListedKey>, ClientError> {
+        if bucket.layout == BucketLayoutProto::FileSystemOptimized {
+            return tree::objects(self, bucket, query).await;
+        }
+        let mut pager = Pager::new(query.after(query.marker, ""));
+        while let Some(rows) = pager.rows() {
+            let page = self.flat_keys(bucket, query, pager.position().0, rows).await?;
+            pager.take(page);
+        }
+        Ok(pager.collector.finish())
+    }
+
+    /// One page of the versions and delete markers of a bucket that keeps versions, the newest of each key first.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn version_listing(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+    ) -> Result<Listing<Version>, ClientError> {
+        let mut pager = Pager::new(query);
+        while let Some(rows) = pager.rows() {
+            let (name, id) = pager.position();
+            let request = Query { count_max: rows, ..query.after(name, id) };
+            let page = self.versions_page(&bucket.volume, &bucket.name, request).await?;
+            pager.take(page);
+        }
+        Ok(pager.collector.finish())
+    }
+
+    /// One page of the multipart uploads of a bucket. Java Ozone orders them by `NAME/ID` instead of by name.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn upload_listing(
+        &self,
+        volume: &str,
+        bucket: &str,
+        query: Query<'_>,
+    ) -> Result<Listing<Upload>, ClientError> {
+        let mut pager = Pager::new(query);
+        while let Some(rows) = pager.rows() {
+            let page =
+                self.list_uploads(volume, bucket, query.prefix, pager.position(), rows).await?;
+            pager.take(page);
+        }
+        Ok(pager.collector.finish())
+    }
+
+    /// The keys after `start`, and whether there may be more.
+    async fn flat_keys(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+        start: &str,
+        rows: u32,
+    ) -> Result<(Vec<ListedKey>, bool), ClientError> {
+        let start_key = match start {
+            "" => None,
+            // Ozone takes these for no start at all.
+            start if start == "/" || start.trim().is_empty() => Some(format!("{start}\0")),
+            start => Some(start.to_owned()),
+        };
+        let request = |count: u32| {
+            let mut request = OmRequest {
+                cmd_type: Type::ListKeysLight.into(),
+                list_keys_request: Some(Box::new(ListKeysRequest {
+                    volume_name: bucket.volume.clone(),
+                    bucket_name: bucket.name.clone(),
+                    start_key: start_key.clone(),
+                    prefix: Some(query.prefix.to_owned()),
+                    count: Some(i32::try_from(count).unwrap_or(i32::MAX)),
+                })),
+                ..Default::default()
+            };
+            set_delimiter(&mut request, query.delimiter);
+            request
+        };
+        let (response, extensions) = self.light_page(rows.max(2), request).await?;
+        let page = response.list_keys_light_response.unwrap_or_default();
+        let is_truncated = page.is_truncated.unwrap_or(true);
+        let keys = page.basic_key_info.into_iter().zip(extensions).map(|(info, extension)| {
+            ListedKey::new(KeySummary::from_basic(&bucket.volume, &bucket.name, info), extension)
+        });
+        Ok((keys.filter(|key| key.summary.name != start).collect(), is_truncated))
+    }
+
+    /// The response to a light listing, and the extension of each of its rows. Asks for fewer rows as long as the
+    /// response is too long.
+    pub(super) async fn light_page(
+        &self,
+        mut rows: u32,
+        request: impl Fn(u32) -> OmRequest,
+    ) -> Result<(Box<OmResponse>, Vec<RowExtension>), ClientError> {
+        let encoded = loop {
+            match self.om.ask(request(rows)).await {
+                Err(ClientError::Rpc(_, Some(error))) if rows > 1 && error.is_answer_too_long() => {
+                    rows /= 2;
+                }
+                other => break other?,
+            }
+        };
+        let response: Box<OmResponse> = decode(encoded.clone())?;
+        if response.status != i32::from(Status::Ok) {
+            return Err(refusal(response.status, response.message));
+        }
+        Ok((response, decode::<ResponseExtension>(encoded)?.into_rows()))
+    }
+}
