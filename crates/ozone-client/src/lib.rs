@@ -22,6 +22,7 @@ mod directories;
 mod error;
 pub mod fs;
 pub mod key;
+mod links;
 pub mod names;
 pub mod om;
 mod paging;

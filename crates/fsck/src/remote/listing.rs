@@ -63,7 +63,11 @@ async fn buckets(client: &OzoneClient, volume: &str) -> Result<Vec<Bucket>, Clie
     }
     let names: HashSet<_> = buckets.iter().map(|b| (b.volume.clone(), b.name.clone())).collect();
     buckets.retain(|bucket| bucket.source.as_ref().is_none_or(|source| !names.contains(source)));
-    Ok(buckets)
+    let mut resolved = Vec::with_capacity(buckets.len());
+    for bucket in buckets {
+        resolved.push(client.with_source_layout(bucket).await?);
+    }
+    Ok(resolved)
 }
 
 /// Shows the key or directory `name`, or all keys that begin so; returns how many names matched.

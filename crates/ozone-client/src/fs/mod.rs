@@ -20,6 +20,7 @@ mod write;
 use std::collections::HashMap;
 
 use hdds_types::{Ec, ReplicationConfig};
+use om_proto::s3::{VERSIONING, VERSIONS_ON};
 use om_proto::{
     BasicKeyInfo, BucketLayoutProto, GetFileStatusRequest, KeyArgs, KeyInfo, OmRequest, Type,
 };
@@ -38,8 +39,9 @@ use crate::{Bucket, ClientError, OmAddress, OzoneClient, user};
 const DIRECTORY_MODE: u16 = 0o777;
 /// Permission bits of files.
 const FILE_MODE: u16 = 0o666;
-/// Links that are followed before they are taken for a loop.
-const LINKS_MAX: usize = 64;
+/// Ends the message of the [`FsError::Illegal`] for a path in an OBJECT_STORE bucket.
+pub const NOT_A_FILE_SYSTEM: &str = "has layout: OBJECT_STORE, which does not support file system \
+                                     semantics. Bucket Layout must be FILE_SYSTEM_OPTIMIZED or LEGACY.";
 
 /// A file or directory as listings show it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -165,32 +167,12 @@ impl OzoneFileSystem {
             return Ok(known.clone());
         }
         let bucket = Box::pin(self.client.bucket(volume, name)).await?;
-        let layout = Box::pin(self.layout_behind_links(&bucket)).await?;
-        if layout == BucketLayoutProto::ObjectStore {
-            return Err(FsError::Illegal(format!(
-                "Bucket: {name} has layout: OBJECT_STORE, which does not support file system \
-                 semantics. Bucket Layout must be FILE_SYSTEM_OPTIMIZED or LEGACY."
-            )));
+        let bucket = Box::pin(self.client.with_source_layout(bucket)).await?;
+        if bucket.layout == BucketLayoutProto::ObjectStore {
+            return Err(FsError::Illegal(format!("Bucket: {name} {NOT_A_FILE_SYSTEM}")));
         }
         self.buckets.lock().insert(id, bucket.clone());
         Ok(bucket)
-    }
-
-    /// A link whose target is gone counts as what it says itself.
-    async fn layout_behind_links(&self, bucket: &Bucket) -> Result<BucketLayoutProto, FsError> {
-        let mut current = bucket.clone();
-        for _ in 0..LINKS_MAX {
-            let Some((volume, name)) = current.source.clone() else { return Ok(current.layout) };
-            match self.client.bucket(&volume, &name).await.map_err(FsError::from) {
-                Ok(next) => current = next,
-                Err(error) if error.is_missing() => return Ok(bucket.layout),
-                Err(error) => return Err(error),
-            }
-        }
-        Err(FsError::Io(format!(
-            "Detected loop in bucket links. Bucket name: {}, Volume name: {}",
-            bucket.name, bucket.volume
-        )))
     }
 
     fn forget_bucket(&self, volume: &str, name: &str) {
@@ -231,6 +213,16 @@ impl OzoneFileSystem {
             }
             _ => Ok(false),
         }
+    }
+
+    /// Whether the bucket of a path keeps a version of each file that is replaced or deleted.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub async fn keeps_versions(&self, path: &str) -> Result<bool, FsError> {
+        let Place::Key { volume, bucket, .. } = self.place(path)? else { return Ok(false) };
+        let bucket = self.bucket(&volume, &bucket).await?;
+        Ok(bucket.metadata.get(VERSIONING).is_some_and(|status| status == VERSIONS_ON))
     }
 
     /// Whether there is a file or directory.

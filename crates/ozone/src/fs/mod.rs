@@ -38,6 +38,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Args;
+use ozone_client::fs::NOT_A_FILE_SYSTEM;
 use ozone_config::Configuration;
 
 use crate::cli::GlobalArgs;
@@ -48,6 +49,9 @@ use trouble::Trouble;
 
 /// Exit code of a command that told of an error.
 const EXIT_ERRORS: u8 = 1;
+/// Follows the error about an OBJECT_STORE bucket.
+const LAYOUT_HINT: &str = "Use `ozone sh key` or S3 for this bucket. The setting \
+                           ozone.s3g.default.bucket.layout chooses the layout of new S3 buckets.";
 
 /// `ozone fs`.
 #[derive(Args, Debug)]
@@ -117,7 +121,12 @@ fn execute(command: &mut dyn walk::Command, shell: &mut Shell, words: Vec<String
             for line in text.lines() {
                 tell!("-{name}: {line}");
             }
-            tell_part!("{}{}", table::usage(), table::usage_of(&name).unwrap_or_default());
+            let usage = table::usage_of(&name).unwrap_or_default();
+            if text.ends_with(NOT_A_FILE_SYSTEM) {
+                tell!("{usage}{LAYOUT_HINT}");
+            } else {
+                tell_part!("{}{usage}", table::usage());
+            }
             ExitCode::from(EXIT_FAILED)
         }
         Err(other) => {

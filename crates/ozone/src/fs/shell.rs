@@ -355,19 +355,18 @@ fn glob(system: &System, text: &str) -> Result<Option<Vec<FileStatus>>, Trouble>
 fn matching(system: &System, parts: &[&str], wild: &mut bool) -> Result<Vec<FileStatus>, Trouble> {
     // What a listing told of needs not to be asked for.
     let mut candidates: Vec<(FsPath, Option<FileStatus>)> = vec![(system.root.clone(), None)];
+    // Names without wildcards since the last listing. Appending each by itself would copy a long path once per level.
+    let mut literal: Vec<String> = Vec::new();
     for (index, part) in parts.iter().enumerate() {
         let last = index + 1 == parts.len();
         path::check_colon(part).map_err(Trouble::Illegal)?;
         let pattern = Pattern::new(part).map_err(Trouble::Message)?;
         if !pattern.has_wildcard() {
             // Whether it exists is seen when something is looked for in it, or at the end.
-            let name = pattern::unescape(part);
-            for (path, status) in &mut candidates {
-                *path = path.child(&name);
-                *status = None;
-            }
+            literal.push(pattern::unescape(part));
             continue;
         }
+        descend(&mut candidates, &std::mem::take(&mut literal));
         *wild = true;
         let mut next = Vec::new();
         for (candidate, _) in candidates {
@@ -388,11 +387,23 @@ fn matching(system: &System, parts: &[&str], wild: &mut bool) -> Result<Vec<File
         }
         candidates = next;
     }
+    descend(&mut candidates, &literal);
     let mut found = Vec::with_capacity(candidates.len());
     for (path, known) in candidates {
         found.extend(if known.is_some() { known } else { status(system, &path)? });
     }
     Ok(found)
+}
+
+/// Appends names to each candidate, whose status is then unknown.
+fn descend(candidates: &mut [(FsPath, Option<FileStatus>)], names: &[String]) {
+    if names.is_empty() {
+        return;
+    }
+    let below = names.join("/");
+    for (path, status) in candidates {
+        (*path, *status) = (path.child(&below), None);
+    }
 }
 
 /// Says on standard error, once for each reason, that a call has to wait.

@@ -252,6 +252,17 @@ impl System {
         }
     }
 
+    /// Whether its bucket keeps a version of each file that is deleted.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub fn keeps_versions(&self, path: &FsPath) -> Result<bool, FsError> {
+        match &self.kind {
+            Kind::Local => Ok(false),
+            Kind::Ozone { fs, runtime } => runtime.block_on(fs.keeps_versions(&path.path)),
+        }
+    }
+
     /// Files, directories and bytes.
     ///
     /// # Errors

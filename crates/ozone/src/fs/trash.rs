@@ -20,7 +20,7 @@ const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
 /// How often another name is tried when one is taken.
 const ATTEMPTS_MAX: u32 = 1000;
 
-/// Moves a file or directory to the trash. `false` if there is no trash, or it is in it.
+/// Moves a file or directory to the trash. `false` if there is no trash, it is in it, or its bucket keeps versions.
 pub fn take(item: &Item) -> Result<bool, Trouble> {
     let Some(fs) = item.system.ozone() else { return Ok(false) };
     let path = &item.path.path;
@@ -43,6 +43,10 @@ pub fn take(item: &Item) -> Result<bool, Trouble> {
         return Ok(false);
     }
     if fs.settings().trash_interval_ms == 0 {
+        return Ok(false);
+    }
+    // The delete marker keeps the file under its version id; a rename would not.
+    if item.system.keeps_versions(&item.path)? {
         return Ok(false);
     }
     if root.starts_with(&format!("{path}/")) {

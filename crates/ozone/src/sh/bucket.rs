@@ -392,11 +392,10 @@ fn delete(session: &Session, args: &DeleteArgs) -> Result<(), Failure> {
             return session.print(&format!("Bucket {name} is deleted"));
         }
         let bucket = client.bucket(&address.volume, name).await?;
-        match empty_and_delete(&client, &bucket).await {
-            Ok(()) => session.print(&format!("Bucket {name} is deleted")),
-            // As ever, this failure is only told.
-            Err(error) => session.print(&format!("Could not delete bucket {error}.")),
-        }
+        let deleted = empty_and_delete(&client, &bucket).await;
+        deleted
+            .map_err(|error| Failure::new(format!("Could not delete bucket {name}: {error}")))?;
+        session.print(&format!("Bucket {name} is deleted"))
     })
 }
 

@@ -73,7 +73,8 @@ async fn of_volume(
     let prefix = args.list.prefix.as_deref().unwrap_or_default();
     for (index, bucket) in buckets.iter().enumerate() {
         let start = args.list.start.as_deref();
-        let (count, more) = print(client, bucket, prefix, start, left).await?;
+        let bucket = client.with_source_layout(bucket.clone()).await?;
+        let (count, more) = print(client, &bucket, prefix, start, left).await?;
         total += count;
         left -= count;
         if more || left == 0 && index + 1 < buckets.len() {

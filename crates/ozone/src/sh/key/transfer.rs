@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use hdds_types::ReplicationConfig;
-use ozone_client::key::{KeyReader, KeyWriter, NewKey, gdpr};
+use ozone_client::key::{Condition, KeyReader, KeyWriter, NewKey, gdpr};
 use ozone_client::{Bucket, OzoneClient};
 use sha2::{Digest, Sha256};
 
@@ -214,7 +214,9 @@ pub fn copy(session: &Session, args: &CopyArgs) -> Result<(), Failure> {
         }
         let new =
             NewKey { size: reader.length(), replication, metadata, expected_generation: None };
-        let mut writer = client.create_key(&address.volume, &address.bucket, to, new).await?;
+        let (volume, tags) = (&address.volume, reader.key().tags.clone());
+        let opened = client.create_key_if(volume, &address.bucket, to, new, tags, Condition::None);
+        let mut writer = opened.await?;
         pass(&mut reader, &mut writer).await?;
         writer.close().await?;
         if session.verbose {
