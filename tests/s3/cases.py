@@ -381,7 +381,7 @@ class Listings(Case):
     KEYS = ["a/1", "b", "c/2", "c/3", "d/e/f", "ü x&y"]
 
     def test_names_come_in_order_whole_or_up_to_a_delimiter_in_pages_of_any_size(self):
-        self.put(*[key for key in self.KEYS if not key.endswith("/")])
+        self.put(*self.KEYS)
         for call in ("list_objects", "list_objects_v2"):
             for size in (1, 2, 5, 1000):
                 for prefix in ("", "c", "c/", "d/", "d/e/f", "none", "ü"):
@@ -392,10 +392,9 @@ class Listings(Case):
 
 
 class ListingsOfFolders(Listings):
-    """The same, where keys are files in folders; a folder shows as its name with a slash."""
+    """The same, where keys are files in folders; a folder that holds something is no object."""
 
     layout = "FILE_SYSTEM_OPTIMIZED"
-    KEYS = ["a/", "a/1", "b", "c/", "c/2", "c/3", "d/", "d/e/", "d/e/f", "ü x&y"]
 
 
 class Uploads(Case):
@@ -502,7 +501,7 @@ class Files(Case):
         self.s3.delete_object(Bucket=self.bucket, Key="full/")
         self.assertEqual(self.get("full/a"), b"full/a")
         self.s3.delete_object(Bucket=self.bucket, Key="empty/")
-        self.assertEqual(self.names(), (["full/", "full/a"], []))
+        self.assertEqual(self.names(), (["full/a"], []))
 
 
 if __name__ == "__main__":

@@ -36,7 +36,7 @@ class Versions(Case):
         self.assertTrue(marker["DeleteMarker"])
         self.refused("NoSuchKey", 404, self.s3.get_object, **b, Key="a")
         self.refused("MethodNotAllowed", 405, self.s3.get_object, **b, Key="a", VersionId=marker["VersionId"])
-        self.refused("NoSuchVersion", 404, self.s3.get_object, **b, Key="a", VersionId="none")
+        self.refused("NoSuchVersion", 404, self.s3.get_object, **b, Key="a", VersionId="f" * 16)
         self.assertEqual(self.get("a", VersionId=ids[1]), b"22")
         self.s3.copy_object(**b, Key="b", CopySource={**b, "Key": "a", "VersionId": ids[0]})
         self.assertEqual(self.get("b"), b"1")

@@ -176,7 +176,11 @@ macro_rules! serve {
                     let begun = Instant::now();
                     // Who did it, for those who want to know.
                     let told = (!self.webhooks.is_empty()).then(|| (places.clone(), origin(&request)));
-                    let admitted = self.admit(stringify!($name), &mut request, places).await;
+                    let place = places.first().cloned();
+                    let mut admitted = self.admit(stringify!($name), &mut request, places).await;
+                    if admitted.is_ok() {
+                        admitted = self.check_object_name(stringify!($name), &request, place.as_ref()).await;
+                    }
                     let answered = match admitted {
                         Ok(()) => self.$name(request).await,
                         Err(refusal) => Err(refusal),

@@ -27,6 +27,8 @@ pub struct Settings {
     pub sites: Vec<String>,
     /// `ozone.s3g.default.bucket.layout`, OBJECT_STORE.
     pub layout: BucketLayoutProto,
+    /// `ozone.om.enable.filesystem.paths`, false: LEGACY buckets have directories.
+    pub filesystem_paths: bool,
     /// `ozone.s3g.list.max.keys.limit`, 1000.
     pub list_max: u32,
     /// `ozonide.s3.access.control`: signatures are checked, and S3's own rules hold.
@@ -99,6 +101,7 @@ impl Settings {
             domains: conf.list("ozone.s3g.domain.name")?,
             sites: conf.list("ozonide.s3.website.domains")?,
             layout,
+            filesystem_paths: conf.boolean("ozone.om.enable.filesystem.paths", false)?,
             list_max: conf.integer("ozone.s3g.list.max.keys.limit", 1000)?,
             access_control,
             signatures: access_control || SecuritySettings::read(conf)?.is_some(),

@@ -113,6 +113,14 @@ impl Service {
             self.abort_all_uploads(&client, name).await?;
             deleted = client.delete_bucket(self.volume(), name).await;
         }
+        if deleted.as_ref().is_err_and(|error| error.status() == Some(Status::BucketNotEmpty))
+            && let Some(directories) = Box::pin(self.leftover_directories(&client, name)).await
+        {
+            self.abort_all_uploads(&client, name).await?;
+            let outcomes = Box::pin(self.delete_paths(&client, name, &directories)).await;
+            outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
+            deleted = client.delete_bucket(self.volume(), name).await;
+        }
         deleted.map_err(errors::of)?;
         Ok(S3Response::with_status(DeleteBucketOutput {}, http::StatusCode::NO_CONTENT))
     }

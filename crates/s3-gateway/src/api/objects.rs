@@ -11,7 +11,6 @@ use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use om_proto::BucketLayoutProto;
 use om_proto::s3::NULL_VERSION;
 use ozone_client::key::versions::Version;
 use ozone_client::key::{Key, KeyPart, KeyReader, KeyWriter, NewKey};
@@ -140,18 +139,14 @@ fn head(key: &Key, checksum_mode: Option<&ChecksumMode>, part: Option<&PartOfObj
 }
 
 impl Service {
-    /// The object; a folder of a bucket with folders is none unless its name ends with a slash.
+    /// The newest version of an object.
     pub(crate) async fn find(
         &self,
         client: &OzoneClient,
         bucket: &str,
         name: &str,
     ) -> S3Result<Key> {
-        let key = client.key(self.volume(), bucket, name, false).await.map_err(errors::of)?;
-        if !key.summary.is_file && !name.ends_with('/') {
-            return Err(S3Error::new(S3ErrorCode::NoSuchKey));
-        }
-        Ok(key)
+        Ok(self.find_version(client, (bucket, name), None).await?.0.key)
     }
 
     pub(crate) async fn put_object(
@@ -179,9 +174,11 @@ impl Service {
         let place = (&*input.bucket, &*input.key);
         let condition =
             self.write_condition(&client, place, input.if_match, input.if_none_match).await?;
-        if input.key.ends_with('/') && self.has_folders(&client, &input.bucket).await? {
-            let folder = self.create_folder(&client, &input.bucket, &input.key, new.size).await?;
-            return Ok(S3Response::new(folder));
+        if self.is_directory_name(&client, &input.bucket, &input.key).await? {
+            let etag =
+                Box::pin(self.put_directory(&client, place, &new, &tags, &condition)).await?;
+            let e_tag = Some(ETag::Strong(etag));
+            return Ok(S3Response::new(PutObjectOutput { e_tag, ..PutObjectOutput::default() }));
         }
         let _share = self.room.for_writing(&client.settings().blocks, input.content_length).await?;
         let object = (&*input.key, new.size, &tags);
@@ -208,32 +205,6 @@ impl Service {
             expiration,
             ..PutObjectOutput::default()
         }))
-    }
-
-    async fn has_folders(&self, client: &OzoneClient, bucket: &str) -> S3Result<bool> {
-        let bucket = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
-        Ok(bucket.layout == BucketLayoutProto::FileSystemOptimized)
-    }
-
-    /// What the consoles of S3 make for a folder is an object without data whose name ends with a slash.
-    async fn create_folder(
-        &self,
-        client: &OzoneClient,
-        bucket: &str,
-        name: &str,
-        size: u64,
-    ) -> S3Result<PutObjectOutput> {
-        if size > 0 {
-            let text = "a name with a slash at its end is a folder in this bucket, and folders have no data";
-            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
-        }
-        let path = name.trim_end_matches('/');
-        client.create_directory(self.volume(), bucket, path).await.map_err(errors::of)?;
-        let nothing = Sums::new(&HeaderMap::new(), None).finish()?;
-        Ok(PutObjectOutput {
-            e_tag: Some(ETag::Strong(nothing.etag)),
-            ..PutObjectOutput::default()
-        })
     }
 
     pub(crate) async fn get_object(

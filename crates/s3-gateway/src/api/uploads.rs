@@ -432,51 +432,6 @@ impl Service {
             ..ListPartsOutput::default()
         }))
     }
-
-    pub(crate) async fn list_multipart_uploads(
-        &self,
-        request: S3Request<ListMultipartUploadsInput>,
-    ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
-        let client = self.client(&request)?;
-        let input = request.input;
-        if input.delimiter.as_ref().is_some_and(|delimiter| !delimiter.is_empty()) {
-            let text = "uploads are listed without a delimiter";
-            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
-        }
-        let prefix = input.prefix.clone().unwrap_or_default();
-        let key_after = input.key_marker.clone().unwrap_or_default();
-        let id_after = input.upload_id_marker.clone().unwrap_or_default();
-        let count = most(input.max_uploads)?;
-        let after = (key_after.as_str(), id_after.as_str());
-        let found = client.list_uploads(self.volume(), &input.bucket, &prefix, after, count).await;
-        let (uploads, more) = found.map_err(errors::of)?;
-        let last = uploads.last().filter(|_| more).cloned();
-        let (next_key, next_id) = last.map(|upload| (upload.key, upload.id)).unzip();
-        let shown = uploads.into_iter().map(|upload| {
-            let name = upload.owner.unwrap_or_else(|| client.writer());
-            MultipartUpload {
-                initiated: Some(time(upload.begun)),
-                key: Some(upload.key),
-                upload_id: Some(upload.id),
-                initiator: Some(initiator(&name)),
-                owner: Some(owner(&name)),
-                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
-                ..MultipartUpload::default()
-            }
-        });
-        Ok(S3Response::new(ListMultipartUploadsOutput {
-            uploads: Some(shown.collect()),
-            is_truncated: Some(more),
-            next_key_marker: next_key,
-            next_upload_id_marker: next_id,
-            key_marker: input.key_marker,
-            upload_id_marker: input.upload_id_marker,
-            max_uploads: Some(input.max_uploads.unwrap_or(1000)),
-            prefix: input.prefix,
-            bucket: Some(input.bucket),
-            ..ListMultipartUploadsOutput::default()
-        }))
-    }
 }
 
 #[cfg(test)]

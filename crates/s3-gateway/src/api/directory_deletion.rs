@@ -1,0 +1,112 @@
+//! Deleting objects in buckets with directories.
+//!
+//! Ozone's `DeleteKeys` deletes a directory with everything below it, so it is never sent for such a bucket. Each
+//! name gets a `DeleteKey` that is not recursive: every Ozone Manager rejects that for a directory that is not empty
+//! at the moment when it applies the request.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+
+use futures_util::future::join_all;
+use om_proto::{BucketLayoutProto, Status};
+use ozone_client::OzoneClient;
+use s3s::S3Result;
+
+use crate::api::deletion::{DELETIONS_AT_ONCE, Deleted};
+use crate::api::object_names::PathKind;
+use crate::http::errors;
+use crate::service::Service;
+
+/// Entries of a page while a bucket is searched for a file.
+const SEARCH_PAGE_ROWS: u32 = 100;
+
+fn path(name: &str) -> &str {
+    name.trim_end_matches('/')
+}
+
+/// The positions of names, by level, the deepest level first.
+fn levels(names: &[String]) -> Vec<Vec<usize>> {
+    let mut levels: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (position, name) in names.iter().enumerate() {
+        levels.entry(Reverse(path(name).matches('/').count())).or_default().push(position);
+    }
+    levels.into_values().collect()
+}
+
+impl Service {
+    /// Deletes files and empty directories, children before their parents. Returns the outcomes in the order of
+    /// `names`.
+    pub(crate) async fn delete_paths(
+        &self,
+        client: &OzoneClient,
+        bucket: &str,
+        names: &[String],
+    ) -> Vec<S3Result<Deleted>> {
+        let mut outcomes: Vec<_> = names.iter().map(|_| Ok(Deleted::Nothing)).collect();
+        let mut parents: HashSet<&str> = HashSet::new();
+        for level in levels(names) {
+            for positions in level.chunks(DELETIONS_AT_ONCE) {
+                let mut deletions = Vec::with_capacity(positions.len());
+                for name in positions.iter().map(|position| names[*position].as_str()) {
+                    deletions.push(self.delete_path(client, bucket, name, parents.contains(name)));
+                }
+                let done = join_all(deletions).await;
+                for (position, outcome) in positions.iter().zip(done) {
+                    if matches!(outcome, Ok(Deleted::Object)) {
+                        let parent = path(&names[*position]).rsplit_once('/');
+                        parents.extend(parent.map(|(parent, _)| parent));
+                    }
+                    outcomes[*position] = outcome;
+                }
+            }
+        }
+        outcomes
+    }
+
+    /// `was_parent`: the same request has deleted a child of the directory `name`, so that was no object when the
+    /// request began. s3fs names such directories without a slash, and expects them to be gone with their last file.
+    async fn delete_path(
+        &self,
+        client: &OzoneClient,
+        bucket: &str,
+        name: &str,
+        was_parent: bool,
+    ) -> S3Result<Deleted> {
+        let kind = PathKind::of(name);
+        if kind == PathKind::Unnormalized {
+            return Ok(Deleted::Nothing);
+        }
+        let is_named = match client.is_directory(self.volume(), bucket, path(name)).await {
+            Ok(true) => kind == PathKind::Directory || was_parent,
+            Ok(false) => kind == PathKind::File,
+            // The caller may delete a file without the permission to read it, and a missing one may get a delete marker.
+            Err(_) if kind == PathKind::File => true,
+            Err(error) if error.status() == Some(Status::FileNotFound) => false,
+            Err(error) => return Err(errors::of(error)),
+        };
+        if is_named { self.delete_key(client, bucket, name).await } else { Ok(Deleted::Nothing) }
+    }
+
+    /// The directories of a FILE_SYSTEM_OPTIMIZED bucket, if it holds no file. They are what remains after a client
+    /// has deleted every object that it listed.
+    pub(crate) async fn leftover_directories(
+        &self,
+        client: &OzoneClient,
+        bucket: &str,
+    ) -> Option<Vec<String>> {
+        let bucket = client.bucket(self.volume(), bucket).await.ok()?;
+        if bucket.layout != BucketLayoutProto::FileSystemOptimized || bucket.is_link() {
+            return None;
+        }
+        let (mut directories, mut is_truncated) = (Vec::<String>::new(), true);
+        while is_truncated {
+            let start = directories.last().map(String::as_str);
+            let page = client.list_keys(&bucket, "", start, SEARCH_PAGE_ROWS).await.ok()?;
+            for key in page.0 {
+                directories.push((!key.is_file).then_some(key.name)?);
+            }
+            is_truncated = page.1;
+        }
+        Some(directories)
+    }
+}

@@ -1,0 +1,182 @@
+//! Object names in buckets with directories.
+//!
+//! The Ozone Manager takes the names of such a bucket for paths: `a`, `a/`, `/a` and `x/../a` all reach the same
+//! file or directory. For S3 they are four objects. Here `a` names only the file, `a/` only the directory while it
+//! is empty, and the other two name nothing.
+
+use std::collections::BTreeMap;
+
+use md5::{Digest, Md5};
+use om_proto::{BucketLayoutProto, Status};
+use ozone_client::key::{Condition, KeySummary, NewKey};
+use ozone_client::{Bucket, OzoneClient};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
+
+use crate::api::properties;
+use crate::http::errors;
+use crate::place::Place;
+use crate::service::Service;
+
+/// What a name stands for in a bucket with directories.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PathKind {
+    File,
+    /// The name ends with a slash.
+    Directory,
+    /// Nothing: the Ozone Manager would normalize the name to that of another object.
+    Unnormalized,
+}
+
+impl PathKind {
+    pub(crate) fn of(name: &str) -> Self {
+        let path = name.strip_suffix('/').unwrap_or(name);
+        if path.split('/').any(|segment| matches!(segment, "" | "." | "..")) {
+            Self::Unnormalized
+        } else if path.len() < name.len() {
+            Self::Directory
+        } else {
+            Self::File
+        }
+    }
+}
+
+/// Whether the key that the Ozone Manager found for a name really has that name.
+pub(crate) fn has_name(found: &KeySummary, name: &str) -> bool {
+    if found.is_file {
+        return found.name == name;
+    }
+    name.strip_suffix('/') == Some(found.name.strip_suffix('/').unwrap_or(&found.name))
+}
+
+fn invalid_name(name: &str, rule: &str) -> S3Error {
+    let text = format!(
+        "the key {name:?} is not valid in a bucket with directories: {rule}; a bucket of the layout OBJECT_STORE accepts it"
+    );
+    S3Error::with_message(S3ErrorCode::InvalidRequest, text)
+}
+
+fn check_new_name(name: &str, is_multipart: bool) -> S3Result<()> {
+    match PathKind::of(name) {
+        PathKind::Unnormalized => {
+            Err(invalid_name(name, "a path segment must not be empty, \".\" or \"..\""))
+        }
+        _ if name.contains(':') => Err(invalid_name(name, "a path must not contain a colon")),
+        PathKind::Directory if is_multipart => {
+            Err(invalid_name(name, "a trailing slash names a directory, which has no parts"))
+        }
+        PathKind::File | PathKind::Directory => Ok(()),
+    }
+}
+
+impl Service {
+    /// Whether the Ozone Manager takes the names of a bucket for paths.
+    pub(crate) fn has_directories(&self, bucket: &Bucket) -> bool {
+        match bucket.layout {
+            BucketLayoutProto::FileSystemOptimized => true,
+            BucketLayoutProto::Legacy => self.settings.filesystem_paths,
+            BucketLayoutProto::ObjectStore => false,
+        }
+    }
+
+    /// Keeps an operation from reaching another object than the one that it names. Runs before every handler.
+    pub(crate) async fn check_object_name<T>(
+        &self,
+        operation: &str,
+        request: &S3Request<T>,
+        place: Option<&Place>,
+    ) -> S3Result<()> {
+        let Some(Place { bucket, key }) = place.filter(|place| !place.key.is_empty()) else {
+            return Ok(());
+        };
+        let kind = PathKind::of(key);
+        if kind == PathKind::File && !key.contains(':')
+            || !self.has_directories(&*Box::pin(self.bucket_of_request(request, bucket)).await?)
+        {
+            return Ok(());
+        }
+        match operation {
+            // Deleting nothing succeeds, and lookups compare the name that they find.
+            "delete_object" | "delete_objects" | "get_object" | "head_object" => Ok(()),
+            "put_object" | "copy_object" => check_new_name(key, false),
+            "create_multipart_upload" => check_new_name(key, true),
+            "upload_part"
+            | "upload_part_copy"
+            | "list_parts"
+            | "complete_multipart_upload"
+            | "abort_multipart_upload" => Err(S3Error::new(S3ErrorCode::NoSuchUpload)),
+            _ => {
+                let client = self.client(request)?;
+                Box::pin(self.find_version(&client, (bucket, key), None)).await.map(drop)
+            }
+        }
+    }
+
+    /// Whether a write of this name creates a directory.
+    pub(crate) async fn is_directory_name(
+        &self,
+        client: &OzoneClient,
+        bucket: &str,
+        name: &str,
+    ) -> S3Result<bool> {
+        if !name.ends_with('/') {
+            return Ok(false);
+        }
+        let bucket = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
+        Ok(self.has_directories(&bucket))
+    }
+
+    /// Creates the directory for an empty object whose name ends with a slash, and returns its ETag.
+    pub(crate) async fn put_directory(
+        &self,
+        client: &OzoneClient,
+        (bucket, name): (&str, &str),
+        new: &NewKey,
+        tags: &BTreeMap<String, String>,
+        condition: &Condition,
+    ) -> S3Result<String> {
+        if new.size > 0 {
+            return Err(invalid_name(
+                name,
+                "a trailing slash names a directory, which has no data",
+            ));
+        }
+        let headers = properties::headers(&new.metadata, false);
+        if !tags.is_empty() || headers.keys().any(|name| name.as_str().starts_with("x-amz-meta-")) {
+            let text = "a directory cannot store user metadata or tags; a bucket of the layout OBJECT_STORE can";
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+        }
+        let etag = hex::encode(Md5::digest([]));
+        if let Condition::ETag(expected) = condition {
+            self.find_version(client, (bucket, name), None).await?;
+            if *expected != etag {
+                return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
+            }
+        }
+        let path = name.trim_end_matches('/');
+        match client.create_new_directory(self.volume(), bucket, path).await {
+            Err(error) if error.status() != Some(Status::DirectoryAlreadyExists) => {
+                Err(errors::of(error))
+            }
+            Err(_) if *condition == Condition::Absent => {
+                Err(S3Error::new(S3ErrorCode::PreconditionFailed))
+            }
+            _ => Ok(etag),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_normalized_names_are_paths() {
+        for name in ["a", "a/b", "a/.b", "a../b", " "] {
+            assert_eq!(PathKind::of(name), PathKind::File, "{name}");
+            assert_eq!(PathKind::of(&format!("{name}/")), PathKind::Directory, "{name}");
+        }
+        for name in ["/", "/a", "a//", "a//b", "a/.", "./a", "a/../b", "a/../"] {
+            assert_eq!(PathKind::of(name), PathKind::Unnormalized, "{name}");
+        }
+    }
+}

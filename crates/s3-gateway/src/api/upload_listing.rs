@@ -1,0 +1,58 @@
+//! ListMultipartUploads.
+
+use ozone_client::key::listing::Query;
+use s3s::dto::*;
+use s3s::{S3Request, S3Response, S3Result};
+
+use crate::api::listing::{NameEncoding, page_size};
+use crate::http::errors;
+use crate::service::{Service, owner, time};
+
+impl Service {
+    pub(crate) async fn list_multipart_uploads(
+        &self,
+        request: S3Request<ListMultipartUploadsInput>,
+    ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
+        let client = self.client(&request)?;
+        let input = request.input;
+        let encoding = NameEncoding::new(input.encoding_type.as_ref())?;
+        let (max_uploads, count) = page_size("max-uploads", input.max_uploads, 1000)?;
+        let [prefix, delimiter, marker, id_marker] =
+            [&input.prefix, &input.delimiter, &input.key_marker, &input.upload_id_marker]
+                .map(|text| text.as_deref().unwrap_or_default());
+        // As at AWS, an upload id marker is ignored without a key marker.
+        let id_marker = if marker.is_empty() { "" } else { id_marker };
+        let query = Query::new(prefix, delimiter, count).after(marker, id_marker);
+        let page = client.upload_listing(self.volume(), &input.bucket, query).await;
+        let page = page.map_err(errors::of)?;
+        let last = page.items.last().filter(|last| page.next_marker.as_ref() == Some(&last.key));
+        let next_upload_id_marker = last.map(|last| last.id.clone());
+        let uploads = page.items.into_iter().map(|upload| {
+            let name = upload.owner.unwrap_or_else(|| client.writer());
+            MultipartUpload {
+                initiated: Some(time(upload.begun)),
+                key: Some(encoding.encode(&upload.key)),
+                upload_id: Some(upload.id),
+                owner: Some(owner(&name)),
+                initiator: Some(Initiator { id: Some(name.clone()), display_name: Some(name) }),
+                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+                ..MultipartUpload::default()
+            }
+        });
+        Ok(S3Response::new(ListMultipartUploadsOutput {
+            uploads: Some(uploads.collect()),
+            common_prefixes: Some(encoding.common_prefixes(&page.common_prefixes)),
+            is_truncated: Some(page.next_marker.is_some()),
+            next_key_marker: page.next_marker.map(|name| encoding.encode(&name)),
+            next_upload_id_marker,
+            key_marker: input.key_marker.map(|name| encoding.encode(&name)),
+            upload_id_marker: input.upload_id_marker,
+            max_uploads: Some(max_uploads),
+            prefix: input.prefix.map(|name| encoding.encode(&name)),
+            delimiter: encoding.delimiter(input.delimiter),
+            encoding_type: input.encoding_type,
+            bucket: Some(input.bucket),
+            request_charged: None,
+        }))
+    }
+}

@@ -1,0 +1,7 @@
+"""With `ozone.om.enable.filesystem.paths`, LEGACY buckets have directories, too."""
+
+import directories
+
+
+class Aliases(directories.Aliases):
+    layout = "LEGACY"
