@@ -61,9 +61,9 @@ pub fn init_with(options: Options<'_>) {
         let colour = std::io::stderr().is_terminal();
         Box::new(fmt::layer().with_ansi(colour).with_writer(std::io::stderr))
     };
-    // Below INFO this library shows whole requests and answers, with the keys and tokens of clients.
-    let discreet =
-        filter_fn(|line| *line.level() <= LevelFilter::INFO || !within(line.target(), "s3s"));
+    // This library logs whole requests, with the keys and tokens of clients, and a client's mistake as an
+    // error. The S3 gateway logs its own failures.
+    let discreet = filter_fn(|line| !within(line.target(), "s3s"));
     // Already set up: one process may start several daemons.
     if tracing_subscriber::registry().with(filter).with(lines).with(discreet).try_init().is_ok() {
         let _ = LEVELS.set(handle);
