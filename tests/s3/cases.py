@@ -105,7 +105,7 @@ class Buckets(Case):
 
     def test_settings_of_a_bucket_are_kept_and_can_be_removed(self):
         b = {"Bucket": self.bucket}
-        tags = [{"Key": "team", "Value": "ü & <co>"}]
+        tags = [{"Key": "team", "Value": "ü + co/1"}]
         block = {"BlockPublicAcls": True, "IgnorePublicAcls": False, "BlockPublicPolicy": True, "RestrictPublicBuckets": False}
         owner = {"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]}
         self.refused("NoSuchTagSet", 404, self.s3.get_bucket_tagging, **b)

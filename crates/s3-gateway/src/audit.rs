@@ -5,45 +5,47 @@ use std::net::IpAddr;
 use ozone_daemon::audit::Entry;
 use s3s::S3Error;
 
+use crate::http::operation::Operation;
 use crate::place::Place;
 
 /// What Java calls its calls; others have our names.
-const ACTIONS: [(&str, &str); 23] = [
-    ("list_buckets", "LIST_S3_BUCKETS"),
-    ("list_objects", "GET_BUCKET"),
-    ("list_objects_v2", "GET_BUCKET"),
-    ("get_bucket_acl", "GET_ACL"),
-    ("put_bucket_acl", "PUT_ACL"),
-    ("list_multipart_uploads", "LIST_MULTIPART_UPLOAD"),
-    ("delete_objects", "MULTI_DELETE"),
-    ("upload_part", "CREATE_MULTIPART_KEY"),
-    ("upload_part_copy", "CREATE_MULTIPART_KEY_BY_COPY"),
-    ("put_object", "CREATE_KEY"),
-    ("get_object", "GET_KEY"),
-    ("head_object", "HEAD_KEY"),
-    ("delete_object", "DELETE_KEY"),
-    ("create_multipart_upload", "INIT_MULTIPART_UPLOAD"),
-    ("create_bucket", "CREATE_BUCKET"),
-    ("head_bucket", "HEAD_BUCKET"),
-    ("delete_bucket", "DELETE_BUCKET"),
-    ("get_bucket_location", "GET_BUCKET_LOCATION"),
-    ("copy_object", "COPY_OBJECT"),
-    ("list_parts", "LIST_PARTS"),
-    ("complete_multipart_upload", "COMPLETE_MULTIPART_UPLOAD"),
-    ("abort_multipart_upload", "ABORT_MULTIPART_UPLOAD"),
-    ("put_object_acl", "PUT_OBJECT_ACL"),
+const ACTIONS: [(Operation, &str); 23] = [
+    (Operation::ListBuckets, "LIST_S3_BUCKETS"),
+    (Operation::ListObjects, "GET_BUCKET"),
+    (Operation::ListObjectsV2, "GET_BUCKET"),
+    (Operation::GetBucketAcl, "GET_ACL"),
+    (Operation::PutBucketAcl, "PUT_ACL"),
+    (Operation::ListMultipartUploads, "LIST_MULTIPART_UPLOAD"),
+    (Operation::DeleteObjects, "MULTI_DELETE"),
+    (Operation::UploadPart, "CREATE_MULTIPART_KEY"),
+    (Operation::UploadPartCopy, "CREATE_MULTIPART_KEY_BY_COPY"),
+    (Operation::PutObject, "CREATE_KEY"),
+    (Operation::GetObject, "GET_KEY"),
+    (Operation::HeadObject, "HEAD_KEY"),
+    (Operation::DeleteObject, "DELETE_KEY"),
+    (Operation::CreateMultipartUpload, "INIT_MULTIPART_UPLOAD"),
+    (Operation::CreateBucket, "CREATE_BUCKET"),
+    (Operation::HeadBucket, "HEAD_BUCKET"),
+    (Operation::DeleteBucket, "DELETE_BUCKET"),
+    (Operation::GetBucketLocation, "GET_BUCKET_LOCATION"),
+    (Operation::CopyObject, "COPY_OBJECT"),
+    (Operation::ListParts, "LIST_PARTS"),
+    (Operation::CompleteMultipartUpload, "COMPLETE_MULTIPART_UPLOAD"),
+    (Operation::AbortMultipartUpload, "ABORT_MULTIPART_UPLOAD"),
+    (Operation::PutObjectAcl, "PUT_OBJECT_ACL"),
 ];
 /// Keys of one call that are named.
 const KEYS_MAX: usize = 100;
 
-fn action(call: &str) -> String {
-    let known = ACTIONS.iter().find(|(name, _)| *name == call);
-    known.map_or_else(|| call.to_ascii_uppercase(), |(_, action)| (*action).to_owned())
+/// The name of an operation in the audit log.
+pub fn action(operation: Operation) -> String {
+    let known = ACTIONS.iter().find(|(known, _)| *known == operation);
+    known.map_or_else(|| operation.name().to_ascii_uppercase(), |(_, action)| (*action).to_owned())
 }
 
 /// A call that begins.
 pub fn begin(
-    call: &str,
+    action: &str,
     user: Option<&str>,
     remote: Option<IpAddr>,
     places: &[Place],
@@ -67,7 +69,7 @@ pub fn begin(
     Entry {
         user: user.unwrap_or_default().into(),
         ip: remote.map_or_else(|| "null".to_owned(), |remote| remote.to_string()),
-        operation: action(call),
+        operation: action.to_ascii_uppercase(),
         // The line puts braces around them.
         parameters: parameters[1..parameters.len() - 1].to_owned(),
         failure: None,
@@ -89,11 +91,11 @@ mod tests {
     #[test]
     fn a_call_is_told_as_by_java() {
         let places = ["k\"1", "k2"].map(|key| Place { bucket: "b".into(), key: key.into() });
-        let entry = begin("get_object", Some("alice"), None, &places[..1], "7");
+        let entry = begin(&action(Operation::GetObject), Some("alice"), None, &places[..1], "7");
         assert_eq!(entry.operation, "GET_KEY");
         assert_eq!(entry.parameters, r#""bucket":"[b]","path":"[k\"1]","x-amz-request-id":"7""#);
-        let many = begin("delete_objects", None, None, &places, "8");
+        let many = begin("MULTI_DELETE", None, None, &places, "8");
         assert!(many.parameters.contains(r#""path":"[k\"1, k2]""#), "{}", many.parameters);
-        assert_eq!(begin("put_bucket_cors", None, None, &[], "9").operation, "PUT_BUCKET_CORS");
+        assert_eq!(action(Operation::PutBucketCors), "PUT_BUCKET_CORS");
     }
 }

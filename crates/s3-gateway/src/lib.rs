@@ -1,10 +1,10 @@
 //! S3 over the keys of Ozone: a bucket is a bucket of the volume `s3v`, an object is a key.
 //!
 //! ```text
-//!  HTTP ─► door: who calls, bodies in chunks ─► s3s: which call, XML ─► objects, buckets, uploads, listings
+//!  HTTP ─► door: who calls, bodies in chunks ─► adapter and s3s ──────► objects, buckets, uploads, listings
 //!                                                                          └─► ozone-client, in the name of the caller
 //! ```
-//! * Calls that are not served are answered 501 before anything is looked at (`http/unsupported.rs`).
+//! * No part of a request is dropped: what is not served is rejected with 501 before anything is done (`http/adapter.rs`).
 //! * Data stream both ways; what a client sends is checked against what it says of it before the object appears.
 //! * An access key is a user's name. With access control its signature is checked (`authn/signing_keys.rs`); without, as in Java Ozone without
 //!   security, whoever comes is who the key says.
@@ -47,12 +47,12 @@ use metrics::Metrics;
 use service::Service;
 use settings::Settings;
 
-/// Whether a text is a policy that a user can have.
+/// Validates the policy of a user, and returns the text to store.
 ///
 /// # Errors
 /// It is malformed, or says something that is not done here; the text tells what.
-pub fn check_user_policy(text: &str) -> Result<(), String> {
-    s3_policy::Policy::read(text, true).map(drop)
+pub fn check_user_policy(text: &str) -> Result<String, String> {
+    s3_policy::validate_user_policy(text)
 }
 
 /// Clients keep many connections open, and some are slow.
@@ -92,7 +92,7 @@ impl Gateway {
         let is_guarded = settings.signatures;
         let host = address.ip().to_string();
         let audit = AuditLog::open(conf, "s3g", "S3GAudit", &host)?;
-        let metrics = Arc::new(Metrics::new(service::CALLS));
+        let metrics = Arc::new(Metrics::new());
         let pages =
             pages::start(conf, &settings.pages, &host, client.clone(), Arc::clone(&metrics)).await;
         let pages = pages.context("the pages of the S3 gateway")?;

@@ -1,44 +1,42 @@
 //! Calls by kind and outcome, under the names of Java's gateway (`S3GatewayMetrics`).
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use ozone_metrics::{Rate, Records};
 
+use crate::http::operation::Operation;
+
 /// What Java calls its calls; others have our names.
-const NAMES: [(&str, &str); 24] = [
-    ("list_buckets", "ListS3Buckets"),
-    ("create_bucket", "CreateBucket"),
-    ("head_bucket", "HeadBucket"),
-    ("delete_bucket", "DeleteBucket"),
-    ("list_objects", "GetBucket"),
-    ("list_objects_v2", "GetBucket"),
-    ("get_bucket_acl", "GetAcl"),
-    ("put_bucket_acl", "PutAcl"),
-    ("list_multipart_uploads", "ListMultipartUploads"),
-    ("put_object", "CreateKey"),
-    ("get_object", "GetKey"),
-    ("head_object", "HeadKey"),
-    ("delete_object", "DeleteKey"),
-    ("copy_object", "CopyObject"),
-    ("create_multipart_upload", "InitMultipartUpload"),
-    ("upload_part", "CreateMultipartKey"),
-    ("upload_part_copy", "CreateMultipartKey"),
-    ("complete_multipart_upload", "CompleteMultipartUpload"),
-    ("abort_multipart_upload", "AbortMultipartUpload"),
-    ("list_parts", "ListParts"),
-    ("get_object_tagging", "GetObjectTagging"),
-    ("put_object_tagging", "PutObjectTagging"),
-    ("delete_object_tagging", "DeleteObjectTagging"),
-    ("put_object_acl", "PutObjectAcl"),
+const NAMES: [(Operation, &str); 24] = [
+    (Operation::ListBuckets, "ListS3Buckets"),
+    (Operation::CreateBucket, "CreateBucket"),
+    (Operation::HeadBucket, "HeadBucket"),
+    (Operation::DeleteBucket, "DeleteBucket"),
+    (Operation::ListObjects, "GetBucket"),
+    (Operation::ListObjectsV2, "GetBucket"),
+    (Operation::GetBucketAcl, "GetAcl"),
+    (Operation::PutBucketAcl, "PutAcl"),
+    (Operation::ListMultipartUploads, "ListMultipartUploads"),
+    (Operation::PutObject, "CreateKey"),
+    (Operation::GetObject, "GetKey"),
+    (Operation::HeadObject, "HeadKey"),
+    (Operation::DeleteObject, "DeleteKey"),
+    (Operation::CopyObject, "CopyObject"),
+    (Operation::CreateMultipartUpload, "InitMultipartUpload"),
+    (Operation::UploadPart, "CreateMultipartKey"),
+    (Operation::UploadPartCopy, "CreateMultipartKey"),
+    (Operation::CompleteMultipartUpload, "CompleteMultipartUpload"),
+    (Operation::AbortMultipartUpload, "AbortMultipartUpload"),
+    (Operation::ListParts, "ListParts"),
+    (Operation::GetObjectTagging, "GetObjectTagging"),
+    (Operation::PutObjectTagging, "PutObjectTagging"),
+    (Operation::DeleteObjectTagging, "DeleteObjectTagging"),
+    (Operation::PutObjectAcl, "PutObjectAcl"),
 ];
 
-fn name_of(call: &str) -> String {
-    if let Some((_, name)) = NAMES.iter().find(|(known, _)| *known == call) {
-        return (*name).to_owned();
-    }
-    let capital = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
-    call.split('_').filter(|word| !word.is_empty()).map(capital).collect()
+fn name_of(operation: Operation) -> String {
+    let known = NAMES.iter().find(|(known, _)| *known == operation);
+    known.map_or_else(|| format!("{operation:?}"), |(_, name)| (*name).to_owned())
 }
 
 #[derive(Default)]
@@ -49,33 +47,30 @@ struct Outcomes {
 
 /// Counts of one gateway.
 pub struct Metrics {
-    /// Where a call is counted.
-    places: HashMap<&'static str, usize>,
+    /// By operation: where it is counted. Some operations share a name.
+    places: Vec<usize>,
     outcomes: Vec<(String, Outcomes)>,
 }
 
 impl Metrics {
-    /// Of these calls.
-    pub fn new(calls: &[&'static str]) -> Self {
+    /// Of all operations.
+    pub fn new() -> Self {
         let mut outcomes: Vec<(String, Outcomes)> = Vec::new();
-        let mut place = |call: &&'static str| {
-            let name = name_of(call);
+        let place = |operation: &Operation| {
+            let name = name_of(*operation);
             let known = outcomes.iter().position(|(known, _)| *known == name);
-            let place = known.unwrap_or_else(|| {
+            known.unwrap_or_else(|| {
                 outcomes.push((name, Outcomes::default()));
                 outcomes.len() - 1
-            });
-            (*call, place)
+            })
         };
-        let places = calls.iter().map(&mut place).collect();
+        let places = Operation::ALL.iter().map(place).collect();
         Self { places, outcomes }
     }
 
     /// A call has ended. Data may still be on their way to the client.
-    pub fn ended(&self, call: &str, took: Duration, has_failed: bool) {
-        let Some((_, outcomes)) = self.places.get(call).map(|place| &self.outcomes[*place]) else {
-            return;
-        };
+    pub fn ended(&self, operation: Operation, took: Duration, has_failed: bool) {
+        let (_, outcomes) = &self.outcomes[self.places[operation as usize]];
         let rate = if has_failed { &outcomes.failed } else { &outcomes.succeeded };
         rate.took(took);
     }
@@ -98,11 +93,10 @@ mod tests {
 
     #[test]
     fn calls_are_counted_under_the_names_that_dashboards_know() {
-        let metrics = Metrics::new(&["list_objects", "list_objects_v2", "put_bucket_cors"]);
-        metrics.ended("list_objects", Duration::from_nanos(10), false);
-        metrics.ended("list_objects_v2", Duration::from_nanos(30), false);
-        metrics.ended("put_bucket_cors", Duration::from_nanos(5), true);
-        metrics.ended("not_served", Duration::from_nanos(5), true);
+        let metrics = Metrics::new();
+        metrics.ended(Operation::ListObjects, Duration::from_nanos(10), false);
+        metrics.ended(Operation::ListObjectsV2, Duration::from_nanos(30), false);
+        metrics.ended(Operation::PutBucketCors, Duration::from_nanos(5), true);
         let mut records = Records::new("S3Gateway", "h");
         metrics.collect(&mut records);
         let text = ozone_metrics::text(records);

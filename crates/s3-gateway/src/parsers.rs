@@ -15,6 +15,8 @@ use crate::authn::sessions::Session;
 use crate::authn::signature;
 use crate::authz::grants::{self, Owners};
 use crate::http::chunked::{Trailers, decode};
+use crate::http::operation::{Operation, Payload};
+use crate::http::{conditions, xml};
 use s3_policy::{Policy, Question};
 
 /// A body in chunks, which comes in pieces of any length.
@@ -39,7 +41,7 @@ pub fn signed(uri: &str, authorization: &[u8]) {
     let _ = identify(&mut parts, now);
 }
 
-/// Policies, ACLs, tokens, tags and lifecycle rules.
+/// Policies, ACLs, tokens, tags, conditions, XML documents and lifecycle rules.
 pub fn text(text: &str) {
     let context = BTreeMap::from([("aws:username".to_owned(), vec!["alice".to_owned()])]);
     for of_user in [false, true] {
@@ -56,6 +58,15 @@ pub fn text(text: &str) {
     }
     let _ = grants::of_text(text, Owners { owner: "alice", bucket_owner: "bob" });
     let _ = tags_of(Some(text));
+    let _ = (s3_policy::validate_bucket_policy(text, "b"), s3_policy::validate_user_policy(text));
+    let _ = conditions::normalize(text);
+    for operation in Operation::ALL {
+        if let Payload::Xml(root) = operation.payload()
+            && let Ok(once) = xml::canonical(text.as_bytes(), root)
+        {
+            assert_eq!(xml::canonical(&once, root).ok(), Some(once));
+        }
+    }
     if let Ok(session) = Session::read(text, "alice", DateTime::default()) {
         let again = Session::read(&session.to_token(), "alice", DateTime::default());
         assert_eq!(again.ok(), Some(session));

@@ -1,4 +1,4 @@
-//! The calls that are served, each in the file of its noun; s3s answers 501 for the others.
+//! The calls that are served, each in the file of its noun; `http/adapter.rs` rejects the others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,8 +15,9 @@ use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::audit;
 use crate::authn::caller::Caller;
 use crate::authz::cache::KnownBuckets;
-use crate::http::body_limits::Intake;
+use crate::http::context::RequestContext;
 use crate::http::memory_budget::Room;
+use crate::http::operation::Operation;
 use crate::metrics::Metrics;
 use crate::notify::events::{self, Origin};
 use crate::notify::webhooks::Webhooks;
@@ -57,15 +58,20 @@ impl Service {
     }
 
     /// Notes a call that begins, where calls are noted.
-    fn begin<T>(&self, call: &str, request: &S3Request<T>, places: &[Place]) -> Option<Entry> {
+    fn begin<T>(
+        &self,
+        operation: Operation,
+        request: &S3Request<T>,
+        places: &[Place],
+    ) -> Option<Entry> {
         self.audit.as_ref()?;
         let user = request.extensions.get::<Caller>().map(|caller| &*caller.id);
         let remote = request.extensions.get::<Remote>().map(|remote| remote.0);
-        let id = request.extensions.get::<RequestId>().cloned().unwrap_or_default();
+        let id = RequestContext::id_of(&request.extensions);
         // A bucket that is yet to be made.
         let named = [Place::of(&request.uri, &request.headers, &self.settings.domains)];
         let places = if places.is_empty() { &named } else { places };
-        Some(audit::begin(call, user, remote, places, &id.0))
+        Some(audit::begin(&audit::action(operation), user, remote, places, &id))
     }
 
     fn end(&self, entry: Option<Entry>, failure: Option<&S3Error>) {
@@ -134,7 +140,7 @@ fn origin<T>(request: &S3Request<T>) -> Origin {
     Origin {
         caller: request.extensions.get::<Caller>().cloned(),
         remote: request.extensions.get::<Remote>().copied(),
-        id: request.extensions.get::<RequestId>().cloned().unwrap_or_default(),
+        id: RequestId(RequestContext::id_of(&request.extensions)),
         length: length.and_then(|length| length.parse().ok()),
     }
 }
@@ -157,10 +163,7 @@ macro_rules! serve {
         let place = |key: &String| Place { bucket: $input.bucket.clone(), key: key.clone() };
         objects.map(|object| place(&object.key)).collect()
     }};
-    ($($name:ident($input:ty) -> $output:ty $([$($part:ident),*])?;)*) => {
-        /// All of them.
-        pub const CALLS: &[&str] = &[$(stringify!($name)),*];
-
+    ($($operation:ident: $name:ident($input:ty) -> $output:ty $([$($part:ident),*])?;)*) => {
         #[async_trait]
         impl S3 for Service {
             $(
@@ -168,24 +171,25 @@ macro_rules! serve {
                     &self,
                     mut request: S3Request<$input>,
                 ) -> S3Result<S3Response<$output>> {
-                    let id = request.extensions.get::<RequestId>().cloned();
-                    request.extensions.get().into_iter().for_each(Intake::stream);
+                    let operation = Operation::$operation;
+                    RequestContext::begin(&mut request, operation)?;
+                    let id = RequestContext::id_of(&request.extensions);
                     let input = &request.input;
                     let places: Vec<Place> = serve!(@places input $([$($part),*])?);
-                    let entry = self.begin(stringify!($name), &request, &places);
+                    let entry = self.begin(operation, &request, &places);
                     let begun = Instant::now();
                     // Who did it, for those who want to know.
                     let told = (!self.webhooks.is_empty()).then(|| (places.clone(), origin(&request)));
                     let place = places.first().cloned();
-                    let mut admitted = self.admit(stringify!($name), &mut request, places).await;
+                    let mut admitted = self.admit(operation.name(), &mut request, places).await;
                     if admitted.is_ok() {
-                        admitted = self.check_object_name(stringify!($name), &request, place.as_ref()).await;
+                        admitted = self.check_object_name(operation.name(), &request, place.as_ref()).await;
                     }
                     let answered = match admitted {
                         Ok(()) => self.$name(request).await,
                         Err(refusal) => Err(refusal),
                     };
-                    self.metrics.ended(stringify!($name), begun.elapsed(), answered.is_err());
+                    self.metrics.ended(operation, begun.elapsed(), answered.is_err());
                     self.end(entry, answered.as_ref().err());
                     let done = told.as_ref().zip(answered.as_ref().ok());
                     let events = done.map(|((places, _), answer)| events::of(places, &answer.output));
@@ -193,7 +197,7 @@ macro_rules! serve {
                         self.tell(&places, events, &origin).await;
                     }
                     answered.map_err(|mut error| {
-                        error.set_request_id(id.unwrap_or_default().0.to_string());
+                        error.set_request_id(&*id);
                         error
                     })
                 }
@@ -203,68 +207,68 @@ macro_rules! serve {
 }
 
 serve! {
-    list_buckets(ListBucketsInput) -> ListBucketsOutput;
-    create_bucket(CreateBucketInput) -> CreateBucketOutput;
-    head_bucket(HeadBucketInput) -> HeadBucketOutput [bucket];
-    delete_bucket(DeleteBucketInput) -> DeleteBucketOutput [bucket];
-    get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput [bucket];
-    get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput [bucket];
-    put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput [bucket];
-    list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput [bucket];
-    put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput [bucket];
-    get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput [bucket];
-    put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput [bucket, key];
-    get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput [bucket, key];
-    put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput [bucket, key];
-    get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput [bucket, key];
-    put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput [bucket];
-    get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput [bucket];
-    get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput [bucket];
-    delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput [bucket];
-    put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput) -> PutBucketLifecycleConfigurationOutput [bucket];
-    get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput) -> GetBucketLifecycleConfigurationOutput [bucket];
-    delete_bucket_lifecycle(DeleteBucketLifecycleInput) -> DeleteBucketLifecycleOutput [bucket];
-    put_bucket_notification_configuration(PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput [bucket];
-    get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput [bucket];
-    put_bucket_website(PutBucketWebsiteInput) -> PutBucketWebsiteOutput [bucket];
-    get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput [bucket];
-    delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput [bucket];
-    put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput [bucket];
-    get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput [bucket];
-    delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput [bucket];
-    put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput [bucket];
-    get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput [bucket];
-    delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput [bucket];
-    put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput [bucket];
-    get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput [bucket];
-    delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput [bucket];
-    put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput [bucket];
-    get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput [bucket];
-    delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput) -> DeleteBucketOwnershipControlsOutput [bucket];
-    put_bucket_encryption(PutBucketEncryptionInput) -> PutBucketEncryptionOutput [bucket];
-    get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput [bucket];
-    delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput [bucket];
-    put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput [bucket];
-    get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput [bucket];
-    list_objects(ListObjectsInput) -> ListObjectsOutput [bucket];
-    list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output [bucket];
-    put_object(PutObjectInput) -> PutObjectOutput [bucket, key];
-    get_object(GetObjectInput) -> GetObjectOutput [bucket, key];
-    head_object(HeadObjectInput) -> HeadObjectOutput [bucket, key];
-    delete_object(DeleteObjectInput) -> DeleteObjectOutput [bucket, key];
-    delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput [bucket, keys];
-    copy_object(CopyObjectInput) -> CopyObjectOutput [bucket, key];
-    get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput [bucket, key];
-    put_object_acl(PutObjectAclInput) -> PutObjectAclOutput [bucket, key];
-    get_object_acl(GetObjectAclInput) -> GetObjectAclOutput [bucket, key];
-    get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput [bucket, key];
-    put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput [bucket, key];
-    delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput [bucket, key];
-    create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput [bucket, key];
-    upload_part(UploadPartInput) -> UploadPartOutput [bucket, key];
-    upload_part_copy(UploadPartCopyInput) -> UploadPartCopyOutput [bucket, key];
-    complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput [bucket, key];
-    abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput [bucket, key];
-    list_parts(ListPartsInput) -> ListPartsOutput [bucket, key];
-    list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput [bucket];
+    ListBuckets: list_buckets(ListBucketsInput) -> ListBucketsOutput;
+    CreateBucket: create_bucket(CreateBucketInput) -> CreateBucketOutput;
+    HeadBucket: head_bucket(HeadBucketInput) -> HeadBucketOutput [bucket];
+    DeleteBucket: delete_bucket(DeleteBucketInput) -> DeleteBucketOutput [bucket];
+    GetBucketLocation: get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput [bucket];
+    GetBucketVersioning: get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput [bucket];
+    PutBucketVersioning: put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput [bucket];
+    ListObjectVersions: list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput [bucket];
+    PutObjectLockConfiguration: put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput [bucket];
+    GetObjectLockConfiguration: get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput [bucket];
+    PutObjectRetention: put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput [bucket, key];
+    GetObjectRetention: get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput [bucket, key];
+    PutObjectLegalHold: put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput [bucket, key];
+    GetObjectLegalHold: get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput [bucket, key];
+    PutBucketPolicy: put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput [bucket];
+    GetBucketPolicy: get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput [bucket];
+    GetBucketPolicyStatus: get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput [bucket];
+    DeleteBucketPolicy: delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput [bucket];
+    PutBucketLifecycleConfiguration: put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput) -> PutBucketLifecycleConfigurationOutput [bucket];
+    GetBucketLifecycleConfiguration: get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput) -> GetBucketLifecycleConfigurationOutput [bucket];
+    DeleteBucketLifecycle: delete_bucket_lifecycle(DeleteBucketLifecycleInput) -> DeleteBucketLifecycleOutput [bucket];
+    PutBucketNotificationConfiguration: put_bucket_notification_configuration(PutBucketNotificationConfigurationInput) -> PutBucketNotificationConfigurationOutput [bucket];
+    GetBucketNotificationConfiguration: get_bucket_notification_configuration(GetBucketNotificationConfigurationInput) -> GetBucketNotificationConfigurationOutput [bucket];
+    PutBucketWebsite: put_bucket_website(PutBucketWebsiteInput) -> PutBucketWebsiteOutput [bucket];
+    GetBucketWebsite: get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput [bucket];
+    DeleteBucketWebsite: delete_bucket_website(DeleteBucketWebsiteInput) -> DeleteBucketWebsiteOutput [bucket];
+    PutBucketCors: put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput [bucket];
+    GetBucketCors: get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput [bucket];
+    DeleteBucketCors: delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput [bucket];
+    PutBucketTagging: put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput [bucket];
+    GetBucketTagging: get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput [bucket];
+    DeleteBucketTagging: delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput [bucket];
+    PutPublicAccessBlock: put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput [bucket];
+    GetPublicAccessBlock: get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput [bucket];
+    DeletePublicAccessBlock: delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput [bucket];
+    PutBucketOwnershipControls: put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput [bucket];
+    GetBucketOwnershipControls: get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput [bucket];
+    DeleteBucketOwnershipControls: delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput) -> DeleteBucketOwnershipControlsOutput [bucket];
+    PutBucketEncryption: put_bucket_encryption(PutBucketEncryptionInput) -> PutBucketEncryptionOutput [bucket];
+    GetBucketEncryption: get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput [bucket];
+    DeleteBucketEncryption: delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput [bucket];
+    PutBucketAcl: put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput [bucket];
+    GetBucketAcl: get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput [bucket];
+    ListObjects: list_objects(ListObjectsInput) -> ListObjectsOutput [bucket];
+    ListObjectsV2: list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output [bucket];
+    PutObject: put_object(PutObjectInput) -> PutObjectOutput [bucket, key];
+    GetObject: get_object(GetObjectInput) -> GetObjectOutput [bucket, key];
+    HeadObject: head_object(HeadObjectInput) -> HeadObjectOutput [bucket, key];
+    DeleteObject: delete_object(DeleteObjectInput) -> DeleteObjectOutput [bucket, key];
+    DeleteObjects: delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput [bucket, keys];
+    CopyObject: copy_object(CopyObjectInput) -> CopyObjectOutput [bucket, key];
+    GetObjectAttributes: get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput [bucket, key];
+    PutObjectAcl: put_object_acl(PutObjectAclInput) -> PutObjectAclOutput [bucket, key];
+    GetObjectAcl: get_object_acl(GetObjectAclInput) -> GetObjectAclOutput [bucket, key];
+    GetObjectTagging: get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput [bucket, key];
+    PutObjectTagging: put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput [bucket, key];
+    DeleteObjectTagging: delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput [bucket, key];
+    CreateMultipartUpload: create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput [bucket, key];
+    UploadPart: upload_part(UploadPartInput) -> UploadPartOutput [bucket, key];
+    UploadPartCopy: upload_part_copy(UploadPartCopyInput) -> UploadPartCopyOutput [bucket, key];
+    CompleteMultipartUpload: complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput [bucket, key];
+    AbortMultipartUpload: abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput [bucket, key];
+    ListParts: list_parts(ListPartsInput) -> ListPartsOutput [bucket, key];
+    ListMultipartUploads: list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput [bucket];
 }

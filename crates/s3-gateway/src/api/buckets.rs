@@ -12,11 +12,25 @@ use crate::api::lock;
 use crate::authz::acl;
 use crate::authz::admission::{ACL, Openness};
 use crate::http::errors;
-use crate::http::unsupported::refuse_subresources;
 use crate::service::{Service, owner, time};
 
 /// How the Ozone Manager, Java's too, says that only uploads keep a bucket from being deleted.
 const ONLY_UPLOADS: &str = "incomplete multipart uploads";
+/// As at AWS.
+const PAGE_BUCKETS_MAX: i32 = 10_000;
+/// How many buckets are read at a time, of which few may be the caller's.
+const SCAN_BUCKETS_MIN: usize = 1000;
+/// The region of a bucket that was created without one.
+const DEFAULT_REGION: &str = "us-east-1";
+
+fn region(bucket: &ozone_client::Bucket) -> &str {
+    match bucket.metadata.get(configuration::LOCATION).map(String::as_str) {
+        None | Some("") => DEFAULT_REGION,
+        // The one location constraint that is not the name of its region.
+        Some("EU") => "eu-west-1",
+        Some(region) => region,
+    }
+}
 
 impl Service {
     pub(crate) async fn list_buckets(
@@ -24,23 +38,38 @@ impl Service {
         request: S3Request<ListBucketsInput>,
     ) -> S3Result<S3Response<ListBucketsOutput>> {
         let client = self.client(&request)?;
-        let ListBucketsInput { prefix, max_buckets, continuation_token, .. } = request.input;
+        let ListBucketsInput { prefix, max_buckets, continuation_token, bucket_region } =
+            request.input;
+        if let Some(count) = max_buckets.filter(|count| !(1..=PAGE_BUCKETS_MAX).contains(count)) {
+            let text = format!("max-buckets must be from 1 to {PAGE_BUCKETS_MAX}, got {count}");
+            return Err(errors::invalid_argument(text));
+        }
         let most = max_buckets.and_then(|most| usize::try_from(most).ok()).unwrap_or(usize::MAX);
-        let (prefix_text, after) = (prefix.as_deref(), continuation_token.as_deref());
+        let is_shown = |bucket: &ozone_client::Bucket| {
+            (!self.settings.access_control || bucket.owner.as_deref() == Some(client.user()))
+                && bucket_region.as_ref().is_none_or(|wanted| wanted == region(bucket))
+        };
         // One more than is shown tells whether there are more.
-        let limit = most.saturating_add(1);
-        let found = client.all_buckets(self.volume(), prefix_text, after, limit, false).await;
-        let mut buckets = found.map_err(errors::of)?;
-        if self.settings.access_control {
-            buckets.retain(|bucket| bucket.owner.as_deref() == Some(client.user()));
+        let limit = most.saturating_add(1).max(SCAN_BUCKETS_MIN);
+        let (mut buckets, mut after) = (Vec::new(), continuation_token);
+        while buckets.len() <= most {
+            let (prefix, start) = (prefix.as_deref(), after.as_deref());
+            let page = client.all_buckets(self.volume(), prefix, start, limit, false).await;
+            let page = page.map_err(errors::of)?;
+            let is_last = page.len() < limit;
+            after = page.last().map(|bucket| bucket.name.clone());
+            buckets.extend(page.into_iter().filter(is_shown));
+            if is_last {
+                break;
+            }
         }
         let more = buckets.len() > most;
         buckets.truncate(most);
         let next = buckets.last().filter(|_| more).map(|bucket| bucket.name.clone());
         let shown = buckets.into_iter().map(|bucket| Bucket {
             creation_date: Some(time(bucket.creation_time)),
+            bucket_region: Some(region(&bucket).to_owned()),
             name: Some(bucket.name),
-            ..Bucket::default()
         });
         Ok(S3Response::new(ListBucketsOutput {
             buckets: Some(shown.collect()),
@@ -54,12 +83,11 @@ impl Service {
         &self,
         request: S3Request<CreateBucketInput>,
     ) -> S3Result<S3Response<CreateBucketOutput>> {
-        refuse_subresources(&request.uri, &[])?;
         let client = self.client(&request)?;
         let bucket = &request.input.bucket;
         ozone_client::names::check_bucket(bucket)
             .map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
-        let mut metadata = configuration::of_new_bucket(&request.input)?;
+        let mut metadata = configuration::of_new_bucket(&request)?;
         metadata.extend(acl::of_new_bucket(&request.headers)?);
         Openness::of(&metadata)?.check_new()?;
         let has_locks = request.input.object_lock_enabled_for_bucket == Some(true);
@@ -96,15 +124,20 @@ impl Service {
         &self,
         request: S3Request<HeadBucketInput>,
     ) -> S3Result<S3Response<HeadBucketOutput>> {
-        self.find_bucket(&request, &request.input.bucket).await?;
-        Ok(S3Response::new(HeadBucketOutput::default()))
+        let found = self.find_bucket(&request, &request.input.bucket).await?;
+        // Earlier releases stored any text as a region.
+        let is_name = |region: &&str| region.bytes().all(|byte| byte.is_ascii_graphic());
+        Ok(S3Response::new(HeadBucketOutput {
+            bucket_region: Some(region(&found)).filter(is_name).map(str::to_owned),
+            access_point_alias: Some(false),
+            ..HeadBucketOutput::default()
+        }))
     }
 
     pub(crate) async fn delete_bucket(
         &self,
         request: S3Request<DeleteBucketInput>,
     ) -> S3Result<S3Response<DeleteBucketOutput>> {
-        refuse_subresources(&request.uri, &[])?;
         let client = self.client(&request)?;
         self.buckets.forget(&request.input.bucket);
         let name = &request.input.bucket;

@@ -11,6 +11,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::tags;
 use crate::authz::admission::{Openness, POLICY};
+use crate::http::context::RequestContext;
 use crate::http::cors;
 use crate::http::errors;
 use crate::service::Service;
@@ -56,11 +57,40 @@ pub fn missing(code: S3ErrorCode, what: &str) -> S3Error {
     error
 }
 
-/// The properties of a new bucket: who owns its objects, and to whom it is open.
-pub fn of_new_bucket(input: &CreateBucketInput) -> S3Result<BTreeMap<String, String>> {
-    let mut properties = BTreeMap::new();
+/// The tags in a validated `CreateBucketConfiguration`, which `s3s` skips.
+fn tags_of_new_bucket(document: &[u8]) -> S3Result<Vec<Tag>> {
+    let mut tags = Vec::new();
+    let read = Deserializer::new(document).named_element("CreateBucketConfiguration", |reader| {
+        reader.for_each_element(|reader, name| match name {
+            b"Tags" => reader.list_content::<Tag>("Tag").map(|more| tags.extend(more)),
+            _ => reader.content::<String>().map(drop),
+        })
+    });
+    read.map_err(|error| S3Error::with_message(S3ErrorCode::MalformedXML, error.to_string()))?;
+    Ok(tags)
+}
+
+/// The properties of a new bucket: its region, its tags, and who owns its objects.
+pub fn of_new_bucket(request: &S3Request<CreateBucketInput>) -> S3Result<BTreeMap<String, String>> {
+    let (input, mut properties) = (&request.input, BTreeMap::new());
+    match request.headers.get("x-amz-bucket-namespace").map(http::HeaderValue::as_bytes) {
+        None | Some(b"global") => {}
+        Some(_) => return Err(errors::not_implemented("a bucket namespace other than global")),
+    }
+    let context = request.extensions.get::<RequestContext>();
+    let document = context.and_then(|context| context.document.as_deref());
+    let tag_set = document.map(tags_of_new_bucket).transpose()?.unwrap_or_default();
+    if !tag_set.is_empty() {
+        tags::checked(tag_set.clone(), BUCKET_TAGS_MAX)?;
+        properties.insert(TAGS.to_owned(), to_text(&Tagging { tag_set })?);
+    }
     let configuration = input.create_bucket_configuration.as_ref();
     if let Some(region) = configuration.and_then(|wanted| wanted.location_constraint.as_ref()) {
+        // Any name is a region here. It is returned in a header.
+        if !region.as_str().bytes().all(|byte| byte.is_ascii_graphic()) {
+            let text = format!("{} is not the name of a region", errors::excerpt(region.as_str()));
+            return Err(S3Error::with_message(S3ErrorCode::InvalidLocationConstraint, text));
+        }
         properties.insert(LOCATION.to_owned(), region.as_str().to_owned());
     }
     if let Some(object_ownership) = input.object_ownership.clone() {
@@ -113,10 +143,8 @@ impl Service {
     ) -> S3Result<S3Response<PutBucketPolicyOutput>> {
         let PutBucketPolicyInput { bucket, policy, .. } = &request.input;
         let malformed = |text| S3Error::with_message(S3ErrorCode::MalformedPolicy, text);
-        let read = Policy::read(policy, false).map_err(malformed)?;
-        if !read.is_within(bucket) {
-            return Err(malformed("the policy is about another bucket".to_owned()));
-        }
+        let stored = s3_policy::validate_bucket_policy(policy, bucket).map_err(malformed)?;
+        let read = Policy::read(&stored, false).map_err(malformed)?;
         if !self.settings.access_control && !read.only_opens() {
             let text = "a policy that denies, or names users, needs access control (ozonide.s3.access.control); \
                         without it a policy can open a bucket to all";
@@ -124,7 +152,7 @@ impl Service {
         }
         let found = self.find_bucket(&request, bucket).await?;
         Openness::of(&found.metadata)?.check_policy(&read)?;
-        self.configure(&request, bucket, POLICY, policy.clone()).await?;
+        self.configure(&request, bucket, POLICY, stored).await?;
         let output = PutBucketPolicyOutput::default();
         Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
     }
@@ -136,7 +164,9 @@ impl Service {
         let mut found = self.find_bucket(&request, &request.input.bucket).await?;
         let policy = found.metadata.remove(POLICY).filter(|policy| !policy.is_empty());
         let policy = policy.ok_or_else(|| missing(S3ErrorCode::NoSuchBucketPolicy, "policy"))?;
-        Ok(S3Response::new(GetBucketPolicyOutput { policy: Some(policy) }))
+        Ok(S3Response::new(GetBucketPolicyOutput {
+            policy: Some(s3_policy::document(&policy).to_owned()),
+        }))
     }
 
     pub(crate) async fn get_bucket_policy_status(
@@ -255,6 +285,10 @@ impl Service {
         request: S3Request<PutBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<PutBucketOwnershipControlsOutput>> {
         let input = &request.input;
+        if input.ownership_controls.rules.len() != 1 {
+            let text = "OwnershipControls must have exactly one Rule";
+            return Err(S3Error::with_message(S3ErrorCode::MalformedXML, text));
+        }
         let text = to_text(&input.ownership_controls)?;
         let mut after = self.find_bucket(&request, &input.bucket).await?.metadata;
         after.insert(OWNERSHIP.to_owned(), text.clone());

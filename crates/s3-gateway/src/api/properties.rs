@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use om_proto::s3::CHECKSUM;
 use om_proto::s3::{DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID, VERSION_PLACE};
 use ozone_client::key::gdpr;
 use s3s::{S3Error, S3ErrorCode, S3Result};
@@ -26,6 +27,8 @@ const KEPT: [(&str, &str); 7] = [
 ];
 /// Before the names that users give.
 const OWN: &str = "x-amz-meta-";
+/// Before the name of user metadata that the gateway or Ozone uses for a property. Names of users have no capitals.
+const ESCAPE: &str = "User-Meta-";
 /// The same limit as at AWS, in bytes.
 const OWN_BYTES_MAX: usize = 2048;
 /// The ETag's property.
@@ -58,22 +61,29 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
         let Some(name) = name.as_str().strip_prefix(OWN) else { continue };
         let value = text(value);
         bytes += name.len() + value.len();
-        let known: &mut String = properties.entry(name.to_owned()).or_default();
+        let known: &mut String = properties.entry(property_of(name)).or_default();
         if !known.is_empty() {
             known.push(',');
         }
         known.push_str(&value);
     }
     if bytes > OWN_BYTES_MAX {
-        return Err(S3Error::new(S3ErrorCode::MetadataTooLarge));
+        let text = format!("user metadata have at most {OWN_BYTES_MAX} bytes, got {bytes}");
+        return Err(S3Error::with_message(S3ErrorCode::MetadataTooLarge, text));
     }
     Ok(properties)
 }
 
+/// The property for an entry of user metadata. Most keep their name, as with Java's gateway.
+fn property_of(name: &str) -> String {
+    let is_reserved = name.starts_with(CHECKSUM) || gdpr::INTERNAL.contains(&name);
+    if is_reserved { format!("{ESCAPE}{name}") } else { name.to_owned() }
+}
+
 /// How SDKs send a body is no property of the object.
 fn without_chunks(encoding: &str) -> String {
-    let codings = encoding.split(',').map(str::trim);
-    codings.filter(|coding| *coding != "aws-chunked").collect::<Vec<_>>().join(", ")
+    let codings = encoding.split(',').filter(|coding| coding.trim() != "aws-chunked");
+    codings.collect::<Vec<_>>().join(",").trim().to_owned()
 }
 
 /// The headers of an object with these properties. Checksums go only to who asks for them.
@@ -100,7 +110,7 @@ pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> H
             {
                 with_checksums.then(|| property.clone())?
             }
-            None => format!("{OWN}{property}"),
+            None => format!("{OWN}{}", property.strip_prefix(ESCAPE).unwrap_or(property)),
         };
         Some((name, value.clone()))
     });
@@ -143,6 +153,20 @@ mod tests {
         assert_eq!((told.len(), told["content-type"].as_bytes()), (3, &b"text/plain"[..]));
         assert_eq!(headers(&properties, true)["x-amz-checksum-crc32"], "c");
         assert_eq!(headers(&BTreeMap::new(), false)["content-type"], "binary/octet-stream");
+    }
+
+    #[test]
+    fn user_metadata_never_take_the_place_of_another_property() {
+        let of_others =
+            INTERNAL.iter().chain(&OF_VERSION).chain(&gdpr::INTERNAL).chain(&checksums::NAMES);
+        let of_others = of_others.chain(&encryption::PROPERTIES).chain(&part_checksums::INTERNAL);
+        for property in of_others.chain(&[part_checksums::TYPE, "User-Meta-secret"]) {
+            let header = HeaderName::try_from(format!("{OWN}{property}")).unwrap();
+            let request = HeaderMap::from_iter([(header.clone(), HeaderValue::from_static("v"))]);
+            let properties = of_request(&request).unwrap();
+            assert!(!properties.contains_key(*property), "{property}");
+            assert_eq!(headers(&properties, true)[&header], "v", "{property}");
+        }
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, 
     let count = tags.len();
     let refuse = |text: &str| Err(S3Error::with_message(S3ErrorCode::InvalidTag, text.to_owned()));
     if count > most {
-        return refuse(&format!("there are at most {most} tags"));
+        return refuse(&format!("at most {most} tags are allowed, got {count}"));
     }
     let pairs =
         tags.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
@@ -41,6 +41,19 @@ pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, 
     };
     if !tags.iter().all(fits) {
         return refuse("a tag has 1 to 128 characters, and its value up to 256");
+    }
+    let is_allowed = |letter: char| {
+        letter.is_alphanumeric()
+            || letter.is_whitespace() && !letter.is_control()
+            || "+-=._:/@".contains(letter)
+    };
+    let mut texts = tags.keys().chain(tags.values());
+    if let Some(text) = texts.find(|text| !text.chars().all(is_allowed)) {
+        let text = errors::excerpt(text);
+        return refuse(&format!("a tag has only letters, digits, spaces and +-=._:/@, got {text}"));
+    }
+    if tags.keys().any(|key| key.starts_with("aws:")) {
+        return refuse("the prefix aws: is reserved for system tags");
     }
     Ok(tags)
 }

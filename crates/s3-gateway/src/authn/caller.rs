@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
+use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
-use http::{HeaderMap, Uri};
 use ozone_client::OzoneClient;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::authn::signature::Signed;
+use crate::authn::signature::{ALGORITHM, Signed};
+use crate::http::error_response::EXPIRED;
+use crate::http::errors::invalid_argument;
+use crate::http::query;
 
 /// Whoever sent a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,6 +74,23 @@ const SIGNED: [&str; 11] = [
     "expires",
 ];
 
+/// Whether a query parameter belongs to the signature of a presigned URL.
+pub fn is_signature_parameter(name: &str) -> bool {
+    SIGNED.iter().any(|signed| name.eq_ignore_ascii_case(signed))
+}
+
+/// The error for a presigned URL that lacks a part of its signature or has an invalid one.
+pub fn malformed_query(text: &'static str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::AuthorizationQueryParametersError, text)
+}
+
+/// What [`malformed_query`] says of `X-Amz-Credential`.
+pub const MALFORMED_CREDENTIAL: &str =
+    "the credential must be KEY/YYYYMMDD/REGION/SERVICE/aws4_request";
+/// What [`malformed_query`] says of a missing part.
+pub const INCOMPLETE_QUERY: &str = "Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, \
+    X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters; version 2 requires AWSAccessKeyId, Signature and Expires";
+
 /// Takes the signature off a request; `None` if it has none.
 ///
 /// # Errors
@@ -78,14 +98,20 @@ const SIGNED: [&str; 11] = [
 pub fn identify(parts: &mut Parts, now: DateTime<Utc>) -> S3Result<Option<Caller>> {
     let given = parts.headers.remove(AUTHORIZATION);
     let id = match given.filter(|header| !header.is_empty()) {
-        Some(header) => header.to_str().ok().and_then(from_header),
+        Some(header) => {
+            let is_signature = |name: &str| matches!(name, "X-Amz-Signature" | "AWSAccessKeyId");
+            if query::parse(&parts.uri).iter().any(|(name, _)| is_signature(name)) {
+                return Err(invalid_argument("Only one auth mechanism allowed"));
+            }
+            header.to_str().ok().and_then(from_header)
+        }
         None => {
             let pairs: Vec<(String, String)> =
                 form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes())
                     .into_owned()
                     .collect();
             let Some(id) = from_query(&pairs, now)? else { return Ok(None) };
-            parts.uri = without_signature(&parts.uri, &pairs)?;
+            parts.uri = query::without(&parts.uri, is_signature_parameter)?;
             Some(id)
         }
     };
@@ -123,40 +149,40 @@ fn from_query(pairs: &[(String, String)], now: DateTime<Utc>) -> S3Result<Option
             .find(|(key, _)| key.eq_ignore_ascii_case(name))
             .map(|(_, value)| value.as_str())
     };
-    let malformed = || S3Error::new(S3ErrorCode::AuthorizationQueryParametersError);
+    let malformed = || malformed_query(INCOMPLETE_QUERY);
     let (id, end) = if let Some(credential) = get("X-Amz-Credential") {
+        get("X-Amz-Signature").and(get("X-Amz-SignedHeaders")).ok_or_else(malformed)?;
+        if get("X-Amz-Algorithm").ok_or_else(malformed)? != ALGORITHM {
+            return Err(malformed_query("X-Amz-Algorithm only supports AWS4-HMAC-SHA256"));
+        }
         let begun = get("X-Amz-Date").ok_or_else(malformed)?;
-        let begun =
-            NaiveDateTime::parse_from_str(begun, "%Y%m%dT%H%M%SZ").map_err(|_| malformed())?;
-        let seconds = get("X-Amz-Expires").and_then(|text| text.parse().ok());
-        let seconds = seconds.filter(|s| (0..=PRESIGNED_SECONDS_MAX).contains(s));
-        let seconds = seconds.ok_or_else(|| {
-            let mut error = malformed();
+        let begun = NaiveDateTime::parse_from_str(begun, "%Y%m%dT%H%M%SZ")
+            .map_err(|_| malformed_query("X-Amz-Date must be in the ISO8601 Long Format"))?;
+        let seconds = get("X-Amz-Expires").ok_or_else(malformed)?.parse();
+        let seconds = seconds.map_err(|_| malformed_query("X-Amz-Expires should be a number"))?;
+        if !(0..=PRESIGNED_SECONDS_MAX).contains(&seconds) {
+            // AWS returns 400; ceph/s3-tests wants 403.
+            let mut error = malformed_query("X-Amz-Expires must be from 0 to 604800 seconds");
             error.set_status_code(http::StatusCode::FORBIDDEN);
-            error
-        })?;
+            return Err(error);
+        }
         let lasts = TimeDelta::try_seconds(seconds).ok_or_else(malformed)?;
-        (scope(credential).ok_or_else(malformed)?, begun.and_utc().checked_add_signed(lasts))
+        (
+            scope(credential).ok_or_else(|| malformed_query(MALFORMED_CREDENTIAL))?,
+            begun.and_utc().checked_add_signed(lasts),
+        )
     } else if let Some(id) = get("AWSAccessKeyId") {
         let end = get("Expires").and_then(|text| text.parse().ok()).ok_or_else(malformed)?;
         (id.to_owned(), DateTime::from_timestamp(end, 0))
+    } else if get("X-Amz-Signature").or(get("X-Amz-Algorithm")).is_some() {
+        return Err(malformed());
     } else {
         return Ok(None);
     };
     if end.is_none_or(|end| end < now) {
-        return Err(S3Error::with_message(S3ErrorCode::AccessDenied, "Request has expired"));
+        return Err(S3Error::with_message(S3ErrorCode::AccessDenied, EXPIRED));
     }
     Ok(Some(id))
-}
-
-fn without_signature(uri: &Uri, pairs: &[(String, String)]) -> S3Result<Uri> {
-    let is_signed = |name: &str| SIGNED.iter().any(|signed| name.eq_ignore_ascii_case(signed));
-    let mut query = form_urlencoded::Serializer::new(String::new());
-    query.extend_pairs(pairs.iter().filter(|(name, _)| !is_signed(name)));
-    let query = query.finish();
-    let path = uri.path();
-    let text = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
-    text.parse().map_err(|_| S3Error::new(S3ErrorCode::InvalidURI))
 }
 
 fn forget_signature(headers: &mut HeaderMap) {
@@ -167,7 +193,7 @@ fn forget_signature(headers: &mut HeaderMap) {
 
 #[cfg(test)]
 mod tests {
-    use http::Request;
+    use http::{Request, Uri};
 
     use super::*;
 

@@ -17,14 +17,15 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use sha2::{Digest, Sha256};
 
-use crate::authn::caller::scope;
+use crate::authn::caller::{INCOMPLETE_QUERY, MALFORMED_CREDENTIAL, malformed_query, scope};
+use crate::http::query;
 use crate::place::Place;
 
 /// What AWS leaves as it is in names and values of a query.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// The same in a path.
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// How far the clock of a client may be off.
 const SKEW_MINUTES: i64 = 15;
@@ -82,6 +83,17 @@ impl Scope {
         let mut parts = credential.rsplitn(5, '/').skip(1).map(str::to_owned);
         let (service, region, day) = (parts.next()?, parts.next()?, parts.next()?);
         Some(Self { day, region, service })
+    }
+
+    /// A key of one day signs only requests of that day.
+    fn validate(&self, time: &str) -> Result<(), &'static str> {
+        if time.get(..8) != Some(&self.day) {
+            return Err("the date of the credential is not that of X-Amz-Date");
+        }
+        if !matches!(&*self.service, "s3" | "iam" | "sts") {
+            return Err("the service of the credential must be s3, iam or sts");
+        }
+        Ok(())
     }
 
     fn text(&self) -> String {
@@ -192,7 +204,10 @@ fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
 
 fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Result<Signed> {
     let malformed = || {
-        refusal(S3ErrorCode::AuthorizationHeaderMalformed, "the header Authorization is malformed")
+        refusal(
+            S3ErrorCode::AuthorizationHeaderMalformed,
+            "it needs Credential, SignedHeaders and Signature",
+        )
     };
     let (kind, rest) = given.trim().split_once(' ').ok_or_else(malformed)?;
     if kind == "AWS" {
@@ -214,6 +229,9 @@ fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Re
     let signature = field("Signature").ok_or_else(malformed)?.to_owned();
     let time = time_of(&parts.headers)?;
     check_clock(&time, now)?;
+    scope_of_key
+        .validate(&time)
+        .map_err(|text| refusal(S3ErrorCode::AuthorizationHeaderMalformed, text))?;
     check_all_signed(&parts.headers, names)?;
     let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
     let text = text_of(parts, &time, &scope_of_key, names, payload);
@@ -234,11 +252,13 @@ fn of_query(parts: &Parts, path: &str) -> S3Result<Option<Signed>> {
             .find(|(name, _)| name.eq_ignore_ascii_case(wanted))
             .map(|(_, value)| value.into_owned())
     };
-    let malformed = || S3Error::new(S3ErrorCode::AuthorizationQueryParametersError);
+    let malformed = || malformed_query(INCOMPLETE_QUERY);
     if let Some(credential) = get("X-Amz-Credential") {
-        let scope_of_key = Scope::of(&credential).ok_or_else(malformed)?;
+        let scope_of_key =
+            Scope::of(&credential).ok_or_else(|| malformed_query(MALFORMED_CREDENTIAL))?;
         let time = get("X-Amz-Date").ok_or_else(malformed)?;
         let names = get("X-Amz-SignedHeaders").ok_or_else(malformed)?;
+        scope_of_key.validate(&time).map_err(malformed_query)?;
         check_all_signed(&parts.headers, &names)?;
         let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
         let text = text_of(parts, &time, &scope_of_key, &names, payload);
@@ -266,8 +286,8 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     let query = parts.uri.query().unwrap_or_default();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         // A URL has headers in its query, such as the token of a temporary key.
-        if name.starts_with("x-amz-") || ["content-md5", "content-type"].contains(&&*name) {
-            given.entry(name.into_owned()).or_insert_with(|| vec![value.into_owned()]);
+        if query::is_header(&name) {
+            given.entry(name.to_ascii_lowercase()).or_insert_with(|| vec![value.into_owned()]);
         }
     }
     let one = |name: &str| given.get(name).map(|values| values.join(",")).unwrap_or_default();

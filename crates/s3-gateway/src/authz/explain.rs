@@ -74,7 +74,7 @@ pub async fn explain(
         Settings::read(conf)?,
         Masters::None,
         None,
-        Arc::new(Metrics::new(&[])),
+        Arc::new(Metrics::new()),
         Webhooks::default(),
     );
     let mut request = Extensions::new();

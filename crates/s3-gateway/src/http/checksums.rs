@@ -1,17 +1,25 @@
-//! What clients say of their data, and what the data are.
+//! Checksums of request bodies: every one that a client sends is verified.
+
+use std::hash::Hasher as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use md5::{Digest, Md5};
+use om_proto::s3::CHECKSUM;
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Sha1, Sha256};
 use s3s::dto::Checksum;
-use s3s::{S3Error, S3ErrorCode, S3Result};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
+use sha2::Sha512;
+use twox_hash::XxHash64;
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::http::chunked::Trailers;
+use crate::http::context::RequestContext;
+use crate::http::errors::{bad_request, excerpt};
 
-/// Header and trailer of each checksum.
+/// Header and trailer of each checksum that is stored with an object.
 pub const NAMES: [&str; 5] = [
     "x-amz-checksum-crc32",
     "x-amz-checksum-crc32c",
@@ -20,11 +28,82 @@ pub const NAMES: [&str; 5] = [
     "x-amz-checksum-sha256",
 ];
 
+const MD5: &str = "x-amz-checksum-md5";
+const SHA512: &str = "x-amz-checksum-sha512";
+const XXHASH64: &str = "x-amz-checksum-xxhash64";
+const XXHASH3: &str = "x-amz-checksum-xxhash3";
+const XXHASH128: &str = "x-amz-checksum-xxhash128";
+/// The checksums that are verified and not stored.
+const UNSTORED: [&str; 5] = [MD5, SHA512, XXHASH64, XXHASH3, XXHASH128];
+const CONTENT_MD5: &str = "content-md5";
+
+/// The checksum that a header or trailer of this name holds.
+pub fn named(name: &str) -> Option<&'static str> {
+    NAMES.into_iter().chain(UNSTORED).find(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// The header of an algorithm such as `CRC32`.
+pub fn of_algorithm(algorithm: &str) -> Option<&'static str> {
+    let is_it = |name: &&str| name[CHECKSUM.len()..].eq_ignore_ascii_case(algorithm);
+    NAMES.into_iter().chain(UNSTORED).find(is_it)
+}
+
+/// Whether a value of one of [`NAMES`] is the checksum of no data.
+pub fn is_of_empty_body(name: &str, value: &HeaderValue) -> bool {
+    let empty = Sums::of(name).more.finalize();
+    values(&empty).into_iter().flatten().any(|sum| value == sum)
+}
+
+/// Computes one of [`UNSTORED`]; MD5 is computed for the ETag anyway.
+enum Unstored {
+    Sha512(Box<Sha512>),
+    XxHash64(XxHash64),
+    XxHash3(Box<Xxh3>),
+    XxHash128(Box<Xxh3>),
+}
+
+impl Unstored {
+    fn new(name: &str) -> Option<Self> {
+        Some(match name {
+            SHA512 => Self::Sha512(Box::default()),
+            XXHASH64 => Self::XxHash64(XxHash64::with_seed(0)),
+            XXHASH3 => Self::XxHash3(Box::default()),
+            XXHASH128 => Self::XxHash128(Box::default()),
+            _ => return None,
+        })
+    }
+
+    fn update(&mut self, data: &[u8]) {
+        match self {
+            Self::Sha512(hasher) => Digest::update(&mut **hasher, data),
+            Self::XxHash64(hasher) => hasher.write(data),
+            Self::XxHash3(hasher) | Self::XxHash128(hasher) => hasher.update(data),
+        }
+    }
+
+    fn finish(self) -> (&'static str, String) {
+        match self {
+            Self::Sha512(hasher) => (SHA512, STANDARD.encode(Digest::finalize(*hasher))),
+            Self::XxHash64(hasher) => (XXHASH64, STANDARD.encode(hasher.finish().to_be_bytes())),
+            Self::XxHash3(hasher) => {
+                (XXHASH3, STANDARD.encode(Xxh3::digest(&hasher).to_be_bytes()))
+            }
+            Self::XxHash128(hasher) => {
+                (XXHASH128, STANDARD.encode(hasher.digest128().to_be_bytes()))
+            }
+        }
+    }
+}
+
 /// Computes what is needed in one pass.
 pub struct Sums {
     md5: Md5,
     more: ChecksumHasher,
-    expected: HeaderMap,
+    unstored: Vec<Unstored>,
+    /// Names and values of the checksums in headers.
+    expected: Vec<(&'static str, String)>,
+    /// The checksums that `x-amz-trailer` announces.
+    announced: Vec<&'static str>,
     trailers: Option<Trailers>,
 }
 
@@ -48,18 +127,38 @@ pub fn values(sums: &Checksum) -> [Option<&String>; 5] {
 }
 
 impl Sums {
+    /// For the body of a request.
+    pub fn of_request<T>(request: &S3Request<T>) -> Self {
+        let context = request.extensions.get::<RequestContext>();
+        Self::new(&request.headers, context.and_then(|context| context.trailers.clone()))
+    }
+
     /// For a body with these headers.
     pub fn new(headers: &HeaderMap, trailers: Option<Trailers>) -> Self {
-        let announced = headers.get("x-amz-trailer").and_then(|value| value.to_str().ok());
-        let announced = announced.unwrap_or_default().to_ascii_lowercase();
-        let chosen = headers.get("x-amz-sdk-checksum-algorithm").and_then(|v| v.to_str().ok());
-        let chosen = chosen.map(|name| format!("x-amz-checksum-{}", name.to_ascii_lowercase()));
-        let wanted = NAMES.map(|name| {
-            headers.contains_key(name)
-                || announced.split(',').any(|one| one.trim() == name)
-                || chosen.as_deref() == Some(name)
-        });
-        Self { expected: headers.clone(), trailers, ..Self::some(wanted) }
+        let (mut expected, mut announced, mut chosen) = (Vec::new(), Vec::new(), Vec::new());
+        for (name, value) in headers {
+            let text = || String::from_utf8_lossy(value.as_bytes());
+            match name.as_str() {
+                CONTENT_MD5 => expected.push((CONTENT_MD5, text().into_owned())),
+                "x-amz-trailer" => {
+                    announced.extend(text().split(',').map(str::trim).filter_map(named))
+                }
+                "x-amz-sdk-checksum-algorithm" | "x-amz-checksum-algorithm" => {
+                    chosen.extend(of_algorithm(&text()));
+                }
+                name => expected.extend(named(name).map(|name| (name, text().into_owned()))),
+            }
+        }
+        let is_sent =
+            |name: &&str| announced.contains(name) || expected.iter().any(|(sent, _)| sent == name);
+        let unstored = UNSTORED.into_iter().filter(is_sent).filter_map(Unstored::new).collect();
+        let wanted = NAMES.map(|name| is_sent(&name) || chosen.contains(&name));
+        Self { unstored, expected, announced, trailers, ..Self::some(wanted) }
+    }
+
+    /// For a request whose `x-amz-checksum-*` headers describe an object, not its body.
+    pub fn ignore_checksum_headers(&mut self) {
+        self.expected.retain(|(name, _)| *name == CONTENT_MD5);
     }
 
     /// One checksum of [`NAMES`].
@@ -88,43 +187,73 @@ impl Sums {
             sha1: sha1.then(Sha1::new),
             sha256: sha256.then(Sha256::new),
         };
-        Self { md5: Md5::new(), more, expected: HeaderMap::new(), trailers: None }
+        let (unstored, expected, announced) = Default::default();
+        Self { md5: Md5::new(), more, unstored, expected, announced, trailers: None }
     }
 
     /// Some more data.
     pub fn update(&mut self, data: &[u8]) {
         self.md5.update(data);
         self.more.update(data);
+        self.unstored.iter_mut().for_each(|hasher| hasher.update(data));
     }
 
     /// All data were there.
     ///
     /// # Errors
-    /// They are others than the client says.
-    pub fn finish(self) -> S3Result<Summed> {
+    /// A checksum of the client is wrong, or the trailers are not those that it announced.
+    pub fn finish(mut self) -> S3Result<Summed> {
+        self.expect_trailers()?;
         let md5 = self.md5.finalize();
-        let said = |name: &str| {
-            let header = self.expected.get(name).and_then(|value| value.to_str().ok());
-            header.map(str::to_owned).or_else(|| self.trailers.as_ref()?.get(name))
-        };
-        if let Some(expected) = said("content-md5") {
-            let expected = STANDARD.decode(expected.trim());
-            let expected = expected.ok().filter(|sum| sum.len() == md5.len());
-            let expected = expected.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidDigest))?;
-            if expected != md5.as_slice() {
-                return Err(S3Error::new(S3ErrorCode::BadDigest));
-            }
-        }
         let checksums = self.more.finalize();
-        for (name, sum) in NAMES.iter().zip(values(&checksums)) {
-            if let (Some(expected), Some(sum)) = (said(name), sum)
-                && expected.trim() != sum
+        let unstored: Vec<_> = self.unstored.into_iter().map(Unstored::finish).collect();
+        for (name, expected) in &self.expected {
+            let expected = expected.trim();
+            if *name == CONTENT_MD5
+                && !STANDARD.decode(expected).is_ok_and(|sum| sum.len() == md5.len())
             {
-                let text = format!("{name} is {expected}, but that of the data is {sum}");
+                return Err(S3Error::new(S3ErrorCode::InvalidDigest));
+            }
+            let stored = NAMES.into_iter().zip(values(&checksums));
+            let mut all = stored.chain(unstored.iter().map(|(name, sum)| (*name, Some(sum))));
+            let actual = match *name {
+                CONTENT_MD5 | MD5 => STANDARD.encode(md5),
+                _ => all
+                    .find(|(known, _)| known == name)
+                    .and_then(|(_, sum)| sum.cloned())
+                    .unwrap_or_default(),
+            };
+            if expected != actual {
+                let text =
+                    format!("{name} is {}, and that of the body is {actual:?}", excerpt(expected));
                 return Err(S3Error::with_message(S3ErrorCode::BadDigest, text));
             }
         }
         Ok(Summed { etag: hex::encode(md5), checksums })
+    }
+
+    /// Adds the trailers to what is expected.
+    fn expect_trailers(&mut self) -> S3Result<()> {
+        let malformed = |text| Err(bad_request("MalformedTrailerError", text));
+        let received = self.trailers.as_ref().map(Trailers::all).unwrap_or_default();
+        if let Some(name) =
+            self.announced.iter().find(|name| received.iter().all(|(sent, _)| sent != *name))
+        {
+            return malformed(format!("the announced trailer {name} is missing"));
+        }
+        for (name, value) in received {
+            match self.announced.iter().find(|announced| **announced == name) {
+                Some(name) => self.expected.push((name, value)),
+                None if name == "x-amz-trailer-signature" => {}
+                None => {
+                    return malformed(format!(
+                        "x-amz-trailer does not announce {}",
+                        excerpt(&name)
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -156,5 +285,25 @@ mod tests {
         assert_eq!(code(&[("content-md5", "XrY7u+Ae7tCTyyK7j1rNwQ==")]), S3ErrorCode::BadDigest);
         assert_eq!(code(&[("content-md5", "short")]), S3ErrorCode::InvalidDigest);
         assert_eq!(code(&[("x-amz-checksum-crc32", "AAAAAA==")]), S3ErrorCode::BadDigest);
+    }
+
+    /// The values are the published ones for empty input.
+    #[test]
+    fn the_checksums_that_are_not_stored_are_verified_too() {
+        let sha512 = "cf83e1357eefb8bdf1542850d66d8007d620e4050b5715dc83f4a921d36ce9ce\
+                      47d0d13c5d85f2b0ff8318d2877eec2f63b931bd47417a81a538327af927da3e";
+        for (name, of_nothing) in [
+            (MD5, "d41d8cd98f00b204e9800998ecf8427e"),
+            (SHA512, sha512),
+            (XXHASH64, "ef46db3751d8e999"),
+            (XXHASH3, "2d06800538d394c2"),
+            (XXHASH128, "99aa06d3014798d86001c324468d497f"),
+        ] {
+            let value = STANDARD.encode(hex::decode(of_nothing).unwrap());
+            let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
+            assert!(Sums::new(&headers, None).finish().is_ok(), "{name}");
+            let error = summed(&[(name, &value)]).err().unwrap();
+            assert_eq!(error.code(), &S3ErrorCode::BadDigest, "{name}");
+        }
     }
 }

@@ -22,10 +22,9 @@ const TRAILERS_MAX: usize = 32;
 pub struct Trailers(Arc<Mutex<Vec<(String, String)>>>);
 
 impl Trailers {
-    /// The value of a trailer.
-    pub fn get(&self, name: &str) -> Option<String> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
+    /// All that came.
+    pub fn all(&self) -> Vec<(String, String)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -50,7 +49,7 @@ where
     S: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     E: std::error::Error + Send + Sync + 'static,
 {
-    let body = body.map(|piece| piece.map_err(io::Error::other));
+    let body = body.map(|piece| piece.map_err(io::Error::other)).fuse();
     let buffer = BytesMut::new();
     let decoder = Decoder { body, buffer, left: None, is_first: true, trailers, guard };
     stream::try_unfold(decoder, |mut decoder| async move {
@@ -134,7 +133,7 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
         }
     }
 
-    /// Some clients leave out the empty line at the end.
+    /// Reads to the end of the body. Clients differ in where they put empty lines.
     async fn read_trailers(&mut self) -> io::Result<()> {
         let mut lines = Vec::new();
         self.read_lines(&mut lines).await?;
@@ -148,10 +147,16 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
     async fn read_lines(&mut self, lines: &mut Vec<(String, String)>) -> io::Result<()> {
         for _ in 0..TRAILERS_MAX {
             let line = match self.line().await {
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
-                line => line?,
+                Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+                Err(_) if self.buffer.is_empty() => return Ok(()),
+                Err(_) => String::from_utf8_lossy(&self.buffer.split()).into_owned(),
+                Ok(line) => line,
             };
-            let Some((name, value)) = line.split_once(':') else { return Ok(()) };
+            if line.trim().is_empty() {
+                continue;
+            }
+            let (name, value) =
+                line.split_once(':').ok_or_else(|| malformed("data follow the last chunk"))?;
             lines.push((name.trim().to_ascii_lowercase(), value.trim().to_owned()));
         }
         Err(malformed("there are too many trailers"))
@@ -183,15 +188,22 @@ mod tests {
         for piece in [1, 2, 7, 1000] {
             let (data, trailers) = decoded(body, piece).await.unwrap();
             assert_eq!(data, "hello world");
-            assert_eq!(trailers.get("x-amz-checksum-crc32").as_deref(), Some("sum"));
+            assert_eq!(trailers.all(), [("x-amz-checksum-crc32".to_owned(), "sum".to_owned())]);
         }
         assert_eq!(decoded("0\r\n", 9).await.unwrap().0, "");
     }
 
     #[tokio::test]
     async fn what_is_cut_short_or_no_chunk_is_an_error() {
-        for body in ["", "5\r\nhel", "5\r\nhello\r\n", "hello", "3\r\nhello\r\n0\r\n\r\n", "-1\r\n"]
-        {
+        for body in [
+            "",
+            "5\r\nhel",
+            "5\r\nhello\r\n",
+            "hello",
+            "3\r\nhello\r\n0\r\n\r\n",
+            "-1\r\n",
+            "0\r\n\r\n5\r\nhello\r\n",
+        ] {
             assert!(decoded(body, 3).await.is_err(), "{body:?}");
         }
         assert!(decoded(&"x".repeat(10_000), 100).await.is_err());

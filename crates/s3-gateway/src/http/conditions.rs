@@ -8,7 +8,64 @@ use ozone_client::key::{Condition, Key};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
+use crate::http::headers::http_date;
+use crate::http::operation::Operation;
 use crate::service::{Service, time};
+
+/// Separates the ETags of a list. `s3s` reads one ETag, so a list passes it as one with this between its members.
+const SEPARATOR: char = ',';
+/// Stands for a member of a list that no object has as its ETag.
+const NO_MATCH: &str = "-";
+
+/// Rewrites the value of `If-Match` or `If-None-Match` for `s3s`; `None` if it is one ETag or `*` already.
+pub(crate) fn normalize(value: &str) -> Option<String> {
+    if !value.contains(SEPARATOR) && ETagCondition::parse_http_header(value.as_bytes()).is_ok() {
+        return None;
+    }
+    let mut is_quoted = false;
+    let members = value.split(|letter| {
+        is_quoted ^= letter == '"';
+        letter == SEPARATOR && !is_quoted
+    });
+    let members: Vec<&str> = members.map(str::trim).collect();
+    if members.contains(&"*") {
+        return Some("*".to_owned());
+    }
+    let is_in_etag = |letter: char| letter.is_ascii_graphic() && !matches!(letter, '"' | SEPARATOR);
+    let etags = members.into_iter().map(|member| {
+        let etag = member.strip_prefix("W/").unwrap_or(member).trim_matches('"');
+        if !etag.is_empty() && etag.chars().all(is_in_etag) { etag } else { NO_MATCH }
+    });
+    Some(format!("\"{}\"", etags.collect::<Vec<_>>().join(",")))
+}
+
+/// Whether a condition names this ETag.
+pub(crate) fn matches(condition: &ETagCondition, etag: &str) -> bool {
+    match condition {
+        ETagCondition::Any => true,
+        ETagCondition::ETag(list) => list.value().split(SEPARATOR).any(|member| member == etag),
+    }
+}
+
+/// The precondition that a 412 for this request would be about, if there is no doubt.
+pub(crate) fn name(operation: Operation, headers: &HeaderMap) -> Option<&'static str> {
+    const OF_COPY: [&str; 6] = [
+        "If-Match",
+        "If-None-Match",
+        "x-amz-copy-source-If-Match",
+        "x-amz-copy-source-If-None-Match",
+        "x-amz-copy-source-If-Unmodified-Since",
+        "x-amz-copy-source-If-Modified-Since",
+    ];
+    let candidates: &[&str] = match operation {
+        _ if operation.is_copy() => &OF_COPY,
+        _ if operation.is_read() => &["If-Match", "If-Unmodified-Since"],
+        _ => &["If-Match", "If-None-Match"],
+    };
+    let mut sent = candidates.iter().copied().filter(|name| headers.contains_key(*name));
+    // A read ignores the date if it has an ETag.
+    sent.next().filter(|_| operation.is_read() || sent.next().is_none())
+}
 
 /// Conditions of a read.
 pub(crate) struct Conditions {
@@ -22,10 +79,7 @@ impl Conditions {
     /// As HTTP has them: an ETag counts more than a date.
     pub fn check(&self, key: &Key) -> S3Result<()> {
         let etag = key.summary.etag.as_deref().unwrap_or_default();
-        let is = |condition: &ETagCondition| match condition {
-            ETagCondition::Any => true,
-            ETagCondition::ETag(wanted) => wanted.value() == etag,
-        };
+        let is = |condition: &ETagCondition| matches(condition, etag);
         let modified = time(key.summary.modification_time);
         let since = |date: &Timestamp| modified > *date;
         let failed = match (&self.if_match, &self.if_unmodified_since) {
@@ -60,10 +114,7 @@ pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> S3Result<Opti
 fn not_modified(key: &Key) -> S3Error {
     let date = DateTime::from_timestamp_millis(key.summary.modification_time).unwrap_or_default();
     let etag = key.summary.etag.as_deref().unwrap_or_default();
-    let told = [
-        (ETAG, format!("\"{etag}\"")),
-        (LAST_MODIFIED, date.format("%a, %d %b %Y %H:%M:%S GMT").to_string()),
-    ];
+    let told = [(ETAG, format!("\"{etag}\"")), (LAST_MODIFIED, http_date(date))];
     let headers = told
         .into_iter()
         .filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?)));
@@ -85,24 +136,51 @@ impl Service {
         match (if_match, if_none_match) {
             (None, None) => Ok(Condition::None),
             (None, Some(ETagCondition::Any)) => Ok(Condition::Absent),
-            (Some(ETagCondition::ETag(etag)), None) => Ok(Condition::ETag(etag.into_value())),
-            (Some(ETagCondition::Any), None) => {
-                Ok(Condition::Generation(self.find(client, bucket, name).await?.generation))
+            (Some(ETagCondition::ETag(etag)), None) if !etag.value().contains(SEPARATOR) => {
+                Ok(Condition::ETag(etag.into_value()))
             }
-            (None, Some(ETagCondition::ETag(etag))) => {
-                match self.find(client, bucket, name).await {
-                    Ok(found) if found.summary.etag.as_deref() == Some(etag.value()) => {
-                        Err(S3Error::new(S3ErrorCode::PreconditionFailed))
-                    }
-                    Ok(found) => Ok(Condition::Generation(found.generation)),
-                    Err(error) if error.code() == &S3ErrorCode::NoSuchKey => Ok(Condition::Absent),
-                    Err(error) => Err(error),
-                }
+            (Some(condition), None) => {
+                let found = self.find(client, bucket, name).await?;
+                generation_if(matches(&condition, etag_of(&found)), &found)
             }
+            (None, Some(condition)) => match self.find(client, bucket, name).await {
+                Ok(found) => generation_if(!matches(&condition, etag_of(&found)), &found),
+                Err(error) if error.code() == &S3ErrorCode::NoSuchKey => Ok(Condition::Absent),
+                Err(error) => Err(error),
+            },
             _ => {
                 let text = "a write can depend on If-Match or on If-None-Match, not on both";
                 Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
             }
+        }
+    }
+}
+
+fn etag_of(key: &Key) -> &str {
+    key.summary.etag.as_deref().unwrap_or_default()
+}
+
+/// The key must stay as it was compared.
+fn generation_if(holds: bool, key: &Key) -> S3Result<Condition> {
+    let condition = holds.then_some(Condition::Generation(key.generation));
+    condition.ok_or_else(|| S3Error::new(S3ErrorCode::PreconditionFailed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_matches_each_of_its_members_and_nothing_else() {
+        let names_b = |value: &str| {
+            let value = normalize(value).unwrap_or_else(|| value.to_owned());
+            matches(&value.parse().unwrap(), "b")
+        };
+        for value in ["b", "\"b\"", "\"a\", \"b\"", "W/\"b\",not_it", "\"a\", *"] {
+            assert!(names_b(value), "{value}");
+        }
+        for value in ["not_it", "\"a,b\"", "\"a\", \"bb\"", "\"ü\"", "\"", ","] {
+            assert!(!names_b(value), "{value}");
         }
     }
 }

@@ -30,6 +30,12 @@ pub fn check(configuration: &CORSConfiguration) -> S3Result<()> {
         if let Some(method) = rule.allowed_methods.iter().find(|m| !METHODS.contains(&m.as_str())) {
             return refuse(format!("{method} is not one of {}", METHODS.join(", ")));
         }
+        if let Some(name) = rule.expose_headers.iter().flatten().find(|name| name.contains('*')) {
+            return refuse(format!("ExposeHeader takes no wildcard, got {name:?}"));
+        }
+        if let Some(age) = rule.max_age_seconds.filter(|age| *age < 0) {
+            return refuse(format!("MaxAgeSeconds must not be negative, got {age}"));
+        }
         let texts = rule.allowed_origins.iter().chain(rule.allowed_headers.iter().flatten());
         if let Some(text) = texts.into_iter().find(|text| text.matches('*').count() > 1) {
             return refuse(format!("{text:?} has more than one *"));
@@ -142,8 +148,11 @@ impl Visitors {
         };
         let rules = self.rules(&visit).await;
         let Some(rule) = rules.as_ref().and_then(|rules| visit.rule(rules)) else {
-            let text = "no rule of the bucket allows this call from a page of another site (CORS)";
-            return Err(S3Error::with_message(S3ErrorCode::AccessDenied, text));
+            let text = "no CORS rule of the bucket allows this origin, method and headers";
+            let mut error =
+                S3Error::with_message(S3ErrorCode::Custom("AccessForbidden".into()), text);
+            error.set_status_code(http::StatusCode::FORBIDDEN);
+            return Err(error);
         };
         let mut answer = Response::new(Body::empty());
         visit.tell(rule, answer.headers_mut());

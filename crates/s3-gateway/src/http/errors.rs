@@ -10,6 +10,33 @@ use s3s::{S3Error, S3ErrorCode};
 /// SDKs (30 to 60 s), which retry a 503 themselves.
 pub const PIPELINE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How many characters of a client's text a message repeats.
+const EXCERPT_CHARS_MAX: usize = 64;
+
+/// The beginning of a client's text in quotes, for a message.
+pub fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}
+
+pub fn invalid_argument(text: impl Into<String>) -> S3Error {
+    S3Error::with_message(S3ErrorCode::InvalidArgument, text.into())
+}
+
+/// Rejects a part of a request that the gateway would otherwise have to drop.
+pub fn not_implemented(what: impl std::fmt::Display) -> S3Error {
+    S3Error::with_message(S3ErrorCode::NotImplemented, format!("{what} is not supported"))
+}
+
+/// A 400 with a code that `s3s` does not know.
+pub fn bad_request(code: &'static str, text: impl Into<String>) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), text.into());
+    error.set_status_code(http::StatusCode::BAD_REQUEST);
+    error
+}
+
 /// The S3 error of a failure.
 pub fn of(error: ClientError) -> S3Error {
     let code = match &error {

@@ -1,17 +1,25 @@
 //! The HTTP side: limits, request bodies, and the way of a request to its operation.
 
+pub(crate) mod adapter;
 pub(crate) mod body_limits;
 pub(crate) mod checksums;
 pub(crate) mod chunked;
 pub(crate) mod conditions;
+pub(crate) mod context;
 pub(crate) mod cors;
+pub(crate) mod error_response;
 pub(crate) mod errors;
-pub(crate) mod expect_continue;
+pub(crate) mod headers;
 pub(crate) mod memory_budget;
+pub(crate) mod operation;
 pub(crate) mod part_checksums;
 pub(crate) mod post_object;
+pub(crate) mod query;
 pub(crate) mod rate_limit;
 pub(crate) mod server;
 pub(crate) mod signed_body;
+pub(crate) mod unread_body;
 pub(crate) mod unsupported;
 pub(crate) mod websites;
+pub(crate) mod xml;
+pub(crate) mod xml_schema;

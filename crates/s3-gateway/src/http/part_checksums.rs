@@ -15,6 +15,7 @@ use s3s::dto::{ChecksumAlgorithm, ChecksumType};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::http::checksums::{self, NAMES, Sums};
+use crate::http::errors::not_implemented;
 
 /// Of an upload: the property that names the algorithm.
 const ALGORITHM: &str = "x-amz-checksum-algorithm";
@@ -49,9 +50,11 @@ fn crc(name: &str) -> Option<CrcAlgorithm> {
 
 impl Wanted {
     fn new(algorithm: &str, kind: Option<&str>) -> S3Result<Self> {
-        let name = format!("{CHECKSUM}{}", algorithm.to_ascii_lowercase());
-        let name = NAMES.into_iter().find(|known| *known == name);
+        let name = checksums::of_algorithm(algorithm);
         let name = name.ok_or_else(|| invalid(format!("{algorithm} is no known checksum")))?;
+        if !NAMES.contains(&name) {
+            return Err(not_implemented(format!("storing checksums of the algorithm {algorithm}")));
+        }
         let crc = crc(name);
         let can_be_composite = !matches!(crc, Some(CrcAlgorithm::Crc64Nvme));
         let is_composite = match kind {

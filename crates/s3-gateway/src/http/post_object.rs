@@ -24,9 +24,12 @@ use s3s::post_policy::{PostPolicy, PostPolicyCondition};
 use s3s::xml::{Deserialize, Deserializer};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
-use crate::authn::caller::{Caller, check_signer, scope};
+use crate::authn::caller::{Caller, check_signer, is_signature_parameter, scope};
 use crate::authn::signature;
 use crate::authn::signing_keys::Keys;
+use crate::http::errors::not_implemented;
+use crate::http::operation::is_subresource;
+use crate::http::{query, xml, xml_schema};
 
 /// All fields before the file, in bytes, as at AWS.
 const FIELDS_BYTES_MAX: usize = 20 << 10;
@@ -38,7 +41,10 @@ type Fields = BTreeMap<String, String>;
 /// What separates the fields, if this is a form for a bucket.
 pub fn boundary(parts: &Parts) -> Option<String> {
     let kind = parts.headers.get(CONTENT_TYPE)?.to_str().ok()?;
-    (parts.method == Method::POST).then(|| multer::parse_boundary(kind).ok()).flatten()
+    // The header of CreateMultipartUpload describes the object, not the request.
+    let names_operation = || query::parse(&parts.uri).iter().any(|(name, _)| is_subresource(name));
+    let is_form = parts.method == Method::POST && !names_operation();
+    is_form.then(|| multer::parse_boundary(kind).ok()).flatten()
 }
 
 fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
@@ -132,7 +138,14 @@ async fn read_fields(form: &mut Multipart<'static>) -> S3Result<(Fields, Field<'
         if bytes > FIELDS_BYTES_MAX {
             return Err(S3Error::new(S3ErrorCode::MaxPostPreDataLengthExceededError));
         }
-        fields.insert(name, value);
+        if name.starts_with("x-amz-meta-")
+            && let Some(before) = fields.get_mut(&name)
+        {
+            before.extend([",", &value]);
+        } else if fields.insert(name.clone(), value.clone()).is_some_and(|before| before != value) {
+            let text = format!("the form has two values for the field {name}");
+            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        }
     }
     Err(refusal(S3ErrorCode::InvalidArgument, "the form has no file"))
 }
@@ -148,7 +161,12 @@ fn bucket_of(parts: &Parts) -> String {
 
 /// Who allows a form, and what; nobody has to where the bucket is open to all.
 fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> {
-    let Some(policy) = fields.get("policy") else { return Ok((None, None)) };
+    let Some(policy) = fields.get("policy") else {
+        if fields.contains_key("signature") || fields.contains_key("x-amz-signature") {
+            return Err(refusal(S3ErrorCode::InvalidArgument, "a signed form needs a policy"));
+        }
+        return Ok((None, None));
+    };
     let id = match fields.get("x-amz-credential") {
         Some(credential) => scope(credential),
         None => fields.get("awsaccesskeyid").cloned(),
@@ -246,14 +264,12 @@ fn headers(fields: &Fields, host: Option<&HeaderValue>) -> S3Result<HeaderMap> {
             | "content-disposition"
             | "content-encoding"
             | "content-language"
+            | "content-md5"
             | "expires" => (field.as_str(), value.clone()),
-            _ if field.starts_with("x-amz-meta-")
-                || field.starts_with("x-amz-checksum-")
-                || field.starts_with("x-amz-server-side-encryption")
-                || field.starts_with("x-amz-object-lock-")
-                || ["x-amz-storage-class", "x-amz-website-redirect-location"]
-                    .contains(&field.as_str()) =>
-            {
+            _ if field.starts_with("x-amz-copy-source") => {
+                return Err(not_implemented(format!("the field {field}")));
+            }
+            _ if field.starts_with("x-amz-") && !is_signature_parameter(field) => {
                 (field.as_str(), value.clone())
             }
             _ => continue,
@@ -267,8 +283,9 @@ fn headers(fields: &Fields, host: Option<&HeaderValue>) -> S3Result<HeaderMap> {
 }
 
 /// Forms have tags as XML, headers as a query.
-fn tags(xml: &str) -> S3Result<String> {
-    let mut reader = Deserializer::new(xml.as_bytes());
+fn tags(document: &str) -> S3Result<String> {
+    let document = xml::canonical(document.as_bytes(), xml_schema::TAGGING)?;
+    let mut reader = Deserializer::new(&document);
     let tagging = Tagging::deserialize(&mut reader);
     let tagging = tagging.map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))?;
     let mut query = form_urlencoded::Serializer::new(String::new());

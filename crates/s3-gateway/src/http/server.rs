@@ -5,14 +5,12 @@ use std::sync::Arc;
 use chrono::Utc;
 use futures_util::TryStreamExt;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::StreamBody;
 use hyper::body::Frame;
 use ozone_client::OzoneClient;
 use ozone_daemon::audit::{AuditLog, operation};
 use ozone_http::Remote;
 use ozone_http::axum::{self, Router};
-use s3s::host::MultiDomain;
-use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::audit;
@@ -23,35 +21,27 @@ use crate::authn::signature::{self, Kind, Signed};
 use crate::authn::signing_keys::{Keys, SigningKey};
 use crate::authn::tenants::Tenants;
 use crate::authz::condition_keys::Signing;
+use crate::http::adapter::Adapter;
 use crate::http::body_limits::Intake;
 use crate::http::chunked::{Trailers, decode};
+use crate::http::context::RequestContext;
 use crate::http::cors::Visitors;
-use crate::http::expect_continue::Leave;
+use crate::http::error_response::{self, Subject};
+use crate::http::errors::{excerpt, invalid_argument};
 use crate::http::memory_budget::Room;
-use crate::http::post_object;
 use crate::http::rate_limit::Rate;
 use crate::http::signed_body::{self, ChunkGuard, Refused};
+use crate::http::unread_body::UnreadBody;
+use crate::http::{post_object, query};
 use crate::place::Place;
-use crate::service::{RequestId, Service};
+use crate::service::Service;
 
 /// Twice what AWS takes: the token of a session carries its policy.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// A service with s3s in front of it.
-fn routed(service: Service) -> anyhow::Result<S3Service> {
-    let settings = Arc::clone(&service.settings);
-    let mut builder = S3ServiceBuilder::new(service);
-    if !settings.domains.is_empty() {
-        let host = MultiDomain::new(&settings.domains)
-            .map_err(|error| anyhow::anyhow!("ozone.s3g.domain.name: {error}"))?;
-        builder.set_host(host);
-    }
-    Ok(builder.build())
-}
-
 /// Everything that a request needs.
 pub struct Door {
-    service: S3Service,
+    adapter: Adapter,
     /// What is behind it.
     usual: Service,
     tenants: Tenants,
@@ -86,7 +76,7 @@ impl Door {
         Ok(Self {
             room: Room::new(settings.document_bytes),
             rate: Rate::new(settings.rate),
-            service: routed(service.clone())?,
+            adapter: Adapter::new(service.clone())?,
             usual: service,
             tenants: Tenants::default(),
             visitors,
@@ -112,13 +102,10 @@ impl Door {
         tracing::debug!(method = %request.method(), path = request.uri().path(), "request");
         let of_tenant = self.tenants.enter(&self.usual, request.extensions_mut()).await?;
         let of_tenant = of_tenant
-            .map(routed)
+            .map(Adapter::new)
             .transpose()
             .map_err(|_| S3Error::new(S3ErrorCode::InternalError))?;
-        of_tenant.as_ref().unwrap_or(&self.service).call(request).await.map_err(|error| {
-            tracing::error!(?error, "a request has no answer");
-            S3Error::new(S3ErrorCode::InternalError)
-        })
+        Ok(of_tenant.as_ref().unwrap_or(&self.adapter).call(request).await)
     }
 
     /// What is refused whoever sends it.
@@ -133,20 +120,30 @@ impl Door {
     }
 
     async fn answer(&self, request: Request<axum::body::Body>) -> Response<Body> {
-        let id = uuid::Uuid::new_v4().simple().to_string();
-        let (mut parts, body) = request.into_parts();
-        let boundary = post_object::boundary(&parts);
-        let (leave, body) = Leave::watch(&parts.headers, body);
+        let (parts, body) = request.into_parts();
+        let (unread, body) = UnreadBody::watch(&parts.headers, body);
+        let mut response = self.dispatch(parts, body).await;
+        unread.finish(response.headers_mut()).await;
+        response
+    }
+
+    async fn dispatch(
+        &self,
+        mut parts: http::request::Parts,
+        body: axum::body::Body,
+    ) -> Response<Body> {
+        let id: Arc<str> = uuid::Uuid::new_v4().simple().to_string().into();
         if let Err(refusal) = self.check_limits(&parts) {
-            let mut answer = complete(Err(refusal), &id);
-            leave.end(answer.headers_mut());
-            return answer;
+            return complete(Err(refusal), &id);
         }
+        let boundary = post_object::boundary(&parts);
         let (intake, body) = Intake::watch(body, &self.room, boundary.is_some());
-        if let Some(intake) = &intake {
-            parts.extensions.insert(intake.clone());
-        }
-        parts.extensions.insert(RequestId(id.as_str().into()));
+        let context = RequestContext {
+            id: Arc::clone(&id),
+            intake: intake.clone(),
+            ..RequestContext::default()
+        };
+        parts.extensions.insert(context);
         if Place::is_in_host(&parts.headers, &self.sites) {
             let place = Place::of(&parts.uri, &parts.headers, &self.sites);
             return complete(Box::pin(self.show(place, &parts)).await, &id);
@@ -168,7 +165,6 @@ impl Door {
         let refusal = intake.and_then(|intake| intake.refusal());
         let mut answer = complete(refusal.map_or(answered, Err), &id);
         self.visitors.tell(visit, answer.headers_mut()).await;
-        leave.end(answer.headers_mut());
         answer
     }
 }
@@ -215,9 +211,9 @@ impl Door {
         if let Some(audit) = &self.audit {
             let user = parts.extensions.get::<Caller>().map(|caller| &*caller.id);
             let remote = parts.extensions.get::<Remote>().map(|remote| remote.0);
-            let id = parts.extensions.get::<RequestId>().cloned().unwrap_or_default();
+            let id = RequestContext::id_of(&parts.extensions);
             let place = Place::of(&parts.uri, &parts.headers, &self.domains);
-            let entry = audit::begin(call, user, remote, &[place], &id.0);
+            let entry = audit::begin(call, user, remote, &[place], &id);
             audit.note(audit::end(entry, failure));
         }
     }
@@ -256,6 +252,7 @@ impl Door {
         mut parts: http::request::Parts,
         body: axum::body::Body,
     ) -> S3Result<Response<Body>> {
+        let payload_hash = PayloadHash::of(&parts.headers)?;
         let proof = match self.prove(&mut parts).await {
             Ok(proof) => proof,
             Err(refusal) => {
@@ -263,9 +260,9 @@ impl Door {
                 return Err(refusal);
             }
         };
+        query::move_headers(&mut parts)?;
         let refused = Refused::default();
-        let body = plain(&mut parts, body, proof, &refused);
-        let is_about_attributes = asks_for_attributes(&parts);
+        let body = plain(&mut parts, body, (payload_hash, proof), &refused)?;
         let answer = self.call(Request::from_parts(parts, body)).await;
         if let Some(code) = refused.code() {
             let status = code.status_code().unwrap_or(StatusCode::BAD_REQUEST);
@@ -274,64 +271,64 @@ impl Door {
             error.set_status_code(status);
             return Err(error);
         }
-        match answer {
-            Ok(answer) if is_about_attributes => with_plain_etag(answer).await,
-            answer => answer,
-        }
+        answer
     }
 }
 
 /// An error is an answer, too, and each has its request's id.
 fn complete(answered: S3Result<Response<Body>>, id: &str) -> Response<Body> {
-    let mut answer = answered.unwrap_or_else(|mut error| {
-        error.set_request_id(id);
-        error.to_http_response().unwrap_or_default()
-    });
+    let mut answer =
+        answered.unwrap_or_else(|error| error_response::render(&error, &Subject::default(), id));
     if let Ok(id) = id.parse() {
         answer.headers_mut().insert("x-amz-request-id", id);
     }
     answer
 }
 
-/// `GetObjectAttributes`.
-fn asks_for_attributes(parts: &http::request::Parts) -> bool {
-    let mut names = parts.uri.query().unwrap_or_default().split('&');
-    parts.method == Method::GET && names.any(|name| name.trim_end_matches('=') == "attributes")
+/// What `x-amz-content-sha256` says of the body. It holds whether or not signatures are checked.
+#[derive(Clone, Copy)]
+enum PayloadHash {
+    Unsigned,
+    Sha256([u8; 32]),
+    Chunked,
 }
 
-/// Only this call tells the ETag without quotes; s3s knows no such exception.
-async fn with_plain_etag(answer: Response<Body>) -> S3Result<Response<Body>> {
-    let (mut parts, body) = answer.into_parts();
-    let body = body
-        .collect()
-        .await
-        .map_err(|error| S3Error::with_message(S3ErrorCode::InternalError, error.to_string()))?;
-    let body = body.to_bytes();
-    let text = String::from_utf8_lossy(&body);
-    let text = text.replace("&quot;", "\"");
-    let text = text.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>");
-    parts.headers.remove(http::header::CONTENT_LENGTH);
-    Ok(Response::from_parts(parts, Body::from(text)))
-}
-
-/// The SHA-256 that a request was signed for.
-fn sum_of(proof: &Proof) -> Option<[u8; 32]> {
-    let payload = proof.as_ref()?.0.payload.as_deref()?;
-    hex::decode(payload).ok()?.try_into().ok()
+impl PayloadHash {
+    fn of(headers: &HeaderMap) -> S3Result<Self> {
+        let Some(value) = headers.get("x-amz-content-sha256") else { return Ok(Self::Unsigned) };
+        let mut sum = [0; 32];
+        match value.as_bytes() {
+            b"" | b"UNSIGNED-PAYLOAD" => Ok(Self::Unsigned),
+            value if value.starts_with(b"STREAMING-") => Ok(Self::Chunked),
+            value if hex::decode_to_slice(value, &mut sum).is_ok() => Ok(Self::Sha256(sum)),
+            value => Err(invalid_argument(format!(
+                "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, STREAMING-* or a SHA-256 in hexadecimal, got {}",
+                excerpt(&String::from_utf8_lossy(value))
+            ))),
+        }
+    }
 }
 
 /// The data of a body, however the client sends them, as long as they are what was signed.
 fn plain(
     parts: &mut http::request::Parts,
-    body: axum::body::Body,
-    proof: Proof,
+    mut body: axum::body::Body,
+    (payload_hash, proof): (PayloadHash, Proof),
     refused: &Refused,
-) -> Body {
-    if !is_chunked(&parts.headers) {
-        let Some(sum) = sum_of(&proof) else { return Body::http_body_unsync(body) };
+) -> S3Result<Body> {
+    // `content-encoding` says it too, but objects that were never sent in chunks can have that header.
+    let decoded_length = parts.headers.remove("x-amz-decoded-content-length");
+    if let PayloadHash::Sha256(sum) = payload_hash {
         let data = signed_body::with_sum(body.into_data_stream(), sum, refused.clone());
-        return Body::http_body_unsync(StreamBody::new(data.map_ok(Frame::data)));
+        body = axum::body::Body::from_stream(data);
     }
+    let Some(decoded_length) = decoded_length else {
+        if matches!(payload_hash, PayloadHash::Chunked) {
+            let text = "an aws-chunked body requires x-amz-decoded-content-length";
+            return Err(S3Error::with_message(S3ErrorCode::MissingContentLength, text));
+        }
+        return Ok(Body::http_body_unsync(body));
+    };
     let guard = proof.and_then(|(signed, key)| {
         let is_signed = signed.payload?.starts_with("STREAMING-AWS4-HMAC-SHA256");
         let Kind::V4 { scope, time } = signed.kind else { return None };
@@ -340,16 +337,8 @@ fn plain(
     });
     let trailers = Trailers::default();
     parts.extensions.insert(trailers.clone());
-    let headers = &mut parts.headers;
-    match headers.remove("x-amz-decoded-content-length") {
-        Some(length) => headers.insert(http::header::CONTENT_LENGTH, length),
-        None => headers.remove(http::header::CONTENT_LENGTH),
-    };
+    RequestContext::of_mut(&mut parts.extensions).trailers = Some(trailers.clone());
+    parts.headers.insert(http::header::CONTENT_LENGTH, decoded_length);
     let data = decode(body.into_data_stream(), trailers, guard);
-    Body::http_body_unsync(StreamBody::new(data.map_ok(Frame::data)))
-}
-
-/// The header `content-encoding` says it too, but objects that never were sent so have it as well.
-fn is_chunked(headers: &HeaderMap) -> bool {
-    headers.contains_key("x-amz-decoded-content-length")
+    Ok(Body::http_body_unsync(StreamBody::new(data.map_ok(Frame::data))))
 }

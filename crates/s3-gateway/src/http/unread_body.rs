@@ -1,94 +1,158 @@
-//! `Expect: 100-continue`: clients that wait for leave to send their body.
+//! Request bodies that are not read to their end, because the request was rejected.
 //!
-//! Who gets an answer instead of leave sends no body. What comes next on such a connection is read wrongly by some SDKs (botocore), so the
-//! answer ends it.
+//! The connection can serve another request only if the rest is read. A small rest is read; otherwise the response says
+//! `Connection: close`, so that the client does not send its next request into a closed connection. A client that waits for
+//! `100 Continue` sends no body, and botocore misreads what follows on such a connection, so that one is closed too.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as _, Frame, SizeHint};
+use http_body_util::{BodyExt, Limited};
 use ozone_http::axum::{self, body::Body};
 
-/// Whether a client waits, and whether it was given leave.
-pub struct Leave {
-    waits: bool,
-    given: Arc<AtomicBool>,
+/// How much of a body is read only to keep the connection.
+const DRAIN_BYTES_MAX: usize = 256 << 10;
+/// How long that may delay the response.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Follows how far the body of a request is read.
+pub struct UnreadBody {
+    expects_continue: bool,
+    /// `None` for a request without a body.
+    shared: Option<Shared>,
 }
 
-impl Leave {
-    /// Watches the body of a request: leave is given when somebody begins to read it.
-    pub fn watch(headers: &HeaderMap, body: Body) -> (Self, Body) {
-        let waits = headers.contains_key(EXPECT);
-        let given = Arc::new(AtomicBool::new(false));
-        // There is no leave to send nothing.
-        let leave = Self { waits, given: Arc::clone(&given) };
-        if !waits || body.is_end_stream() {
-            return (leave, body);
-        }
-        (leave, Body::new(Awaited { body, given }))
-    }
+#[derive(Clone)]
+struct Shared(Arc<Mutex<State>>);
 
-    /// Ends the connection with the answer if the client still waits.
-    pub fn end(self, headers: &mut HeaderMap) {
-        if self.waits && !self.given.load(Ordering::Relaxed) {
-            headers.insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-    }
-}
-
-/// A body that is sent once it is asked for.
-struct Awaited {
+struct State {
     body: Body,
-    given: Arc<AtomicBool>,
+    progress: Progress,
 }
 
-impl http_body::Body for Awaited {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Untouched,
+    Begun,
+    Ended,
+    Failed,
+}
+
+impl UnreadBody {
+    pub fn watch(headers: &HeaderMap, body: Body) -> (Self, Body) {
+        let expects_continue = headers.contains_key(EXPECT);
+        if body.is_end_stream() {
+            return (Self { expects_continue, shared: None }, body);
+        }
+        let shared = Shared(Arc::new(Mutex::new(State { body, progress: Progress::Untouched })));
+        (Self { expects_continue, shared: Some(shared.clone()) }, Body::new(shared))
+    }
+
+    /// Reads the rest of the body, or announces in the response that the connection ends.
+    pub async fn finish(self, response: &mut HeaderMap) {
+        let progress =
+            self.shared.as_ref().map_or(Progress::Untouched, |body| body.state().progress);
+        let is_reusable = match (progress, self.shared) {
+            (Progress::Untouched, _) if self.expects_continue => false,
+            (Progress::Failed, _) => false,
+            (Progress::Ended, _) | (_, None) => true,
+            (_, Some(rest)) => Box::pin(drain(rest)).await,
+        };
+        if !is_reusable {
+            response.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+    }
+}
+
+/// Whether the body ended within the limits.
+async fn drain(body: Shared) -> bool {
+    if body.size_hint().lower() > DRAIN_BYTES_MAX as u64 {
+        return false;
+    }
+    let mut body = Limited::new(body, DRAIN_BYTES_MAX);
+    let read = async {
+        while let Some(frame) = body.frame().await {
+            if frame.is_err() {
+                return false;
+            }
+        }
+        true
+    };
+    tokio::time::timeout(DRAIN_TIMEOUT, read).await.unwrap_or(false)
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl http_body::Body for Shared {
     type Data = Bytes;
     type Error = axum::Error;
 
     fn poll_frame(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        self.given.store(true, Ordering::Relaxed);
-        Pin::new(&mut self.body).poll_frame(context)
+        let mut state = self.state();
+        if state.progress == Progress::Untouched {
+            state.progress = Progress::Begun;
+        }
+        let frame = ready!(Pin::new(&mut state.body).poll_frame(context));
+        match &frame {
+            Some(Err(_)) => state.progress = Progress::Failed,
+            None if state.progress == Progress::Begun => state.progress = Progress::Ended,
+            _ => {}
+        }
+        Poll::Ready(frame)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.state().body.size_hint()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_util::StreamExt;
+    use futures_util::stream;
 
     use super::*;
 
-    async fn ends(expects: bool, body: &'static str, reads: bool) -> bool {
+    async fn closes(expects_continue: bool, body: Body, is_read: bool) -> bool {
         let mut headers = HeaderMap::new();
-        if expects {
+        if expects_continue {
             headers.insert(EXPECT, HeaderValue::from_static("100-continue"));
         }
-        let (leave, body) = Leave::watch(&headers, Body::from(body));
-        if reads {
-            assert!(body.into_data_stream().all(|piece| async move { piece.is_ok() }).await);
+        let (unread, body) = UnreadBody::watch(&headers, body);
+        if is_read {
+            body.collect().await.unwrap();
         }
-        let mut answer = HeaderMap::new();
-        leave.end(&mut answer);
-        answer.contains_key(CONNECTION)
+        let mut response = HeaderMap::new();
+        unread.finish(&mut response).await;
+        response.contains_key(CONNECTION)
     }
 
     #[tokio::test]
-    async fn a_connection_ends_whose_client_still_waits() {
-        assert!(ends(true, "data", false).await);
-        assert!(ends(true, "", true).await);
-        assert!(!ends(true, "data", true).await);
-        assert!(!ends(false, "data", false).await);
+    async fn a_connection_is_closed_if_its_client_still_waits_for_continue() {
+        assert!(closes(true, "data".into(), false).await);
+        assert!(closes(true, "".into(), true).await);
+        assert!(!closes(true, "data".into(), true).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_small_and_prompt_body_is_read_to_keep_the_connection() {
+        assert!(!closes(false, "data".into(), false).await);
+        assert!(closes(false, vec![0; DRAIN_BYTES_MAX + 1].into(), false).await);
+        let endless = stream::repeat_with(|| std::io::Result::Ok(vec![0; 4096]));
+        assert!(closes(false, Body::from_stream(endless), false).await);
+        let silent = stream::pending::<std::io::Result<Bytes>>();
+        assert!(closes(false, Body::from_stream(silent), false).await);
     }
 }

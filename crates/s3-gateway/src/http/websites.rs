@@ -1,8 +1,10 @@
 //! Buckets that are shown as web sites, to everybody whom their policy or ACLs let read: `bucket.domain`, for the domains of
 //! `ozonide.s3.website.domains`.
 
+use std::ops::RangeInclusive;
+
 use http::header::{
-    ACCEPT_ENCODING, CONTENT_TYPE, HOST, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
+    ACCEPT_ENCODING, CONTENT_TYPE, HOST, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
     IF_UNMODIFIED_SINCE, LOCATION, RANGE,
 };
 use http::request::Parts;
@@ -12,28 +14,85 @@ use s3s::dto::*;
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::configuration::{self, missing, to_text};
-use crate::http::errors;
+use crate::http::errors::{self, excerpt, invalid_argument};
 use crate::http::server::Door;
 use crate::place::Place;
 use crate::service::Service;
 
 const PROPERTY: &str = "s3.website";
 /// What a browser may say of the copy that it has, and wants.
-const PASSED_ON: [http::HeaderName; 6] =
-    [RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE, ACCEPT_ENCODING];
+const PASSED_ON: [http::HeaderName; 7] = [
+    RANGE,
+    IF_RANGE,
+    IF_MATCH,
+    IF_NONE_MATCH,
+    IF_MODIFIED_SINCE,
+    IF_UNMODIFIED_SINCE,
+    ACCEPT_ENCODING,
+];
+/// As at AWS.
+const ROUTING_RULES_MAX: usize = 50;
 const REDIRECT: &str = "x-amz-website-redirect-location";
 
 fn check(site: &WebsiteConfiguration) -> S3Result<()> {
-    let refuse =
-        |text: &str| Err(S3Error::with_message(S3ErrorCode::InvalidArgument, text.to_owned()));
-    match (&site.redirect_all_requests_to, &site.index_document) {
-        (Some(_), Some(_)) => refuse("a site leads elsewhere, or has an index document"),
-        (None, None) => refuse("a site has an index document"),
-        (None, Some(index)) if index.suffix.is_empty() || index.suffix.contains('/') => {
-            refuse("the index document is a name without a slash")
+    let rules = site.routing_rules.as_deref();
+    if let Some(to) = &site.redirect_all_requests_to {
+        if site.index_document.is_some() || site.error_document.is_some() || rules.is_some() {
+            return Err(invalid_argument("RedirectAllRequestsTo excludes all other elements"));
         }
-        _ => Ok(()),
+        return check_host(&to.host_name);
     }
+    let Some(index) = &site.index_document else {
+        return Err(invalid_argument("IndexDocument or RedirectAllRequestsTo is required"));
+    };
+    if index.suffix.is_empty() || index.suffix.contains('/') {
+        return Err(invalid_argument("the Suffix of IndexDocument must be a name without a slash"));
+    }
+    if site.error_document.as_ref().is_some_and(|document| document.key.is_empty()) {
+        return Err(invalid_argument("the Key of ErrorDocument must not be empty"));
+    }
+    let rules = rules.unwrap_or_default();
+    if rules.len() > ROUTING_RULES_MAX {
+        let count = rules.len();
+        let text = format!("a website has at most {ROUTING_RULES_MAX} routing rules, got {count}");
+        return Err(invalid_argument(text));
+    }
+    rules.iter().try_for_each(check_rule)
+}
+
+fn check_host(name: &str) -> S3Result<()> {
+    // A path may follow the host, as at AWS.
+    if name.is_empty() || name.contains("://") || !name.bytes().all(|byte| byte.is_ascii_graphic())
+    {
+        return Err(invalid_argument(format!(
+            "HostName must be a host name, got {}",
+            excerpt(name)
+        )));
+    }
+    Ok(())
+}
+
+fn check_rule(RoutingRule { condition, redirect }: &RoutingRule) -> S3Result<()> {
+    let invalid = |text| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+    let is_outside = |code: Option<&String>, codes: RangeInclusive<u16>| {
+        code.is_some_and(|code| {
+            !code.parse::<StatusCode>().is_ok_and(|code| codes.contains(&code.as_u16()))
+        })
+    };
+    if *redirect == Redirect::default() || *condition == Some(Condition::default()) {
+        return invalid("Condition and Redirect must not be empty");
+    }
+    if redirect.replace_key_with.is_some() && redirect.replace_key_prefix_with.is_some() {
+        return invalid("ReplaceKeyWith and ReplaceKeyPrefixWith exclude each other");
+    }
+    if is_outside(redirect.http_redirect_code.as_ref(), 301..=399) {
+        return invalid("HttpRedirectCode must be from 301 to 399");
+    }
+    let error = condition.as_ref().and_then(|it| it.http_error_code_returned_equals.as_ref());
+    if is_outside(error, 400..=599) {
+        return invalid("HttpErrorCodeReturnedEquals must be from 400 to 599");
+    }
+    redirect.host_name.as_deref().map_or(Ok(()), check_host)
 }
 
 fn path_of(text: &str) -> String {

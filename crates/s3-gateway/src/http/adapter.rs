@@ -1,0 +1,215 @@
+//! The layer around `s3s`, which on its own drops parts of some requests and rejects others that are valid.
+//!
+//! ```text
+//!  request  ► select the operation ► query ► headers ► checksums and XML of a document ► s3s ► handler
+//!  response ◄ the errors of AWS, escaped control characters, response-* overrides      ◄ s3s ◄
+//! ```
+//! `docs/s3-requests.md` has the rules.
+
+use std::net::{IpAddr, SocketAddr};
+
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HOST};
+use http::request::Parts;
+use http::{HeaderMap, Request, Response, StatusCode};
+use http_body_util::BodyExt;
+use percent_encoding::percent_decode_str;
+use s3s::host::{MultiDomain, S3Host};
+use s3s::path::{ParseS3PathError, S3Path, parse_virtual_hosted_style};
+use s3s::service::{S3Service, S3ServiceBuilder};
+use s3s::{Body, S3Error, S3ErrorCode, S3Result};
+
+use crate::http::checksums::Sums;
+use crate::http::context::RequestContext;
+use crate::http::error_response::{self, Subject};
+use crate::http::errors::{excerpt, not_implemented};
+use crate::http::operation::{Operation, Payload, is_subresource};
+use crate::http::{conditions, headers, query, xml};
+use crate::service::Service;
+
+/// As at AWS; `s3s` enforces it.
+const KEY_BYTES_MAX: usize = 1024;
+
+/// The handlers of one volume behind `s3s`.
+pub struct Adapter {
+    s3s: S3Service,
+    domains: Option<MultiDomain>,
+}
+
+/// What is needed to complete the response to a request.
+struct Completion {
+    operation: Operation,
+    overrides: HeaderMap,
+}
+
+impl Adapter {
+    /// # Errors
+    /// `ozone.s3g.domain.name` has an invalid domain.
+    pub fn new(service: Service) -> anyhow::Result<Self> {
+        let names = &service.settings.domains;
+        let domains = || {
+            let domains = (!names.is_empty()).then(|| MultiDomain::new(names)).transpose();
+            domains.map_err(|error| anyhow::anyhow!("ozone.s3g.domain.name: {error}"))
+        };
+        let (for_s3s, domains) = (domains()?, domains()?);
+        let mut builder = S3ServiceBuilder::new(service);
+        if let Some(domains) = for_s3s {
+            builder.set_host(domains);
+        }
+        Ok(Self { s3s: builder.build(), domains })
+    }
+
+    /// Serves an authenticated request whose body is decoded.
+    pub async fn call(&self, request: Request<Body>) -> Response<Body> {
+        let id = RequestContext::id_of(request.extensions());
+        let mut subject = Subject::default();
+        let served = self.serve(request, &mut subject).await;
+        served.unwrap_or_else(|error| error_response::render(&error, &subject, &id))
+    }
+
+    async fn serve(
+        &self,
+        request: Request<Body>,
+        subject: &mut Subject,
+    ) -> S3Result<Response<Body>> {
+        let (mut parts, mut body) = request.into_parts();
+        let path = self.path(&parts)?;
+        let completion = prepare(&mut parts, &path)?;
+        let operation = completion.operation;
+        // The error of a copy may be about its source.
+        subject.path = Some(path).filter(|_| !operation.is_copy());
+        subject.condition = conditions::name(operation, &parts.headers);
+        if matches!(operation.payload(), Payload::Json | Payload::Xml(_)) {
+            body = Box::pin(document(operation, &mut parts, body)).await?.into();
+        }
+        let response = self.s3s.call(Request::from_parts(parts, body)).await.map_err(|error| {
+            tracing::error!(?error, ?operation, "failed to build a response");
+            S3Error::new(S3ErrorCode::InternalError)
+        })?;
+        completion.apply(response)
+    }
+
+    /// The bucket and key, exactly as `s3s` finds them.
+    fn path(&self, parts: &Parts) -> S3Result<S3Path> {
+        let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
+        let host = host.or_else(|| parts.uri.authority().map(http::uri::Authority::as_str));
+        let is_name =
+            |host: &&str| host.parse::<SocketAddr>().is_err() && host.parse::<IpAddr>().is_err();
+        let host = self.domains.as_ref().and_then(|domains| Some((domains, host.filter(is_name)?)));
+        let host = host.map(|(domains, host)| domains.parse_host_header(host)).transpose()?;
+        let bucket = host.as_ref().and_then(|host| host.bucket());
+        let path = percent_decode_str(parts.uri.path()).decode_utf8();
+        let path = path.map_err(|_| S3Error::new(S3ErrorCode::InvalidURI))?;
+        parse_virtual_hosted_style(bucket, &path).map_err(|error| match error {
+            ParseS3PathError::InvalidPath => S3Error::new(S3ErrorCode::InvalidURI),
+            ParseS3PathError::InvalidBucketName => {
+                let name = excerpt(bucket.or_else(|| path.split('/').nth(1)).unwrap_or_default());
+                let text = format!(
+                    "a bucket name has 3 to 63 lowercase letters, digits, dots and hyphens, got {name}"
+                );
+                S3Error::with_message(S3ErrorCode::InvalidBucketName, text)
+            }
+            ParseS3PathError::KeyTooLong => {
+                let text = format!("a key has at most {KEY_BYTES_MAX} bytes");
+                S3Error::with_message(S3ErrorCode::KeyTooLongError, text)
+            }
+        })
+    }
+}
+
+/// Selects the operation and validates query and headers for it.
+fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
+    let parameters = query::parse(&parts.uri);
+    let has = |wanted: &str| {
+        // `list-type=1` is the default.
+        parameters
+            .iter()
+            .any(|(name, value)| name == wanted && (name != "list-type" || value != "1"))
+    };
+    let has_copy_source = parts.headers.contains_key("x-amz-copy-source");
+    let Some(operation) = Operation::select(&parts.method, path.into(), has, has_copy_source)
+    else {
+        return Err(match parameters.iter().find(|(name, _)| is_subresource(name)) {
+            Some((name, _)) => not_implemented(format!("{} ?{name}", parts.method)),
+            None if path.is_root() => S3Error::with_message(
+                S3ErrorCode::MethodNotAllowed,
+                "the path names no bucket; virtual-hosted style requires ozone.s3g.domain.name",
+            ),
+            None => S3Error::new(S3ErrorCode::MethodNotAllowed),
+        });
+    };
+    query::validate(operation, &parameters)?;
+    let overrides = query::response_overrides(operation, &parameters)?;
+    let context = RequestContext::of_mut(&mut parts.extensions);
+    context.operation = Some(operation);
+    context.withheld_headers = headers::prepare(operation, &mut parts.headers)?;
+    if overrides.contains_key(http::header::EXPIRES) {
+        // s3s accepts only a date there.
+        let shorter = query::without(&parts.uri, |name| name == "response-expires")?;
+        context.withheld_uri = Some(std::mem::replace(&mut parts.uri, shorter));
+    }
+    Ok(Completion { operation, overrides })
+}
+
+/// Reads a document, whose size `body_limits.rs` bounds, and verifies its checksums.
+async fn document(operation: Operation, parts: &mut Parts, body: Body) -> S3Result<Bytes> {
+    let incomplete = |text: String| S3Error::with_message(S3ErrorCode::IncompleteBody, text);
+    let mut bytes = body.collect().await.map_err(|error| incomplete(error.to_string()))?.to_bytes();
+    let length = parts.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
+    if length.is_some_and(|length| length.parse() != Ok(bytes.len())) {
+        return Err(incomplete(format!("the body has {} bytes", bytes.len())));
+    }
+    let context = RequestContext::of_mut(&mut parts.extensions);
+    let mut sums = Sums::new(&parts.headers, context.trailers.clone());
+    if operation == Operation::CompleteMultipartUpload {
+        sums.ignore_checksum_headers();
+    }
+    sums.update(&bytes);
+    sums.finish()?;
+    if let Payload::Xml(root) = operation.payload()
+        && !bytes.is_empty()
+    {
+        bytes = xml::canonical(&bytes, root)?;
+        context.document = Some(bytes.clone());
+    }
+    parts.headers.insert(CONTENT_LENGTH, bytes.len().into());
+    Ok(bytes)
+}
+
+impl Completion {
+    fn apply(self, mut response: Response<Body>) -> S3Result<Response<Body>> {
+        let (operation, status) = (self.operation, response.status());
+        if status.is_client_error() || status.is_server_error() {
+            let Some(error) = error_response::parse(&response) else { return Ok(response) };
+            // Handlers set the request ID, and log their own failures.
+            if status == StatusCode::INTERNAL_SERVER_ERROR && error.request_id().is_none() {
+                tracing::error!(?operation, %error, "failed to decode a request or encode a response");
+            }
+            return Err(error);
+        }
+        if matches!(operation, Operation::GetObject | Operation::HeadObject) {
+            if status == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
+                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+            }
+            if status.is_success() && !self.overrides.is_empty() {
+                response.headers_mut().extend(self.overrides);
+            }
+            return Ok(response);
+        }
+        let is_xml =
+            response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/xml");
+        if let Some(mut document) = response.body().bytes().filter(|_| is_xml) {
+            if operation == Operation::GetObjectAttributes {
+                document = unquote_etag(&document);
+            }
+            *response.body_mut() = xml::escape_controls(&document).unwrap_or(document).into();
+        }
+        Ok(response)
+    }
+}
+
+/// Only `GetObjectAttributes` returns the ETag without quotes.
+fn unquote_etag(document: &[u8]) -> Bytes {
+    let text = String::from_utf8_lossy(document).replace("&quot;", "\"");
+    text.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>").into()
+}

@@ -1,0 +1,62 @@
+//! The state of a request that travels with it through `s3s` to its handler.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Extensions, HeaderMap, Uri};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
+
+use crate::http::body_limits::Intake;
+use crate::http::chunked::Trailers;
+use crate::http::operation::Operation;
+
+/// What the gateway knows of a request beyond the input that `s3s` parses.
+#[derive(Clone, Default)]
+pub struct RequestContext {
+    /// Returned as `x-amz-request-id`.
+    pub id: Arc<str>,
+    /// The operation that the request was validated for.
+    pub operation: Option<Operation>,
+    /// The limits of the body, if there is one.
+    pub intake: Option<Intake>,
+    /// The trailers of an `aws-chunked` body.
+    pub trailers: Option<Trailers>,
+    /// The validated XML body, for the elements that `s3s` does not know.
+    pub document: Option<Bytes>,
+    /// Valid headers that `s3s` would reject; the handler gets them back.
+    pub withheld_headers: HeaderMap,
+    /// The whole URI, if `s3s` was given less of the query.
+    pub withheld_uri: Option<Uri>,
+}
+
+impl RequestContext {
+    /// The context of a request, created on first use.
+    pub fn of_mut(extensions: &mut Extensions) -> &mut Self {
+        extensions.get_or_insert_default()
+    }
+
+    /// The request ID; empty for a request without a context.
+    pub fn id_of(extensions: &Extensions) -> Arc<str> {
+        extensions.get::<Self>().map(|context| Arc::clone(&context.id)).unwrap_or_default()
+    }
+
+    /// Prepares a request that `s3s` has parsed for the handler of `operation`.
+    ///
+    /// # Errors
+    /// The request was validated for another operation.
+    pub fn begin<T>(request: &mut S3Request<T>, operation: Operation) -> S3Result<()> {
+        let context = Self::of_mut(&mut request.extensions);
+        if context.operation != Some(operation) {
+            let text = "the method, path and query do not select one operation";
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+        }
+        context.intake.iter().for_each(Intake::stream);
+        if !context.withheld_headers.is_empty() {
+            request.headers.extend(std::mem::take(&mut context.withheld_headers));
+        }
+        if let Some(uri) = context.withheld_uri.take() {
+            request.uri = uri;
+        }
+        Ok(())
+    }
+}
