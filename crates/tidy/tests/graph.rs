@@ -135,7 +135,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("om-proto", &["hdds-proto", "proto-build"]),
     ("s3-lifecycle", &[]),
     ("s3-policy", &[]),
-    ("om-core", &["om-proto", "hdds-proto", "hdds-types", "ozone-db", "s3-lifecycle", "s3-policy"]),
+    ("s3-authz", &["s3-policy"]),
+    (
+        "om-core",
+        &[
+            "om-proto",
+            "hdds-proto",
+            "hdds-types",
+            "ozone-db",
+            "s3-authz",
+            "s3-lifecycle",
+            "s3-policy",
+        ],
+    ),
     (
         "om",
         &[
@@ -189,6 +201,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
             "ozone-daemon",
             "ozone-http",
+            "s3-authz",
             "s3-lifecycle",
             "s3-policy",
         ],
@@ -280,7 +293,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Crates without clocks, sockets, files or threads, and what they must therefore not reach, by whatever way.
 const PURE: &[&str] =
-    &["hdds-types", "ratis-core", "scm-core", "om-core", "s3-lifecycle", "s3-policy"];
+    &["hdds-types", "ratis-core", "scm-core", "om-core", "s3-authz", "s3-lifecycle", "s3-policy"];
 const IMPURE: &[&str] =
     &["tokio", "rust-rocksdb", "ozone-daemon", "rand", "getrandom", "chrono/now"];
 

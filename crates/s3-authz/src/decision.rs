@@ -1,0 +1,159 @@
+//! The decision.
+
+use s3_policy::{Policy, Question, Verdict};
+
+use crate::{AccessModel, Action, Grant, Object, Permission, Request, Scope};
+
+/// The result of [`authorize`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Decision {
+    /// The request is allowed.
+    Allow(Ground),
+    /// The request is denied, whatever Ozone's ACLs grant.
+    Deny(Denial),
+    /// Nothing denies or grants the request. Ozone's ACLs decide where they are enforced; elsewhere it is denied.
+    NoGrant,
+}
+
+/// What allows a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ground {
+    /// The user owns the bucket.
+    Owner,
+    /// The user administers the tenant.
+    TenantAdmin,
+    /// The bucket policy.
+    BucketPolicy,
+    /// A policy of the user or of one of their groups.
+    UserPolicy,
+    /// An S3 ACL, or the user owns the object or initiated the upload.
+    Acl,
+}
+
+/// What denies a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Denial {
+    /// A Deny in a policy of the user, of one of their groups, or of the session.
+    UserPolicy,
+    /// The session policy does not allow it.
+    SessionPolicy,
+    /// A Deny in the bucket policy.
+    BucketPolicy,
+    /// The key or prefix has an empty, `.` or `..` component, so policies would not match the key that it leads to.
+    AmbiguousPath,
+    /// It is never allowed to anonymous requests.
+    SignatureRequired,
+}
+
+/// Decides a request.
+pub fn authorize(request: &Request<'_>) -> Decision {
+    if let Some(denial) = denial(request) {
+        return Decision::Deny(denial);
+    }
+    ground(request).map_or(Decision::NoGrant, Decision::Allow)
+}
+
+fn denial(request: &Request<'_>) -> Option<Denial> {
+    let Request { principal, bucket, action, .. } = request;
+    let uses_kms = matches!(request.object, Object::Version { uses_kms: true, .. });
+    if principal.user.is_none() && (action.needs_signature() || uses_kms && action.reads_data()) {
+        return Some(Denial::SignatureRequired);
+    }
+    let user_policies = || principal.policies.iter().chain(principal.session_policy);
+    let has_policies = bucket.policy.is_some() || user_policies().next().is_some();
+    if has_policies && bucket.normalizes_keys && has_ambiguous_path(request) {
+        return Some(Denial::AmbiguousPath);
+    }
+    let mut names = bucket.user_name.into_iter().chain(bucket.aliases.iter().map(String::as_str));
+    if names.any(|name| user_policies().any(|policy| denies(policy, name, request))) {
+        return Some(Denial::UserPolicy);
+    }
+    if principal.session_policy.is_some_and(|policy| !allows(policy, bucket.user_name, request)) {
+        return Some(Denial::SessionPolicy);
+    }
+    let policy = bucket.policy.filter(|_| !(is_owner(request) && action.manages_policy()));
+    policy
+        .is_some_and(|policy| denies(policy, bucket.name, request))
+        .then_some(Denial::BucketPolicy)
+}
+
+fn ground(request: &Request<'_>) -> Option<Ground> {
+    let Request { principal, bucket, .. } = request;
+    let by_user =
+        || principal.policies.iter().any(|policy| allows(policy, bucket.user_name, request));
+    if request.model == AccessModel::Ozone {
+        return by_user().then_some(Ground::UserPolicy);
+    }
+    let policy = bucket.policy.filter(|it| !(bucket.restricts_public_policy && it.is_public()));
+    if is_owner(request) {
+        Some(Ground::Owner)
+    } else if principal.is_tenant_admin {
+        Some(Ground::TenantAdmin)
+    } else if policy.is_some_and(|policy| allows(policy, Some(bucket.name), request)) {
+        Some(Ground::BucketPolicy)
+    } else if by_user() {
+        Some(Ground::UserPolicy)
+    } else {
+        acl_grants(request).then_some(Ground::Acl)
+    }
+}
+
+fn is_owner(request: &Request<'_>) -> bool {
+    request.principal.user.is_some() && request.principal.user == request.bucket.owner
+}
+
+fn verdict(policy: &Policy, bucket: &str, scope: Scope<'_>, request: &Request<'_>) -> Verdict {
+    let question = Question {
+        action: request.action.name(),
+        resource: &scope.arn(bucket),
+        caller: request.principal.user,
+        context: request.context,
+    };
+    match scope {
+        Scope::Bucket | Scope::Key(_) => policy.judge(&question),
+        Scope::Prefix(_) => policy.judge_all_below(&question),
+    }
+}
+
+fn allows(policy: &Policy, bucket: Option<&str>, request: &Request<'_>) -> bool {
+    bucket.is_some_and(|bucket| verdict(policy, bucket, request.scope, request) == Verdict::Allow)
+}
+
+fn denies(policy: &Policy, bucket: &str, request: &Request<'_>) -> bool {
+    // Where keys are paths, `secret/` leads to `secret`.
+    let normalized = match request.scope {
+        Scope::Key(key) if request.bucket.normalizes_keys => key.strip_suffix('/').map(Scope::Key),
+        _ => None,
+    };
+    let mut scopes = [request.scope].into_iter().chain(normalized);
+    scopes.any(|scope| verdict(policy, bucket, scope, request) == Verdict::Deny)
+}
+
+fn has_ambiguous_path(request: &Request<'_>) -> bool {
+    let is_ambiguous =
+        |path: &str| path.split_terminator('/').any(|part| matches!(part, "" | "." | ".."));
+    // The last component of a listing's prefix is only the beginning of names.
+    let prefixes = request.context.get("s3:prefix").into_iter().flatten();
+    let mut directories = prefixes.map(|prefix| prefix.trim_end_matches(|letter| letter != '/'));
+    matches!(request.scope, Scope::Key(key) if is_ambiguous(key)) || directories.any(is_ambiguous)
+}
+
+fn acl_grants(request: &Request<'_>) -> bool {
+    let Request { bucket, action, .. } = request;
+    let user = request.principal.user;
+    let permits = |acl: &[Grant], wanted: Permission| {
+        !bucket.acls_disabled
+            && acl.iter().any(|grant| grant.permits(user, wanted, !bucket.ignores_public_acls))
+    };
+    match (request.object, action.object_permission()) {
+        (Object::Upload { initiator }, _) if action.is_for_initiator() => user == Some(initiator),
+        // The writer will own the object, and so chooses its ACL and tags.
+        (Object::New, _) if matches!(action, Action::PutObjectAcl | Action::PutObjectTagging) => {
+            permits(bucket.acl, Permission::Write)
+        }
+        (Object::Version { owner, acl, .. }, Some(wanted)) => {
+            user == Some(owner) && !bucket.acls_disabled || permits(acl, wanted)
+        }
+        _ => action.bucket_permission().is_some_and(|wanted| permits(bucket.acl, wanted)),
+    }
+}

@@ -1,0 +1,142 @@
+use s3_policy::{Context, Policy};
+
+use super::*;
+
+static NO_CONDITIONS: Context = Context::new();
+
+fn policy(effect: &str, action: &str, resource: &str, of_user: bool) -> Policy {
+    let principal = if of_user { "" } else { r#""Principal":"*","# };
+    let text = format!(
+        r#"{{"Statement":{{"Effect":"{effect}",{principal}"Action":"s3:{action}","Resource":"arn:aws:s3:::{resource}"}}}}"#
+    );
+    Policy::read(&text, of_user).unwrap()
+}
+
+/// A request for the key `k` of Alice's bucket `b`.
+fn request(user: Option<&str>, action: Action) -> Request<'_> {
+    Request {
+        model: AccessModel::S3,
+        principal: Principal { user, ..Principal::default() },
+        action,
+        bucket: Bucket { owner: Some("alice"), ..Bucket::named("b") },
+        scope: Scope::Key("k"),
+        object: Object::Unknown,
+        context: &NO_CONDITIONS,
+    }
+}
+
+fn to_all(permission: Permission) -> [Grant; 1] {
+    [Grant { grantee: Grantee::AllUsers, permission }]
+}
+
+#[test]
+fn an_explicit_deny_wins_over_every_grant_in_both_models() {
+    let allow = [policy("Allow", "*", "*", true)];
+    let deny = policy("Deny", "DeleteObject", "b/*", false);
+    let acl = to_all(Permission::FullControl);
+    for model in [AccessModel::S3, AccessModel::Ozone] {
+        let mut request = Request { model, ..request(Some("alice"), Action::DeleteObject) };
+        (request.principal.policies, request.principal.is_tenant_admin) = (&allow, true);
+        (request.bucket.policy, request.bucket.acl) = (Some(&deny), &acl);
+        assert_eq!(authorize(&request), Decision::Deny(Denial::BucketPolicy));
+    }
+}
+
+#[test]
+fn under_another_name_of_the_bucket_a_user_policy_denies_but_does_not_allow() {
+    let aliases = ["link".to_owned()];
+    for (effect, expected) in
+        [("Deny", Decision::Deny(Denial::UserPolicy)), ("Allow", Decision::NoGrant)]
+    {
+        let policies = [policy(effect, "GetObject", "link/*", true)];
+        let mut request = request(Some("bob"), Action::GetObject);
+        (request.principal.policies, request.bucket.aliases) = (&policies, &aliases);
+        assert_eq!(authorize(&request), expected);
+    }
+}
+
+#[test]
+fn the_write_permission_grants_neither_versions_nor_locks_nor_the_uploads_of_others() {
+    let acl = to_all(Permission::Write);
+    for (action, object, is_allowed) in [
+        (Action::DeleteObject, Object::Unknown, true),
+        (Action::DeleteObjectVersion, Object::Unknown, false),
+        (Action::PutObjectAcl, Object::New, true),
+        (Action::PutObjectAcl, Object::Unknown, false),
+        (Action::PutObjectRetention, Object::New, false),
+        (Action::AbortMultipartUpload, Object::Upload { initiator: "bob" }, true),
+        (Action::AbortMultipartUpload, Object::Upload { initiator: "alice" }, false),
+    ] {
+        let mut request = Request { object, ..request(Some("bob"), action) };
+        request.bucket.acl = &acl;
+        assert_eq!(authorize(&request) != Decision::NoGrant, is_allowed, "{action:?} {object:?}");
+    }
+}
+
+#[test]
+fn a_public_policy_opens_neither_itself_nor_kms_objects_to_anonymous_requests() {
+    let public = policy("Allow", "*", "*", false);
+    let version = |uses_kms| Object::Version { owner: "alice", acl: &[], uses_kms };
+    let denied = Decision::Deny(Denial::SignatureRequired);
+    for (action, object, expected) in [
+        (Action::GetObject, version(false), Decision::Allow(Ground::BucketPolicy)),
+        (Action::GetObject, version(true), denied),
+        (Action::DeleteBucketPolicy, Object::Unknown, denied),
+    ] {
+        let mut request = Request { object, ..request(None, action) };
+        request.bucket.policy = Some(&public);
+        assert_eq!(authorize(&request), expected, "{action:?}");
+    }
+}
+
+#[test]
+fn block_public_access_and_disabled_acls_withdraw_grants() {
+    let (public, acl) = (policy("Allow", "*", "*", false), to_all(Permission::Read));
+    let mut request = request(None, Action::ListBucket);
+    (request.bucket.policy, request.bucket.acl) = (Some(&public), &acl);
+    assert_eq!(authorize(&request), Decision::Allow(Ground::BucketPolicy));
+    request.bucket.restricts_public_policy = true;
+    assert_eq!(authorize(&request), Decision::Allow(Ground::Acl));
+    for bucket in [
+        Bucket { ignores_public_acls: true, ..request.bucket },
+        Bucket { acls_disabled: true, ..request.bucket },
+    ] {
+        assert_eq!(authorize(&Request { bucket, ..request }), Decision::NoGrant);
+    }
+}
+
+#[test]
+fn the_owner_can_repair_a_policy_that_denies_everything() {
+    let deny = policy("Deny", "*", "*", false);
+    let mut request = request(Some("alice"), Action::PutBucketPolicy);
+    (request.scope, request.bucket.policy) = (Scope::Bucket, Some(&deny));
+    assert_eq!(authorize(&request), Decision::Allow(Ground::Owner));
+}
+
+#[test]
+fn a_session_policy_limits_the_owner() {
+    let session = policy("Allow", "GetObject", "b/*", true);
+    let mut request = request(Some("alice"), Action::GetObject);
+    request.principal.session_policy = Some(&session);
+    assert_eq!(authorize(&request), Decision::Allow(Ground::Owner));
+    request.action = Action::PutObject;
+    assert_eq!(authorize(&request), Decision::Deny(Denial::SessionPolicy));
+}
+
+#[test]
+fn another_spelling_of_a_path_is_denied_like_the_path() {
+    let deny = policy("Deny", "GetObject", "b/dir/secret", false);
+    for scope in [Scope::Key("dir/secret/"), Scope::Key("x/../dir/secret"), Scope::Prefix("dir/")] {
+        let mut request = Request { scope, ..request(Some("alice"), Action::GetObject) };
+        (request.bucket.policy, request.bucket.normalizes_keys) = (Some(&deny), true);
+        assert!(matches!(authorize(&request), Decision::Deny(_)), "{scope:?}");
+    }
+}
+
+#[test]
+fn an_action_is_found_by_its_name_in_any_case() {
+    for name in ["s3:DeleteObjectVersion", "S3:deleteobjectversion", "DeleteObjectVersion"] {
+        assert_eq!(Action::from_name(name), Some(Action::DeleteObjectVersion));
+    }
+    assert_eq!(Action::from_name("s3:GetObjekt"), None);
+}
