@@ -4,7 +4,7 @@
 //! ```text
 //!  blacklisted             nothing, nor what reads where he is on the list of those; this comes first
 //!  administrator           everything             read-only administrator    what reads
-//!  policies of the user    what they deny or allow, in the user's volume of S3
+//!  policies                a Deny of the user's or the bucket's policies; an Allow of the user's (`s3_authz::authorize`)
 //!  owner of the volume     all below it           owner of the bucket        the bucket and all in it
 //!  a tenant's user         sees its volume, makes buckets there; its administrator is as the volume's owner
 //!  others                  what the ACLs of object, prefix, bucket and volume say, all four
@@ -13,23 +13,28 @@
 //! `guards.rs` says for every type of request who decides, and [`needs()`] what ACLs have to grant.
 //! Who follows a link needs READ on it ([`check_links`]).
 
+mod batches;
 mod explain;
 mod gate;
 mod guards;
 mod needs;
 mod policies;
+mod properties;
+pub(crate) mod users;
 
 use om_proto::abort::Abort;
-use om_proto::{DeleteKeyArgs, OmRequest, RenameKeysArgs, Status, Type, VolumeInfo};
+use om_proto::{OmRequest, Status, Type, VolumeInfo};
 
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
+pub use batches::{denied_keys, denied_renames, denied_versions};
 pub(crate) use explain::explain;
 use gate::Gate;
 use guards::{Guard, guard};
-use needs::{Follow, Need, needs, on_name, on_volume};
+use needs::{Follow, needs, on_volume};
+pub use users::UserNames;
 
 /// Rights, in the order of their bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,7 +103,7 @@ pub fn check(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Re
     for need in needs(request) {
         gate.pass(&need)?;
     }
-    Ok(())
+    request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
 }
 
 /// Refuses to read a key whose volume the Ozone Manager has put in.
@@ -110,7 +115,8 @@ pub fn check_read(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    Gate::new(ns, caller).map_or(Ok(()), |gate| gate.pass(&needs::on_path(args, Right::Read)))
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    gate.pass(&needs::on_path(args, Right::Read).of_version(args))
 }
 
 /// An access id of a tenant counts for buckets and keys in its volume, and for nothing else. Administrators of a tenant get
@@ -191,8 +197,8 @@ fn check_reserved(
     Ok(())
 }
 
-/// Refuses to follow links that the caller may not read (`OzoneManager.resolveBucketLink`); asked
-/// before the names of a request become those of the real bucket.
+/// Refuses to follow links that the caller may not read (`OzoneManager.resolveBucketLink`), and what a policy denies under a link's
+/// name; asked before the names of a request become those of the real bucket.
 ///
 /// # Errors
 /// PERMISSION_DENIED. Links that lead nowhere are for others to report.
@@ -210,59 +216,10 @@ pub fn check_links(
     }
     gate.see_bucket(request)?;
     let needs = needs(request);
-    for Need { object, .. } in needs.iter().filter(|n| n.object.follows == Follow::Reading) {
-        gate.follow(object.volume, object.bucket.unwrap_or_default())?;
+    for need in needs.iter().filter(|need| need.object.follows != Follow::No) {
+        gate.check_link(need)?;
     }
     Ok(())
-}
-
-/// Those keys of a batch that are there and that the caller may not delete
-/// (`OMKeysDeleteRequest`: a batch says key by key what it left).
-///
-/// # Errors
-/// The store failed.
-pub fn denied_keys(
-    args: &DeleteKeyArgs,
-    ns: &Namespace<'_>,
-    caller: &Caller<'_>,
-) -> Result<Vec<String>, Failure> {
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(Vec::new()) };
-    let mut denied = Vec::new();
-    for key in &args.keys {
-        let need = on_name(&args.volume_name, &args.bucket_name, key, Right::Delete);
-        match gate.pass(&need) {
-            Ok(()) => {}
-            Err(Failure::Refused(error)) if error.status == Status::KeyNotFound => {}
-            Err(Failure::Refused(_)) => denied.push(key.clone()),
-            Err(failure) => return Err(failure),
-        }
-    }
-    Ok(denied)
-}
-
-/// Positions of the pairs of a batch that the caller may not rename.
-///
-/// # Errors
-/// The store failed.
-pub fn denied_renames(
-    args: &RenameKeysArgs,
-    ns: &Namespace<'_>,
-    caller: &Caller<'_>,
-) -> Result<Vec<u32>, Failure> {
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(Vec::new()) };
-    let (volume, bucket) = (&args.volume_name, &args.bucket_name);
-    let mut denied = Vec::new();
-    for (at, pair) in (0..).zip(&args.rename_keys_map) {
-        let from = on_name(volume, bucket, &pair.from_key_name, Right::Delete);
-        let from = Need { purpose: needs::Purpose::Renaming, ..from };
-        let to = on_name(volume, bucket, &pair.to_key_name, Right::Create);
-        match gate.pass(&from).and_then(|()| gate.pass(&to)) {
-            Ok(()) => {}
-            Err(Failure::Refused(_)) => denied.push(at),
-            Err(failure) => return Err(failure),
-        }
-    }
-    Ok(denied)
 }
 
 /// Refuses a list of all volumes: `ozone.om.volume.listall.allowed` where ACLs are asked.

@@ -186,6 +186,8 @@ pub struct Rules {
     pub tenants: bool,
     /// `ozonide.om.s3.secret.keys.file`.
     pub vault: Option<std::sync::Arc<dyn Vault>>,
+    /// `hadoop.security.auth_to_local`, in a secure cluster.
+    pub names: Option<std::sync::Arc<dyn crate::rights::UserNames>>,
     /// `ozone.om.volume.listall.allowed`: whether others than administrators may list all volumes where
     /// ACLs are asked.
     pub list_all_volumes: bool,
@@ -229,6 +231,7 @@ impl Default for Rules {
             s3_volume: "s3v".to_owned(),
             tenants: false,
             vault: None,
+            names: None,
             list_all_volumes: true,
             admins: Admins::default(),
             s3_admins: Admins::default(),

@@ -47,6 +47,7 @@ mod submit;
 mod takeover;
 mod updates;
 mod upgrade;
+mod user_names;
 mod users;
 mod vault;
 

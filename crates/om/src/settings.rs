@@ -311,6 +311,7 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         s3_volume: conf.string("ozone.s3g.volume.name", &default.s3_volume)?,
         tenants: conf.boolean("ozone.om.multitenancy.enabled", default.tenants)?,
         vault: crate::vault::load(conf)?,
+        names: crate::user_names::load(conf)?,
         recon: conf
             .get("ozone.recon.kerberos.principal")?
             .and_then(|principal| principal.split(['/', '@']).next().map(str::to_owned)),

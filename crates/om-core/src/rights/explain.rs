@@ -6,6 +6,7 @@ use std::sync::Arc;
 use om_proto::ozone_acl_info::OzoneAclType;
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{AclVerdict, GetAclRequest, OzoneAclInfo, OzoneObj, Status};
+use s3_policy::Verdict;
 
 use super::Right;
 use super::gate::Gate;
@@ -160,8 +161,12 @@ fn judge(
         Err(Failure::Refused(error)) if error.status == Status::PermissionDenied => false,
         Err(failure) => return Err(failure),
     };
-    if gate.by_policies(need)?.is_some_and(|decided| decided.is_ok() == allowed) {
-        return Ok((allowed, "a policy of the user, or of one of their groups".to_owned()));
+    if gate.verdict(need)? == if allowed { Verdict::Allow } else { Verdict::Deny } {
+        let of_bucket = if allowed { "" } else { ", or the bucket policy" };
+        return Ok((
+            allowed,
+            format!("a policy of the user, or of one of their groups{of_bucket}"),
+        ));
     }
     let reason = match allowed {
         true => granting(&gate, need)?,

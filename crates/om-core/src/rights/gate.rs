@@ -10,16 +10,18 @@ use om_proto::{OmRequest, OzoneAclInfo, Status};
 use prost::Message;
 use s3_policy::Verdict;
 
-use super::needs::{Follow, Need, Object, on_bucket};
-use super::{Right, policies};
+use super::needs::{Follow, Need, Object, Purpose, on_bucket};
+use super::policies::Policies;
+use super::{Right, users};
 use crate::command::Caller;
 use crate::command::file::status;
 use crate::error::Failure;
-use crate::layout::Bucket;
+use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::rules::Rules;
 use crate::tables::{self, Table};
 use crate::tenants::{self, Member};
+use crate::versions;
 
 /// One caller before the namespace.
 pub(super) struct Gate<'a> {
@@ -28,6 +30,7 @@ pub(super) struct Gate<'a> {
     rules: &'a Rules,
     /// The caller's groups of `ozone admin group`, once an ACL asks for one.
     groups: OnceCell<Vec<String>>,
+    policies: Policies<'a>,
 }
 
 impl<'a> Gate<'a> {
@@ -37,7 +40,13 @@ impl<'a> Gate<'a> {
         let is_listed = rules.blacklist.name(caller) || rules.read_blacklist.name(caller);
         let asked = rules.acls_enforced && rules.native_authorizer;
         let passes = !asked || rules.is_admin(caller) && !is_listed;
-        (!passes).then_some(Self { ns, caller, rules, groups: OnceCell::new() })
+        (!passes).then(|| Self {
+            ns,
+            caller,
+            rules,
+            groups: OnceCell::new(),
+            policies: Policies::new(ns, caller),
+        })
     }
 
     /// What lists of users say before any ACL is asked; nothing about most users.
@@ -54,59 +63,79 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) fn pass(&self, need: &Need<'_>) -> Result<(), Failure> {
+        if need.purpose == Purpose::NotDenied {
+            return self.check_not_denied(need);
+        }
         let follows = need.object.follows;
         let Some(name) = need.object.bucket.filter(|_| follows != Follow::No) else {
-            return self.by_policies(need)?.unwrap_or_else(|| self.pass_at(need));
+            return self.decide(self.verdict(need)?, need, || self.pass_at(need));
         };
         if follows == Follow::Reading {
             self.follow(need.object.volume, name)?;
         }
         let real = self.ns.resolve(need.object.volume, name)?;
+        let verdict = self.verdict(need)?;
         let (volume, bucket) = real.names();
         let object = Object { volume, bucket: Some(bucket), ..need.object.clone() };
         let need = Need { object, ..need.clone() };
-        if let Some(decided) = self.by_policies(&need)? {
-            return decided;
-        }
-        if need.whole && real.layout.is_tree() {
-            // Asked at once, without the volume before it (`checkACLsWithFSO`).
-            let is_owner = self.owns_volume(volume)? || self.owns_bucket(&need)?;
-            return self.grant(&need, is_owner);
-        }
-        self.pass_at(&need)
+        self.decide(verdict, &need, || {
+            if need.whole && real.layout.is_tree() {
+                // Asked at once, without the volume before it (`checkACLsWithFSO`).
+                let is_owner = self.owns_volume(volume)? || self.owns_bucket(&need)?;
+                return self.grant(&need, is_owner);
+            }
+            self.pass_at(&need)
+        })
     }
 
-    /// What the caller's policies decide, if they do. Lists of users come before them.
-    pub(super) fn by_policies(
+    fn decide(
         &self,
+        verdict: Verdict,
         need: &Need<'_>,
-    ) -> Result<Option<Result<(), Failure>>, Failure> {
-        let creates_volume = need.object.kind == ObjectType::Volume && need.right == Right::Create;
-        if self.caller.is_judged || creates_volume || self.standing(need.right).is_some() {
-            return Ok(None);
+        by_acls: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        match verdict {
+            Verdict::Allow => Ok(()),
+            Verdict::Deny => Err(self.refusal(need)),
+            Verdict::Silent => by_acls(),
         }
-        let member = self.member(need.object.volume)?;
-        let access_id = match &member {
-            Some(member) => member.access_id(),
-            None if need.object.volume == self.rules.s3_volume => self.caller.principal,
-            None => return Ok(None),
-        };
-        Ok(match policies::judge(self.ns, self.caller, access_id, need)? {
-            Verdict::Allow => Some(Ok(())),
-            Verdict::Deny => Some(Err(self.refusal(need))),
-            Verdict::Silent => None,
-        })
+    }
+
+    /// What policies say. Lists of users come before them.
+    pub(super) fn verdict(&self, need: &Need<'_>) -> Result<Verdict, Failure> {
+        let creates_volume = need.object.kind == ObjectType::Volume && need.right == Right::Create;
+        if creates_volume || self.standing(need.right).is_some() {
+            return Ok(Verdict::Silent);
+        }
+        self.policies.verdict(self, need)
+    }
+
+    fn check_not_denied(&self, need: &Need<'_>) -> Result<(), Failure> {
+        self.decide(self.verdict(need)?, need, || Ok(()))
+    }
+
+    /// What can only be checked while a request still names a link: READ on it, and a Deny under its name.
+    pub(super) fn check_link(&self, need: &Need<'_>) -> Result<(), Failure> {
+        let (volume, bucket) = (need.object.volume, need.object.bucket.unwrap_or_default());
+        if self.links(volume, bucket)?.is_empty() {
+            return Ok(());
+        }
+        if need.object.follows == Follow::Reading {
+            self.follow(volume, bucket)?;
+        }
+        match self.check_not_denied(need) {
+            // A link that leads nowhere is for the handler to report.
+            Err(Failure::Refused(error)) if error.status != Status::PermissionDenied => Ok(()),
+            checked => checked,
+        }
     }
 
     fn is_in(&self, group: &str) -> bool {
         // A row that cannot be read grants nothing.
         let read = || {
-            self.ns
-                .get(&tables::USER_POLICY, self.caller.principal.as_bytes())
-                .ok()
-                .flatten()
-                .unwrap_or_default()
-                .groups
+            let Caller { principal, user, .. } = self.caller;
+            let rows = users::rows(self.ns, self.rules, principal, user).unwrap_or_default();
+            rows.into_iter().flat_map(|(_, row)| row.groups).collect()
         };
         self.caller.groups.include(self.caller.user, group)
             || self.groups.get_or_init(read).iter().any(|own| own == group)
@@ -136,7 +165,11 @@ impl<'a> Gate<'a> {
     }
 
     /// The links behind a name; circles and dangling ends are for [`Namespace::resolve`] to report.
-    fn links(&self, volume: &str, bucket: &str) -> Result<Vec<(String, String)>, Failure> {
+    pub(super) fn links(
+        &self,
+        volume: &str,
+        bucket: &str,
+    ) -> Result<Vec<(String, String)>, Failure> {
         let mut seen: Vec<(String, String)> = Vec::new();
         let mut at = (volume.to_owned(), bucket.to_owned());
         loop {
@@ -260,7 +293,7 @@ impl<'a> Gate<'a> {
     }
 
     fn allows(&self, need: &Need<'_>, is_owner: bool) -> Result<bool, Failure> {
-        let Need { object, right, whole, .. } = need;
+        let Need { object, right, .. } = need;
         if let Some(allowed) = self.standing(*right) {
             return Ok(allowed);
         }
@@ -283,12 +316,7 @@ impl<'a> Gate<'a> {
         let own = if object.kind == ObjectType::Prefix {
             creates || self.prefix_grants(&bucket, key, *right)?
         } else {
-            let granted = creates
-                || if *whole {
-                    self.tree_grants(&bucket, key, *right)?
-                } else {
-                    self.key_grants(&bucket, key, *right)?
-                };
+            let granted = creates || self.object_grants(&bucket, key, need)?;
             granted && self.prefix_grants(&bucket, key, above)?
         };
         Ok(own
@@ -305,6 +333,31 @@ impl<'a> Gate<'a> {
     fn prefix_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
         let prefix = self.ns.get(&tables::PREFIX, &bucket.flat_row(key))?;
         Ok(prefix.is_none_or(|prefix| self.granted(&prefix.acls, right)))
+    }
+
+    /// Whether what the request really touches grants it: the version, the key, or the bucket where there is neither.
+    fn object_grants(&self, bucket: &Bucket, key: &str, need: &Need<'_>) -> Result<bool, Failure> {
+        let (right, by_bucket) = (need.right, |right| self.granted(&bucket.info.acls, right));
+        if need.purpose == Purpose::Locking {
+            return Ok(by_bucket(right));
+        }
+        if let Some(id) = need.version {
+            let found = versions::find(self.ns, bucket, &bucket.key_name(key), id)?;
+            // A delete marker has no ACLs.
+            let found = found.filter(|version| !versions::is_marker(version));
+            return Ok(found.map_or_else(|| by_bucket(right), |it| self.granted(&it.acls, right)));
+        }
+        if need.purpose == Purpose::Deleting {
+            let leaf = bucket.walk(self.ns, &bucket.key_name(key), false)?.leaf;
+            if matches!(leaf, Leaf::Free | Leaf::BelowFile(_)) {
+                return Ok(by_bucket(Right::Delete) || by_bucket(Right::Write));
+            }
+        }
+        if need.whole {
+            self.tree_grants(bucket, key, right)
+        } else {
+            self.key_grants(bucket, key, right)
+        }
     }
 
     fn key_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {

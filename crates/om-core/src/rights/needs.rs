@@ -2,8 +2,9 @@
 
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
+use s3_authz::Action;
 
-use super::Right;
+use super::{Right, properties};
 
 /// What a request touches.
 #[derive(Clone, Debug)]
@@ -34,6 +35,12 @@ pub(super) struct Need<'a> {
     /// In a tree, all below the key must grant it, too.
     pub(super) whole: bool,
     pub(super) purpose: Purpose,
+    /// The version of the key, if the request names one.
+    pub(super) version: Option<&'a str>,
+    /// The key that a rename moves to this one.
+    pub(super) moved_from: Option<&'a str>,
+    /// The action in policies, where it does not follow from the right.
+    pub(super) action: Option<Action>,
 }
 
 /// What policies tell apart where ACLs have one right.
@@ -48,11 +55,40 @@ pub(super) enum Purpose {
     OpenKey,
     /// The key gets another name.
     Renaming,
+    /// A deletion that can take effect though the key does not exist: the bucket then has to grant it.
+    Deleting,
+    /// Retention or a legal hold is set: the bucket has to grant the right, whoever owns the key.
+    Locking,
+    /// No ACL has to grant it, but no policy may deny it.
+    NotDenied,
 }
 
 impl<'a> Need<'a> {
     pub(super) fn new(object: Object<'a>, right: Right) -> Self {
-        Self { object, right, whole: false, purpose: Purpose::Plain }
+        Self {
+            object,
+            right,
+            whole: false,
+            purpose: Purpose::Plain,
+            version: None,
+            moved_from: None,
+            action: None,
+        }
+    }
+
+    /// The same with this action in policies.
+    pub(super) fn with_action(self, action: Action) -> Self {
+        Self { action: Some(action), ..self }
+    }
+
+    /// The same of the version that the arguments name. Only for requests that honour `versionId`.
+    pub(super) fn of_version(self, args: &'a KeyArgs) -> Self {
+        Self { version: args.version_id.as_deref().filter(|id| !id.is_empty()), ..self }
+    }
+
+    /// That no policy denies `action` on the same object.
+    pub(super) fn not_denied(&self, action: Action) -> Self {
+        Self { purpose: Purpose::NotDenied, ..self.clone().with_action(action) }
     }
 }
 
@@ -78,13 +114,19 @@ pub(super) fn on_name<'a>(volume: &'a str, bucket: &'a str, key: &str, right: Ri
     Need::new(Object { kind, volume, bucket: Some(bucket), key, follows: Follow::Reading }, right)
 }
 
-fn on_key(args: &KeyArgs, right: Right) -> Need<'_> {
+pub(super) fn on_key(args: &KeyArgs, right: Right) -> Need<'_> {
     on_name(&args.volume_name, &args.bucket_name, &args.key_name, right)
 }
 
 /// A key; in a tree, a folder with all below it.
 fn with_all_below(args: &KeyArgs) -> Need<'_> {
     Need { whole: true, ..on_key(args, Right::Delete) }
+}
+
+/// A key that `DeleteKey` removes. S3's deletion leaves a delete marker even where there is no key.
+fn to_delete(args: &KeyArgs) -> Need<'_> {
+    let purpose = if args.leave_marker() { Purpose::Deleting } else { Purpose::Plain };
+    Need { purpose, ..with_all_below(args) }
 }
 
 /// A key, or the bucket itself where the name is empty.
@@ -127,7 +169,13 @@ pub(super) fn on_object(object: &OzoneObj, right: Right) -> Option<Need<'_>> {
 pub(super) fn needs(request: &OmRequest) -> Vec<Need<'_>> {
     let kind = Type::try_from(request.cmd_type).unwrap_or(Type::UnknownCommand);
     let of_keys = needs_of_keys(kind, request);
-    if of_keys.is_empty() { needs_of_spaces(kind, request).into_iter().collect() } else { of_keys }
+    let mut needs = if of_keys.is_empty() {
+        needs_of_spaces(kind, request).into_iter().collect()
+    } else {
+        of_keys
+    };
+    needs.extend(properties::needs(kind, request));
+    needs
 }
 
 /// Volumes, buckets and ACLs.
@@ -172,6 +220,7 @@ fn needs_of_spaces(kind: Type, request: &OmRequest) -> Option<Need<'_>> {
         Type::ListVersions => {
             let body = r.list_versions_request.as_ref()?;
             in_bucket(&body.volume_name, &body.bucket_name, Some(body.prefix()), Right::List)
+                .with_action(Action::ListBucketVersions)
         }
         Type::AddAcl => on_object(&r.add_acl_request.as_ref()?.obj, Right::WriteAcl)?,
         Type::RemoveAcl => on_object(&r.remove_acl_request.as_ref()?.obj, Right::WriteAcl)?,
@@ -188,37 +237,44 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         ($field:ident, $need:expr) => {
             r.$field.as_ref().map(|body| $need(&body.key_args)).into_iter().collect()
         };
+        ($field:ident, $need:expr, $action:ident) => {
+            args!($field, |args| $need(args).with_action(Action::$action))
+        };
     }
     let create = |args| on_key(args, Right::Create);
     let write = |args| on_key(args, Right::Write);
     let read = |args| on_path(args, Right::Read);
+    let read_version = |args| on_path(args, Right::Read).of_version(args);
     match kind {
         Type::CreateKey => args!(create_key_request, create),
         Type::CreateFile => args!(create_file_request, create),
         Type::CreateDirectory => args!(create_directory_request, create),
         Type::InitiateMultiPartUpload => args!(initiate_multi_part_upload_request, create),
         Type::CompleteMultiPartUpload => args!(complete_multi_part_upload_request, write),
-        Type::AbortMultiPartUpload => args!(abort_multi_part_upload_request, write),
-        Type::PutObjectTagging => args!(put_object_tagging_request, write),
-        Type::DeleteObjectTagging => args!(delete_object_tagging_request, write),
-        Type::SetKeyProperties => args!(set_key_properties_request, write),
+        Type::AbortMultiPartUpload => {
+            args!(abort_multi_part_upload_request, write, AbortMultipartUpload)
+        }
+        Type::PutObjectTagging => args!(put_object_tagging_request, write, PutObjectTagging),
+        Type::DeleteObjectTagging => {
+            args!(delete_object_tagging_request, write, DeleteObjectTagging)
+        }
         Type::SetTimes => args!(set_times_request, |args| on_key(args, Right::WriteAcl)),
-        Type::DeleteKey => args!(delete_key_request, with_all_below),
-        Type::LookupKey => args!(lookup_key_request, read),
+        Type::DeleteKey => args!(delete_key_request, to_delete),
+        Type::LookupKey => args!(lookup_key_request, read_version),
         // Its volume is not the one that it names: see `check_read`.
         Type::GetKeyInfo
             if r.get_key_info_request.as_ref().is_some_and(|body| body.assume_s3_context()) =>
         {
             Vec::new()
         }
-        Type::GetKeyInfo => args!(get_key_info_request, read),
+        Type::GetKeyInfo => args!(get_key_info_request, read_version),
         Type::GetFileStatus => args!(get_file_status_request, read),
         Type::LookupFile => args!(lookup_file_request, read),
         Type::ListStatus | Type::ListStatusLight => {
             let purpose = Purpose::Listing { located: kind == Type::ListStatus };
             args!(list_status_request, |args| Need { purpose, ..read(args) })
         }
-        Type::GetObjectTagging => args!(get_object_tagging_request, read),
+        Type::GetObjectTagging => args!(get_object_tagging_request, read, GetObjectTagging),
         Type::AllocateBlock => {
             let body = r.allocate_block_request.iter();
             body.map(|body| on_open_key(&body.key_args, body.client_id)).collect()
@@ -252,15 +308,30 @@ fn needs_of_names(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
                 "" => in_bucket(volume, bucket, Some(""), Right::Create),
                 to => on_name(volume, bucket, to, Right::Create),
             };
-            vec![Need { purpose: Purpose::Renaming, ..with_all_below(args) }, target]
+            let moved_from = Some(&*args.key_name);
+            let mut needs = vec![
+                Need { purpose: Purpose::Renaming, ..with_all_below(args) },
+                Need { moved_from, ..target },
+            ];
+            if to.is_empty() {
+                // It keeps its name, at the top of the bucket.
+                let moved =
+                    on_name(volume, bucket, crate::names::leaf(&args.key_name), Right::Create);
+                needs.push(Need { moved_from, ..moved.not_denied(Action::PutObject) });
+            }
+            needs
         }
-        // Keys of a batch are asked one by one, see `denied_keys` and `denied_renames`.
+        // Keys of a batch are asked one by one, see `batches.rs`.
         Type::DeleteKeys | Type::DeleteVersions | Type::RenameKeys => Vec::new(),
         Type::ListMultipartUploads => r
             .list_multipart_uploads_request
             .iter()
             .flat_map(|b| {
-                [Right::Read, Right::List].map(|right| in_bucket(&b.volume, &b.bucket, None, right))
+                let need = |right| in_bucket(&b.volume, &b.bucket, None, right);
+                [
+                    need(Right::Read),
+                    need(Right::List).with_action(Action::ListBucketMultipartUploads),
+                ]
             })
             .collect(),
         Type::ListMultiPartUploadParts => r
@@ -269,7 +340,8 @@ fn needs_of_names(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
             .flat_map(|b| {
                 [
                     in_bucket(&b.volume, &b.bucket, None, Right::Read),
-                    on_name(&b.volume, &b.bucket, &b.key, Right::Read),
+                    on_name(&b.volume, &b.bucket, &b.key, Right::Read)
+                        .with_action(Action::ListMultipartUploadParts),
                 ]
             })
             .collect(),

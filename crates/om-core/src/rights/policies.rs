@@ -1,137 +1,261 @@
-//! What the policies of a user and their groups say of a request that no S3 gateway has judged.
+//! Puts the requests of Ozone's clients to the authorizer, [`s3_authz::authorize`].
 //!
-//! They hold in the volume where the user's buckets of S3 are. Conditions know the user, the time and the prefix of a listing.
+//! A user's policies hold in the volume of their S3 buckets; a Deny of a bucket policy holds wherever the bucket is. Conditions know the user,
+//! the time, the prefix of a listing, and the version and tags of a key.
 
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use om_proto::BucketInfo;
 use om_proto::ozone_obj::ObjectType;
-use s3_policy::{ARN, Policy, Question, Verdict};
+use s3_authz::{AccessModel, Action, Decision, POLICY, Principal, Request, Scope, authorize};
+use s3_policy::{Context, Policy, Verdict};
 
-use super::Right;
-use super::needs::{Need, Purpose};
+use super::gate::Gate;
+use super::needs::{Follow, Need, Purpose};
+use super::{Right, users};
 use crate::command::Caller;
 use crate::command::server::user_policy;
 use crate::error::Failure;
-use crate::layout::Bucket;
+use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::versions;
 
-/// What they say of something in the volume of this access id.
-pub(super) fn judge(
-    ns: &Namespace<'_>,
-    caller: &Caller<'_>,
-    access_id: &str,
-    need: &Need<'_>,
-) -> Result<Verdict, Failure> {
-    let Some(user) = ns.get(&tables::USER_POLICY, access_id.as_bytes())? else {
-        return Ok(Verdict::Silent);
-    };
-    let of_groups = user_policy::of_groups(ns, &user)?;
-    let read = user.policies.iter().chain(&of_groups).map(|pair| Policy::read(pair.value(), true));
-    // One that cannot be read may deny anything.
-    let Ok(policies) = read.collect::<Result<Vec<_>, _>>() else { return Ok(Verdict::Deny) };
-    let judge = Judge { policies, caller };
-    let (object, right) = (&need.object, need.right);
-    let Some(name) = object.bucket else {
-        return Ok(match right {
-            Right::Read => judge.sight(None),
-            Right::List => judge.ask("s3:ListAllMyBuckets", "*", None, Policy::judge),
-            _ => Verdict::Silent,
-        });
-    };
-    if let Purpose::Listing { located } = need.purpose {
-        let folder =
-            ns.resolve(object.volume, name)?.key_name(object.key.as_deref().unwrap_or_default());
-        return Ok(judge.of_listing(name, folder.trim_end_matches('/'), located));
-    }
-    if object.kind == ObjectType::Key {
-        return Ok(judge.of_key(&ns.resolve(object.volume, name)?, need));
-    }
-    let action = match right {
-        Right::List => "s3:ListBucket",
-        Right::Read => return Ok(judge.sight(Some(name))),
-        Right::Create if object.key.is_none() => "s3:CreateBucket",
-        Right::Delete => "s3:DeleteBucket",
-        Right::ReadAcl => "s3:GetBucketAcl",
-        Right::WriteAcl => "s3:PutBucketAcl",
-        _ => return Ok(Verdict::Silent),
-    };
-    Ok(judge.ask(action, name, object.key.as_deref(), Policy::judge))
-}
+/// Parsed policies; `None` if one of them cannot be read, and so may deny anything.
+type Parsed = Option<Rc<[Policy]>>;
 
-struct Judge<'a> {
-    policies: Vec<Policy>,
+/// The policies that hold for one caller, parsed once for all keys of a request.
+pub(super) struct Policies<'a> {
+    ns: &'a Namespace<'a>,
     caller: &'a Caller<'a>,
+    /// The user's, by volume.
+    of_user: RefCell<BTreeMap<String, Parsed>>,
+    /// Bucket policies, by their text.
+    of_buckets: RefCell<BTreeMap<String, Parsed>>,
 }
 
-impl Judge<'_> {
-    /// Clients of Ozone look at volume and bucket before anything else, which S3 has no action for.
-    fn sight(&self, bucket: Option<&str>) -> Verdict {
-        let opens = self.policies.iter().any(|policy| policy.opens(bucket, Some(self.caller.user)));
-        if opens { Verdict::Allow } else { Verdict::Silent }
+impl<'a> Policies<'a> {
+    pub(super) fn new(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Self {
+        Self { ns, caller, of_user: RefCell::default(), of_buckets: RefCell::default() }
     }
 
-    fn ask(
-        &self,
-        action: &str,
-        path: &str,
-        prefix: Option<&str>,
-        how: fn(&Policy, &Question<'_>) -> Verdict,
-    ) -> Verdict {
-        let caller = Some(self.caller.user);
-        let mut context = s3_policy::context(caller, self.caller.now.cast_signed());
-        context.extend(prefix.map(|prefix| ("s3:prefix".to_owned(), vec![prefix.to_owned()])));
-        let question =
-            Question { action, resource: &format!("{ARN}{path}"), caller, context: &context };
-        self.policies
-            .iter()
-            .map(|policy| how(policy, &question))
-            .fold(Verdict::Silent, Verdict::and)
-    }
+    /// What they say of a need, whose bucket may still be a link.
+    pub(super) fn verdict(&self, gate: &Gate<'_>, need: &Need<'_>) -> Result<Verdict, Failure> {
+        let (volume, name) = (need.object.volume, need.object.bucket);
+        let (links, real) = match name.filter(|_| need.object.follows != Follow::No) {
+            Some(name) => (gate.links(volume, name)?, Some(self.ns.resolve(volume, name)?)),
+            None => (Vec::new(), None),
+        };
+        let (real_volume, real_name) =
+            real.as_ref().map_or((volume, name.unwrap_or("*")), Bucket::names);
+        let mut volumes: BTreeSet<&str> = links.iter().map(|(volume, _)| &**volume).collect();
+        volumes.insert(real_volume);
+        // Our gateway has evaluated the bucket policy and the policies of the volume that it names. It does not know those of another
+        // volume behind a link.
+        let is_judged = self.caller.is_judged;
+        volumes.retain(|other| !is_judged || *other != volume);
+        let Some(of_bucket) = self.of_bucket(need, real.as_ref())? else {
+            return Ok(Verdict::Deny);
+        };
 
-    /// A listing with the places of data has tokens for them, and so reads all that it shows. A file lists itself.
-    fn of_listing(&self, bucket: &str, folder: &str, located: bool) -> Verdict {
-        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-        let lists = self.ask("s3:ListBucket", bucket, Some(&prefix), Policy::judge);
-        if !located {
-            return lists;
+        let mut verdict = Verdict::Silent;
+        for volume in volumes {
+            let Some(of_user) = self.of_user(gate, volume)? else { return Ok(Verdict::Deny) };
+            if of_user.is_empty() && of_bucket.is_empty() {
+                continue;
+            }
+            let aliases = links.iter().filter(|link| link.0 == volume).map(|link| link.1.clone());
+            let aliases: Vec<String> = aliases.collect();
+            let user = Some(self.caller.user);
+            let bucket = s3_authz::Bucket {
+                name: real_name,
+                user_name: (volume == real_volume).then_some(real_name),
+                aliases: &aliases,
+                policy: of_bucket.first(),
+                ..s3_authz::Bucket::default()
+            };
+            let principal = Principal { user, policies: &of_user, ..Principal::default() };
+            let context = s3_policy::context(user, self.caller.now.cast_signed());
+            let inquiry = Inquiry { principal, bucket, context };
+            verdict = verdict.and(inquiry.verdict(self.ns, need, real.as_ref())?);
         }
-        let below =
-            self.ask("s3:GetObject", &format!("{bucket}/{prefix}"), None, Policy::judge_all_below);
-        both(
-            lists,
-            both(
-                below,
-                self.ask("s3:GetObject", &format!("{bucket}/{folder}"), None, Policy::judge),
-            ),
-        )
+        Ok(if is_judged && verdict == Verdict::Allow { Verdict::Silent } else { verdict })
     }
 
-    fn of_key(&self, bucket: &Bucket, need: &Need<'_>) -> Verdict {
+    fn of_user(&self, gate: &Gate<'_>, volume: &str) -> Result<Parsed, Failure> {
+        if let Some(known) = self.of_user.borrow().get(volume) {
+            return Ok(known.clone());
+        }
+        let (ns, Caller { rules, principal, user, .. }) = (self.ns, self.caller);
+        let rows = match gate.member(volume)? {
+            Some(member) => users::rows(ns, rules, member.access_id(), member.access_id())?,
+            None if volume == rules.s3_volume => users::rows(ns, rules, principal, user)?,
+            None => Vec::new(),
+        };
+        let mut documents = Vec::new();
+        for (_, row) in rows {
+            documents.extend(user_policy::of_groups(ns, &row)?);
+            documents.extend(row.policies);
+        }
+        let parsed: Parsed =
+            documents.iter().map(|it| Policy::read(it.value(), true).ok()).collect();
+        self.of_user.borrow_mut().insert(volume.to_owned(), parsed.clone());
+        Ok(parsed)
+    }
+
+    /// The bucket policy, or none. Only the owner gets to change it here, and it never keeps them from that.
+    fn of_bucket(&self, need: &Need<'_>, real: Option<&Bucket>) -> Result<Parsed, Failure> {
+        let is_asked = !self.caller.is_judged && !need.action.is_some_and(Action::manages_policy);
+        let info = match (real, need.object.bucket) {
+            _ if !is_asked => None,
+            (Some(real), _) => Some(real.info.clone()),
+            (None, Some(name)) => match self.ns.bucket_row(need.object.volume, name) {
+                Ok(info) => Some(info),
+                Err(Failure::Refused(_)) => None,
+                Err(failure) => return Err(failure),
+            },
+            (None, None) => None,
+        };
+        let Some(text) = info.as_deref().and_then(policy_of) else {
+            return Ok(Some(Rc::default()));
+        };
+        let mut known = self.of_buckets.borrow_mut();
+        let parsed = known.entry(text.to_owned()).or_insert_with(|| {
+            let policy = Policy::read(text, false).ok()?;
+            Some(Rc::from([
+                policy.map_principals(|name| users::short_name(self.caller.rules, name))
+            ]))
+        });
+        Ok(parsed.clone())
+    }
+}
+
+fn policy_of(info: &BucketInfo) -> Option<&str> {
+    let property = info.metadata.iter().find(|pair| pair.key == POLICY)?;
+    property.value.as_deref().filter(|text| !text.is_empty())
+}
+
+/// One principal and one bucket: turns a need into the actions of S3 that it amounts to.
+struct Inquiry<'a> {
+    principal: Principal<'a>,
+    bucket: s3_authz::Bucket<'a>,
+    context: Context,
+}
+
+impl Inquiry<'_> {
+    fn ask(&self, action: Action, scope: Scope<'_>) -> Verdict {
+        let Self { principal, bucket, ref context } = *self;
+        let (model, object) = (AccessModel::Ozone, s3_authz::Object::Unknown);
+        match authorize(&Request { model, principal, action, bucket, scope, object, context }) {
+            Decision::Allow(_) => Verdict::Allow,
+            Decision::Deny(_) => Verdict::Deny,
+            Decision::NoGrant => Verdict::Silent,
+        }
+    }
+
+    fn set(&mut self, key: &str, value: &str) {
+        self.context.insert(key.to_owned(), vec![value.to_owned()]);
+    }
+
+    fn verdict(
+        mut self,
+        ns: &Namespace<'_>,
+        need: &Need<'_>,
+        real: Option<&Bucket>,
+    ) -> Result<Verdict, Failure> {
+        let (object, key) = (&need.object, need.object.key.as_deref());
+        if let Some(real) = real {
+            if let Purpose::Listing { located } = need.purpose {
+                let directory = real.key_name(key.unwrap_or_default());
+                return Ok(self.of_listing(directory.trim_end_matches('/'), located));
+            }
+            if object.kind == ObjectType::Key {
+                return self.of_key(ns, need, real);
+            }
+        }
+        let action = match (need.action, object.bucket, need.right) {
+            (Some(action), ..) => action,
+            (_, _, Right::Read) => return Ok(self.of_sight(object.bucket.is_some())),
+            (_, None, Right::List) => Action::ListAllMyBuckets,
+            (_, Some(_), Right::List) => Action::ListBucket,
+            (_, Some(_), Right::Create) if key.is_none() => Action::CreateBucket,
+            (_, Some(_), Right::Delete) => Action::DeleteBucket,
+            (_, Some(_), Right::ReadAcl) => Action::GetBucketAcl,
+            (_, Some(_), Right::WriteAcl) => Action::PutBucketAcl,
+            _ => return Ok(Verdict::Silent),
+        };
+        if let Some(prefix) = key {
+            self.set("s3:prefix", prefix);
+        }
+        Ok(self.ask(action, Scope::Bucket))
+    }
+
+    /// Ozone's clients look at volume and bucket before anything else, which S3 has no action for.
+    fn of_sight(&self, is_bucket: bool) -> Verdict {
+        let Principal { user, policies, .. } = self.principal;
+        let opens = |name| policies.iter().any(|it| it.opens(is_bucket.then_some(name), user));
+        if self.bucket.user_name.is_some_and(opens) { Verdict::Allow } else { Verdict::Silent }
+    }
+
+    /// A listing with block locations has tokens for them, and so reads all that it shows. A file lists itself.
+    fn of_listing(&mut self, directory: &str, located: bool) -> Verdict {
+        let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
+        let reads = located.then(|| {
+            let below = self.ask(Action::GetObject, Scope::Prefix(&prefix));
+            both(below, self.ask(Action::GetObject, Scope::Key(directory)))
+        });
+        self.set("s3:prefix", &prefix);
+        both(self.ask(Action::ListBucket, Scope::Bucket), reads.unwrap_or(Verdict::Allow))
+    }
+
+    fn of_key(
+        &mut self,
+        ns: &Namespace<'_>,
+        need: &Need<'_>,
+        real: &Bucket,
+    ) -> Result<Verdict, Failure> {
         let mut key = need.object.key.as_deref().unwrap_or_default();
         if need.purpose == Purpose::OpenKey {
             key = key.rsplit_once('/').map_or(key, |(key, _session)| key);
         }
-        let (name, key) = (bucket.names().1, bucket.key_name(key));
-        let folder = format!("{}/", key.trim_end_matches('/'));
-        let may = |action| {
-            let itself = self.ask(action, &format!("{name}/{key}"), None, Policy::judge);
-            if !(need.whole && bucket.layout.is_tree()) {
-                return itself;
-            }
-            both(
-                itself,
-                self.ask(action, &format!("{name}/{folder}"), None, Policy::judge_all_below),
-            )
-        };
-        match (need.purpose, need.right) {
-            // What is moved can be read under its new name.
-            (Purpose::Renaming, _) => both(may("s3:GetObject"), may("s3:DeleteObject")),
-            (_, Right::Read) => may("s3:GetObject"),
-            (_, Right::Create | Right::Write) => may("s3:PutObject"),
-            (_, Right::Delete) => may("s3:DeleteObject"),
-            (_, Right::ReadAcl) => may("s3:GetObjectAcl"),
-            (_, Right::WriteAcl) => may("s3:PutObjectAcl"),
-            _ => Verdict::Silent,
+        let key = real.key_name(key);
+        if let Some(version) = need.version {
+            self.set("s3:versionid", version);
         }
+        if self.principal.policies.iter().chain(self.bucket.policy).any(Policy::asks_for_tags) {
+            let found = versions::find(ns, real, &key, need.version.unwrap_or_default())?;
+            for tag in found.iter().flat_map(|version| &version.tags) {
+                self.set(&format!("s3:existingobjecttag/{}", tag.key), tag.value());
+            }
+        }
+        // A rename writes below its target if that, or what is moved, is a directory.
+        let mut is_directory = false;
+        if real.layout.is_tree() && (need.whole || need.moved_from.is_some()) {
+            for name in need.moved_from.into_iter().chain([&*key]) {
+                is_directory |=
+                    matches!(real.walk(ns, &real.key_name(name), false)?.leaf, Leaf::Folder(_));
+            }
+        }
+        let below = is_directory.then(|| format!("{}/", key.trim_end_matches('/')));
+        let may = |action: Action| {
+            let action = action.for_version(need.version);
+            let below = below.as_ref().map(|prefix| self.ask(action, Scope::Prefix(prefix)));
+            both(self.ask(action, Scope::Key(&key)), below.unwrap_or(Verdict::Allow))
+        };
+        Ok(match (need.action, need.right) {
+            (Some(action), _) => may(action),
+            // What is moved can be read under its new name.
+            _ if need.purpose == Purpose::Renaming => {
+                both(may(Action::GetObject), may(Action::DeleteObject))
+            }
+            (_, Right::Read) => may(Action::GetObject),
+            (_, Right::Create | Right::Write) => may(Action::PutObject),
+            (_, Right::Delete) => may(Action::DeleteObject),
+            (_, Right::ReadAcl) => may(Action::GetObjectAcl),
+            (_, Right::WriteAcl) => may(Action::PutObjectAcl),
+            _ => Verdict::Silent,
+        })
     }
 }
 

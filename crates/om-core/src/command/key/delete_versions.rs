@@ -2,8 +2,8 @@
 //! `DeleteKey`, and may leave a mark.
 
 use om_proto::{
-    DeleteKeyArgs, DeleteVersionsRequest, DeleteVersionsResponse, DeletedVersion, ExpiredVersion,
-    KeyVersion, Status,
+    DeleteVersionsRequest, DeleteVersionsResponse, DeletedVersion, ExpiredVersion, KeyVersion,
+    Status,
 };
 
 use super::delete::{delete_file, give_up};
@@ -35,16 +35,8 @@ impl Write for DeleteVersionsRequest {
             let message = format!("{VERSIONS_MAX} versions can be deleted at once");
             return Err(Failure::new(Status::InvalidRequest, message));
         }
-        let args = DeleteKeyArgs {
-            volume_name: std::mem::take(&mut self.volume_name),
-            bucket_name: std::mem::take(&mut self.bucket_name),
-            keys: self.versions.iter().map(|version| version.key.clone()).collect(),
-        };
-        let denied = rights::denied_keys(&args, ns, caller)?;
-        let is_denied = |(_, version): &(u32, &KeyVersion)| denied.contains(&version.key);
-        let positions = (0..).zip(&self.versions).filter(is_denied).map(|(at, _)| at);
-        self.denied = positions.collect();
-        let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
+        self.denied = rights::denied_versions(self, ns, caller)?;
+        let bucket = ns.resolve(&self.volume_name, &self.bucket_name)?;
         let (volume, name) = bucket.names();
         volume.clone_into(&mut self.volume_name);
         name.clone_into(&mut self.bucket_name);

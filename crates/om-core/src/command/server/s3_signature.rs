@@ -10,6 +10,7 @@ use sha2::Sha256;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::rights::users;
 use crate::rules::Rules;
 use crate::tables;
 
@@ -89,8 +90,7 @@ pub(crate) fn read(
         return Err(Failure::new(Status::InvalidRequest, message));
     };
     let policies = ns.get(&tables::USER_POLICY, id.as_bytes())?;
-    let group_policies =
-        policies.as_ref().map_or(Ok(Vec::new()), |user| super::user_policy::of_groups(ns, user))?;
+    let group_policies = users::inherited_policies(ns, caller.rules, id)?;
     let response = SignForS3Response { signature: signature.into(), policies, group_policies };
     reply.sign_for_s3_response = Some(Box::new(response));
     Ok(Read::Reply)

@@ -5,7 +5,7 @@ use crate::acl;
 use crate::rules::Admins;
 
 /// Bob and Eve have primary groups of their own; Bob is in `staff` besides.
-struct Host;
+pub(super) struct Host;
 
 impl Groups for Host {
     fn primary(&self, user: &str) -> Option<Arc<str>> {
@@ -18,7 +18,7 @@ impl Groups for Host {
 }
 
 /// ACLs are enforced, and root is the administrator.
-fn strict(layout: BucketLayoutProto) -> Om {
+pub(super) fn strict(layout: BucketLayoutProto) -> Om {
     let mut om = Om::with_bucket(layout);
     om.rules.acls_enforced = true;
     om.rules.native_authorizer = true;
@@ -31,7 +31,7 @@ impl Om {
         Caller { user, groups: &Host, ..self.caller() }
     }
 
-    fn grant(&mut self, res_type: ObjectType, path: &str, acl: OzoneAclInfo) {
+    pub(super) fn grant(&mut self, res_type: ObjectType, path: &str, acl: OzoneAclInfo) {
         let store_type = StoreType::Ozone.into();
         let obj = OzoneObj { res_type: res_type.into(), store_type, path: path.into() };
         let body = AddAclRequest { obj, acl, modification_time: None };

@@ -1,0 +1,96 @@
+//! What a request needs for the S3 properties that it sets: an ACL, a lock or a bucket policy is more than a write.
+
+use hdds_proto::hdds::KeyValue;
+use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK, VERSIONING};
+use om_proto::{BucketArgs, KeyArgs, OmRequest, SetKeyPropertiesRequest, Type};
+use s3_authz::{Action, BUCKET_ACL, OBJECT_ACL, POLICY};
+
+use super::Right;
+use super::needs::{Need, Purpose, on_bucket, on_key};
+
+pub(super) fn needs(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
+    let r = request;
+    macro_rules! new_key {
+        ($field:ident) => {
+            r.$field.as_ref().map(|body| of_new_key(&body.key_args))
+        };
+    }
+    let needs = match kind {
+        Type::CreateKey => new_key!(create_key_request),
+        Type::CreateFile => new_key!(create_file_request),
+        Type::CommitKey => new_key!(commit_key_request),
+        Type::InitiateMultiPartUpload => new_key!(initiate_multi_part_upload_request),
+        Type::CompleteMultiPartUpload => new_key!(complete_multi_part_upload_request),
+        Type::SetKeyProperties => r.set_key_properties_request.as_deref().map(of_change),
+        Type::SetBucketProperty => r
+            .set_bucket_property_request
+            .as_ref()
+            .and_then(|it| it.bucket_args.as_ref())
+            .map(of_bucket),
+        _ => None,
+    };
+    needs.unwrap_or_default()
+}
+
+/// WRITE_ACL on the bucket, if the property is part of a lock.
+fn of_lock<'a>(args: &'a KeyArgs, property: &KeyValue) -> Option<Need<'a>> {
+    let action = match property.key.as_str() {
+        LOCK_MODE | LOCK_UNTIL => Action::PutObjectRetention,
+        LEGAL_HOLD => Action::PutObjectLegalHold,
+        _ => return None,
+    };
+    Some(Need { purpose: Purpose::Locking, ..on_key(args, Right::WriteAcl).with_action(action) })
+}
+
+/// The writer of a key chooses its ACL and tags unless a policy denies that.
+fn of_new_key(args: &KeyArgs) -> Vec<Need<'_>> {
+    let not_denied = |action| on_key(args, Right::Create).not_denied(action);
+    let of_property = |property: &KeyValue| match property.key.as_str() {
+        OBJECT_ACL => Some(not_denied(Action::PutObjectAcl)),
+        _ => of_lock(args, property),
+    };
+    let of_tags = (!args.tags.is_empty()).then(|| not_denied(Action::PutObjectTagging));
+    args.metadata.iter().filter_map(of_property).chain(of_tags).collect()
+}
+
+fn of_change(request: &SetKeyPropertiesRequest) -> Vec<Need<'_>> {
+    let args = &request.key_args;
+    let write = on_key(args, Right::Write);
+    let of_property = |property: &KeyValue| match property.key.as_str() {
+        OBJECT_ACL => on_key(args, Right::WriteAcl),
+        _ => of_lock(args, property).unwrap_or_else(|| write.clone()),
+    };
+    let mut needs: Vec<_> = request.properties.iter().map(of_property).collect();
+    if request.replaces_tags() {
+        let action = if args.tags.is_empty() {
+            Action::DeleteObjectTagging
+        } else {
+            Action::PutObjectTagging
+        };
+        needs.push(write.clone().with_action(action));
+    }
+    if needs.is_empty() {
+        needs.push(write.clone());
+    }
+    if request.bypass_governance() {
+        needs.push(write.not_denied(Action::BypassGovernanceRetention));
+    }
+    needs.into_iter().map(|need| need.of_version(args)).collect()
+}
+
+/// Only the owner sets these (`check_reserved`), but a Deny holds for the owner too.
+fn of_bucket(args: &BucketArgs) -> Vec<Need<'_>> {
+    let of_property = |property: &KeyValue| {
+        let action = match property.key.as_str() {
+            POLICY if property.value().is_empty() => Action::DeleteBucketPolicy,
+            POLICY => Action::PutBucketPolicy,
+            BUCKET_ACL => Action::PutBucketAcl,
+            VERSIONING => Action::PutBucketVersioning,
+            OBJECT_LOCK => Action::PutBucketObjectLockConfiguration,
+            s3_lifecycle::PROPERTY => Action::PutLifecycleConfiguration,
+            _ => return None,
+        };
+        Some(on_bucket(&args.volume_name, &args.bucket_name, Right::Write).not_denied(action))
+    };
+    args.metadata.iter().filter_map(of_property).collect()
+}
