@@ -86,7 +86,7 @@ class Access(unittest.TestCase):
         version = {"Key": "team/a", "VersionId": "null"}
         self.bob.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "team/a"}]})
         self.refused("AccessDenied", self.bob.delete_object, Bucket=self.bucket, **version)
-        self.refused("AccessDenied", self.bob.delete_objects, Bucket=self.bucket, Delete={"Objects": [version]})
+        self.assertEqual(self.bob.delete_objects(Bucket=self.bucket, Delete={"Objects": [version]})["Errors"][0]["Code"], "AccessDenied")
 
     def test_a_policy_can_ask_for_conditions_and_an_etag_needs_the_right_to_read(self):
         name = {"Bucket": self.bucket, "Key": "team/a"}
@@ -96,7 +96,7 @@ class Access(unittest.TestCase):
         self.allow(deletes, creates)
         etag = self.alice.head_object(**name)["ETag"]
         self.refused("AccessDenied", self.bob.delete_object, **name)
-        self.refused("AccessDenied", self.bob.delete_objects, Bucket=self.bucket, Delete={"Objects": [{"Key": "team/a"}]})
+        self.assertEqual(self.bob.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "team/a"}]})["Errors"][0]["Code"], "AccessDenied")
         self.refused("AccessDenied", self.bob.delete_object, **name, IfMatch=etag)
         self.bob.delete_object(**name, IfMatch="*")
         self.refused("AccessDenied", self.bob.put_object, **name, Body=b"1")

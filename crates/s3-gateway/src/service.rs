@@ -181,7 +181,7 @@ macro_rules! serve {
                     // Who did it, for those who want to know.
                     let told = (!self.webhooks.is_empty()).then(|| (places.clone(), origin(&request)));
                     let place = places.first().cloned();
-                    let mut admitted = self.admit(operation.name(), &mut request, places).await;
+                    let mut admitted = self.admit(operation, &mut request, places).await;
                     if admitted.is_ok() {
                         admitted = self.check_object_name(operation.name(), &request, place.as_ref()).await;
                     }

@@ -162,6 +162,5 @@ fn document(file: &Path) -> Result<String, Failure> {
     };
     let text =
         decode_text(&bytes.map_err(|error| named(&error))?).map_err(|error| named(&error))?;
-    s3_gateway::check_user_policy(&text).map_err(|error| named(&error))?;
-    Ok(text)
+    s3_gateway::check_user_policy(&text).map_err(|error| named(&error))
 }

@@ -20,7 +20,7 @@ use crate::authn::sessions::{SECONDS, Session};
 use crate::authn::signing_keys::{Keys, OwnPolicies};
 use crate::authz::condition_keys::context_of;
 use crate::http::errors;
-use s3_policy::{Policy, Question, Verdict};
+use s3_policy::{Question, Verdict};
 
 /// More than all policies of a user, as a form writes them.
 const BYTES_MAX: usize = 256 << 10;
@@ -94,15 +94,17 @@ fn client_of(
     let caller = parts.extensions.get::<Caller>();
     let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
     let own = parts.extensions.get::<OwnPolicies>().cloned().unwrap_or_default();
+    let own_client = caller.client(client);
+    let name = Some(own_client.user());
     let question = Question {
         action: &format!("iam:{action}"),
         resource: &format!("{USERS}{user}"),
-        caller: Some(&caller.id),
-        context: &context_of(&parts.headers, &parts.uri, Some(&caller.id), &parts.extensions),
+        caller: name,
+        context: &context_of(&parts.headers, &parts.uri, name, &parts.extensions),
     };
-    match own.judge(&question) {
+    match own.principal(name).verdict(&question) {
         Verdict::Allow => Ok(client.clone()),
-        Verdict::Silent => Ok(caller.client(client)),
+        Verdict::Silent => Ok(own_client.clone()),
         Verdict::Deny => {
             let text = format!("a policy of the user denies iam:{action}");
             Err(refusal("AccessDenied", StatusCode::FORBIDDEN, text))
@@ -144,6 +146,7 @@ pub async fn answer(
     let needed = |name: &str| field(name).ok_or_else(|| invalid(format!("the call has no {name}")));
     let action = needed("Action")?;
     if ["AssumeRole", "GetSessionToken"].contains(&action) {
+        check_session_limits(&call)?;
         let found = temporary_key(keys, parts, field).await?;
         return Ok((action.to_owned(), found));
     }
@@ -165,7 +168,8 @@ pub async fn answer(
             let name = needed("PolicyName")?;
             let found = policies(&asker, user).await?.remove(name);
             let document = found.ok_or_else(|| missing(format!("{user} has no policy {name}")))?;
-            let document = utf8_percent_encode(&document, NON_ALPHANUMERIC).to_string();
+            let document =
+                utf8_percent_encode(s3_policy::document(&document), NON_ALPHANUMERIC).to_string();
             tagged("UserName", user)
                 + &tagged("PolicyName", name)
                 + &tagged("PolicyDocument", &document)
@@ -176,13 +180,7 @@ pub async fn answer(
                 return Err(invalid("the name of a policy has up to 128 characters"));
             }
             let document = match action {
-                "PutUserPolicy" => {
-                    let document = needed("PolicyDocument")?;
-                    Policy::read(document, true).map_err(|text| {
-                        refusal("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text)
-                    })?;
-                    Some(document.to_owned())
-                }
+                "PutUserPolicy" => Some(validated(needed("PolicyDocument")?)?),
                 _ => None,
             };
             let set = asker.set_s3_user_policy(user, name, document).await;
@@ -192,6 +190,26 @@ pub async fn answer(
         }
     };
     Ok((action.to_owned(), found))
+}
+
+/// Rejects what would limit a session if it were supported: ignoring it would give the session all the permissions of its user.
+fn check_session_limits(call: &Call) -> S3Result<()> {
+    let arn = call.iter().find(|(name, _)| name.starts_with("PolicyArns."));
+    if let Some((_, arn)) = arn {
+        return Err(invalid(format!(
+            "PolicyArns is not supported: there is no managed policy {arn}; send a session policy in Policy"
+        )));
+    }
+    if call.get("Policy").is_some_and(String::is_empty) {
+        return Err(invalid("Policy must not be empty"));
+    }
+    Ok(())
+}
+
+/// The text to store of a user policy or session policy.
+fn validated(document: &str) -> S3Result<String> {
+    s3_policy::validate_user_policy(document)
+        .map_err(|text| refusal("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text))
 }
 
 /// A key with the rights of the caller, or fewer, for a while. There are no roles; their names are only told again.
@@ -215,15 +233,9 @@ async fn temporary_key<'a>(
             SECONDS.end()
         ))
     })?;
-    let policy = field("Policy").map(str::to_owned);
-    if let Some(policy) = &policy {
-        Policy::read(policy, true)
-            .map_err(|text| refusal("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text))?;
-        if policy.len() > POLICY_MAX {
-            return Err(invalid(format!(
-                "the policy of a temporary key has up to {POLICY_MAX} bytes"
-            )));
-        }
+    let policy = field("Policy").map(validated).transpose()?;
+    if field("Policy").is_some_and(|policy| policy.len() > POLICY_MAX) {
+        return Err(invalid(format!("the policy of a temporary key has up to {POLICY_MAX} bytes")));
     }
     let end = Utc::now() + TimeDelta::seconds(seconds);
     let number = uuid::Uuid::new_v4().simple().to_string();

@@ -17,7 +17,8 @@ use sha2::Sha256;
 use crate::authn::sessions::{self, Session};
 use crate::authn::signature::{Kind, Scope, Signed};
 use crate::http::errors;
-use s3_policy::{Policy, Question, Verdict};
+use s3_authz::Principal;
+use s3_policy::Policy;
 
 /// For so long a key that was revoked goes on working.
 const KEPT: Duration = Duration::from_secs(10);
@@ -72,15 +73,14 @@ impl OwnPolicies {
         self.policies.iter().chain(self.most.as_deref())
     }
 
-    /// What they say together.
-    pub fn judge(&self, question: &Question<'_>) -> Verdict {
-        if self.most.as_ref().is_some_and(|most| most.judge(question) != Verdict::Allow) {
-            return Verdict::Deny;
+    /// The user with these policies, as the authorizer takes them.
+    pub fn principal<'a>(&'a self, user: Option<&'a str>) -> Principal<'a> {
+        Principal {
+            user,
+            policies: &self.policies,
+            session_policy: self.most.as_deref(),
+            is_tenant_admin: self.is_tenant_admin,
         }
-        self.policies
-            .iter()
-            .map(|policy| policy.judge(question))
-            .fold(Verdict::Silent, Verdict::and)
     }
 }
 

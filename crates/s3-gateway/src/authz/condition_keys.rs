@@ -1,12 +1,16 @@
 //! What conditions of policies can ask about a request.
 
+use std::collections::BTreeMap;
+
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Uri};
 use ozone_http::{OverTls, Remote};
+use s3_authz::OBJECT_ACL;
 use s3_policy::Context;
 
 use crate::api::tags::tags_of;
 use crate::authn::signature::{Kind, Signed};
+use crate::sse::{customer_keys, encryption};
 
 /// How a request was signed, in the words of `s3:authType` and `s3:signatureversion`.
 #[derive(Clone, Copy)]
@@ -68,11 +72,36 @@ pub fn context_of(
     let is_secure = extensions.get::<OverTls>().is_some();
     add("aws:securetransport".to_owned(), if is_secure { "true" } else { "false" });
     let tags = headers.get("x-amz-tagging").and_then(|tags| tags.to_str().ok());
-    for (name, value) in tags_of(tags).unwrap_or_default() {
-        add("s3:requestobjecttagkeys".to_owned(), &name);
-        add(format!("s3:requestobjecttag/{name}"), &value);
-    }
+    set_request_tags(&mut context, tags_of(tags).unwrap_or_default());
     context
+}
+
+/// The names of the tags that a request sets.
+pub const REQUEST_TAG_KEYS: &str = "s3:requestobjecttagkeys";
+
+/// Replaces the tags that the request sets.
+pub fn set_request_tags(context: &mut Context, tags: impl IntoIterator<Item = (String, String)>) {
+    context.retain(|key, _| !key.starts_with("s3:requestobjecttag"));
+    for (name, value) in tags {
+        context.entry(format!("s3:requestobjecttag/{name}")).or_default().push(value);
+        context.entry(REQUEST_TAG_KEYS.to_owned()).or_default().push(name);
+    }
+}
+
+/// Describes a request for a part by what its multipart upload was created with: the request itself cannot carry these headers.
+pub fn set_upload(context: &mut Context, upload: &BTreeMap<String, String>) {
+    let (algorithm, kms_key) = encryption::told(upload);
+    let has_customer_key = customer_keys::PROPERTIES.iter().any(|name| upload.contains_key(*name));
+    for (header, value) in [
+        ("server-side-encryption", algorithm.as_ref().map(|it| it.as_str())),
+        ("server-side-encryption-aws-kms-key-id", kms_key.as_deref()),
+        ("server-side-encryption-customer-algorithm", has_customer_key.then_some("AES256")),
+        ("acl", upload.get(OBJECT_ACL).map(String::as_str).filter(|acl| !acl.starts_with('<'))),
+    ] {
+        let key = format!("s3:x-amz-{header}");
+        context.remove(&key);
+        context.extend(value.map(|value| (key, vec![value.to_owned()])));
+    }
 }
 
 /// Adds what only the body of a call says, of the object at this position in it.
@@ -85,6 +114,11 @@ pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> 
             context.remove(name);
             context.extend(value.map(|value| (name.to_owned(), vec![value])));
         }
+    }
+    if let Some(tagging) = input.downcast_ref::<s3s::dto::PutObjectTaggingInput>() {
+        let tags = tagging.tagging.tag_set.iter().cloned();
+        let tags = tags.map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
+        set_request_tags(&mut context, tags);
     }
     if let Some(new) = input.downcast_ref::<s3s::dto::CreateBucketInput>() {
         let location =

@@ -1,4 +1,4 @@
-//! What a gateway would answer somebody, and why: the decision of `authz/admission.rs` without a request.
+//! What a gateway would answer somebody, and why: the decision of `authz/decision.rs` without a request.
 
 use std::sync::Arc;
 
@@ -7,16 +7,16 @@ use http::Extensions;
 use ozone_client::OzoneClient;
 use ozone_client::s3_secret::SignFor;
 use ozone_config::Configuration;
+use s3_authz::{AccessModel, Action, Decision, Ground};
 use s3_policy::{Question, Verdict};
-use s3s::{S3Error, S3ErrorCode};
+use s3s::S3Error;
 
 use crate::authn::caller::Caller;
-use crate::authn::signing_keys::{self, OwnPolicies};
+use crate::authn::signing_keys;
 use crate::authn::tenants::Tenants;
-use crate::authz::admission::{Ground, Openness, Wish, call_for};
+use crate::authz::decision::{Access, Requester};
 use crate::metrics::Metrics;
 use crate::notify::webhooks::Webhooks;
-use crate::place::Place;
 use crate::service::Service;
 use crate::settings::Settings;
 use crate::sse::master_keys::Masters;
@@ -65,7 +65,8 @@ pub async fn explain(
     attempt: &Attempt<'_>,
 ) -> anyhow::Result<Explanation> {
     let Attempt { access_id, action, path, conditions } = *attempt;
-    let call = call_for(action).with_context(|| {
+    let is_in_bucket = |it: &Action| ![Action::ListAllMyBuckets, Action::CreateBucket].contains(it);
+    let action = Action::from_name(action).filter(is_in_bucket).with_context(|| {
         format!("{action} is no action on a bucket or object, as s3:GetObject or s3:ListBucket are")
     })?;
     let (_, user) = client.s3_identity(access_id, SignFor::Text(String::new())).await?;
@@ -82,47 +83,52 @@ pub async fn explain(
     request.insert(signing_keys::read(&user).map_err(told)?);
     let service =
         Tenants::default().enter(&usual, &mut request).await.map_err(told)?.unwrap_or(usual);
-    let own = &request.remove::<OwnPolicies>().unwrap_or_default();
-    let caller = request.get::<Caller>().map(|caller| &*caller.id);
+    let requester = Requester { model: AccessModel::S3, ..service.requester(&request) };
+    let caller = requester.user.as_deref();
 
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
-    let place = &Place { bucket: bucket.to_owned(), key: key.to_owned() };
-    let bucket = service.bucket_for_all(bucket).await.map_err(told)?;
-    let openness = Openness::of(&bucket.metadata).map_err(told)?;
+    let target = service.target(&requester, bucket, action).await.map_err(told)?;
     let mut context = s3_policy::context(caller, chrono::Utc::now().timestamp_millis());
     context.extend(
         conditions
             .iter()
             .map(|(name, value)| (s3_policy::condition_key(name), vec![value.clone()])),
     );
-    let mut wish = Wish { own, call, place, version: None, caller, context };
-    let owner = bucket.owner.as_deref().unwrap_or_default();
-    service.add_tags(owner, &mut wish).await.map_err(told)?;
+    let version = context.get("s3:versionid").and_then(|ids| ids.first()).cloned();
+    let mut access = Access { version: version.as_deref(), ..Access::new(action, key, context) };
+    let decision = service.decide(&requester, &target, &mut access).await.map_err(told)?;
 
-    let action = &format!("s3:{}", action.trim_start_matches("s3:"));
-    let question = Question { action, resource: &place.resource(), caller, context: &wish.context };
-    let names = user
-        .policies
-        .keys()
-        .map(|name| ("user", name))
-        .chain(user.group_policies.keys().map(|name| ("group", name)));
-    let mut details: Vec<String> = names
-        .zip(own.iter())
-        .map(|((kind, name), policy)| {
-            format!("{kind} policy {name} {}", says(policy.judge(&question)))
-        })
-        .collect();
-    details.push(format!("the policy of the bucket {}", says(openness.judge(&question))));
-    details.push(format!("the bucket belongs to {owner}, and its ACL is {}", openness.acl()));
-    let (is_allowed, reason) = match service.decide(&bucket, &openness, wish).await {
-        Ok(ground) => ((ground != Ground::OzoneAcls).then_some(true), reason(ground).to_owned()),
-        Err(error) if *error.code() == S3ErrorCode::AccessDenied => {
-            (Some(false), error.message().unwrap_or_default().to_owned())
-        }
-        Err(error) => return Err(told(error)),
+    let says = |policy: &s3_policy::Policy, bucket: &str| {
+        let (action, resource) = (access.action().name(), &access.scope().arn(bucket));
+        says(policy.judge(&Question { action, resource, caller, context: &access.context }))
+    };
+    let own = user.policies.keys().map(|name| format!("user policy {name}"));
+    let inherited = user.group_policies.keys().map(|name| match name.strip_prefix("user:") {
+        Some(name) => format!("user policy {name}"),
+        None => format!("group policy {name}"),
+    });
+    let mut details = Vec::new();
+    for (name, policy) in own.chain(inherited).zip(requester.policies.iter()) {
+        details.push(format!("{name} {}", says(policy, bucket)));
+        let aliases = target.aliases.iter();
+        details.extend(
+            aliases.map(|it| format!("{name} {} in the linked bucket {it}", says(policy, it))),
+        );
+    }
+    let policy = target.access.policy.as_ref();
+    let of_bucket = policy.map_or("says nothing of it", |policy| says(policy, &target.source_name));
+    details.push(format!("the policy of the bucket {of_bucket}"));
+    let (owner, acl) = (target.owner(), target.access.acl());
+    details.push(format!("the bucket belongs to {owner}, and its ACL is {acl}"));
+    let (is_allowed, reason) = match decision {
+        Decision::Allow(ground) => (Some(true), reason(ground).to_owned()),
+        Decision::NoGrant if service.settings.ozone_acls => (None, OZONE_ACLS.to_owned()),
+        denied => (Some(false), access.denial_message(denied, &requester, &target)),
     };
     Ok(Explanation { is_allowed, reason, details })
 }
+
+const OZONE_ACLS: &str = "Ozone's ACLs decide; `ozone sh key getacl --explain=USER` shows how";
 
 fn reason(ground: Ground) -> &'static str {
     match ground {
@@ -131,6 +137,5 @@ fn reason(ground: Ground) -> &'static str {
         Ground::BucketPolicy => "the policy of the bucket allows it",
         Ground::UserPolicy => "a policy of the user, or of one of their groups, allows it",
         Ground::Acl => "an ACL of S3 grants it, or the user owns the object",
-        Ground::OzoneAcls => "Ozone's ACLs decide; `ozone sh key getacl --explain=USER` shows how",
     }
 }

@@ -206,36 +206,47 @@ pub fn is_public(grants: &[Grant]) -> bool {
     uris.into_iter().any(|uri| uri != LOG_DELIVERY)
 }
 
-/// Whether somebody has a right; groups count if they may.
-pub fn grant(grants: &[Grant], caller: Option<&str>, right: &str, with_groups: bool) -> bool {
-    grants.iter().any(|grant| {
-        let Some(grantee) = &grant.grantee else { return false };
-        let is_meant = match grantee.uri.as_deref() {
-            Some(ALL_USERS) => with_groups,
-            Some(AUTHENTICATED) => with_groups && caller.is_some(),
-            Some(_) => false,
-            None => grantee.id.is_some() && grantee.id.as_deref() == caller,
+/// The grants as the authorizer takes them. `user_of` gives the short name of a user.
+pub fn typed(grants: &[Grant], user_of: impl Fn(&str) -> String) -> Vec<s3_authz::Grant> {
+    let typed = grants.iter().filter_map(|grant| {
+        let grantee = grant.grantee.as_ref()?;
+        let grantee = match grantee.uri.as_deref() {
+            Some(ALL_USERS) => s3_authz::Grantee::AllUsers,
+            Some(AUTHENTICATED) => s3_authz::Grantee::AuthenticatedUsers,
+            Some(_) => return None,
+            None => s3_authz::Grantee::User(user_of(grantee.id.as_deref()?)),
         };
-        let permission = grant.permission.as_ref().map(Permission::as_str);
-        is_meant && (permission == Some(Permission::FULL_CONTROL) || permission == Some(right))
-    })
+        let permission = match grant.permission.as_ref()?.as_str() {
+            Permission::READ => s3_authz::Permission::Read,
+            Permission::WRITE => s3_authz::Permission::Write,
+            Permission::READ_ACP => s3_authz::Permission::ReadAcp,
+            Permission::WRITE_ACP => s3_authz::Permission::WriteAcp,
+            Permission::FULL_CONTROL => s3_authz::Permission::FullControl,
+            _ => return None,
+        };
+        Some(s3_authz::Grant { grantee, permission })
+    });
+    typed.collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use s3_authz::Permission;
+
     use super::*;
 
     const OWNERS: Owners<'_> = Owners { owner: "alice", bucket_owner: "bob" };
     const NOTHING: Headers<'_> =
         Headers { full_control: None, read: None, read_acp: None, write: None, write_acp: None };
 
-    fn may(text: &str, caller: Option<&str>, right: &str) -> bool {
-        grant(&of_text(text, OWNERS).unwrap(), caller, right, true)
+    fn may(text: &str, caller: Option<&str>, right: Permission) -> bool {
+        let grants = typed(&of_text(text, OWNERS).unwrap(), str::to_owned);
+        grants.iter().any(|grant| grant.permits(caller, right, true))
     }
 
     #[test]
     fn a_canned_acl_stands_for_its_grants() {
-        let (read, write) = (Permission::READ, Permission::WRITE);
+        let (read, write) = (Permission::Read, Permission::Write);
         assert!(
             may("", Some("alice"), write) && !may("", Some("bob"), read) && !may("", None, read)
         );
@@ -248,9 +259,9 @@ mod tests {
             may("bucket-owner-read", Some("bob"), read)
                 && !may("bucket-owner-read", Some("bob"), write)
         );
-        assert!(may("bucket-owner-full-control", Some("bob"), Permission::WRITE_ACP));
+        assert!(may("bucket-owner-full-control", Some("bob"), Permission::WriteAcp));
         let open = of_text("public-read", OWNERS).unwrap();
-        assert!(is_public(&open) && !grant(&open, None, read, false));
+        assert!(is_public(&open));
     }
 
     #[test]
@@ -260,11 +271,11 @@ mod tests {
         let text =
             to_keep(None, &Headers { read: Some(&given), ..NOTHING }, None).unwrap().unwrap();
         assert!(
-            may(&text, Some("carol"), Permission::READ)
-                && !may(&text, Some("carol"), Permission::WRITE)
+            may(&text, Some("carol"), Permission::Read)
+                && !may(&text, Some("carol"), Permission::Write)
         );
         assert!(
-            may(&text, None, Permission::READ) && !may(&text, Some("alice"), Permission::WRITE)
+            may(&text, None, Permission::Read) && !may(&text, Some("alice"), Permission::Write)
         );
         let nobody = AccessControlPolicy { grants: Some(Vec::new()), owner: None };
         let text = to_keep(None, &NOTHING, Some(&nobody)).unwrap().unwrap();

@@ -1,8 +1,15 @@
 //! Authorization: whether a user may perform an operation.
+//!
+//! `admission` takes a request apart into actions (`actions`) and condition keys; `target` and `decision` look up the facts; and
+//! [`s3_authz::authorize`] decides.
 
 pub(crate) mod acl;
+mod actions;
 pub(crate) mod admission;
+mod bucket_access;
 pub(crate) mod cache;
 pub(crate) mod condition_keys;
+mod decision;
 pub mod explain;
 pub(crate) mod grants;
+mod target;

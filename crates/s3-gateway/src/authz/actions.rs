@@ -1,0 +1,155 @@
+//! The actions that an operation needs.
+
+use http::HeaderMap;
+use s3_authz::Action;
+
+use crate::http::operation::Operation;
+
+/// The action of an operation; [`Action::for_version`] gives that for a version.
+pub fn of_operation(operation: Operation) -> Action {
+    match operation {
+        Operation::ListBuckets => Action::ListAllMyBuckets,
+        Operation::CreateBucket => Action::CreateBucket,
+        Operation::HeadBucket | Operation::ListObjects | Operation::ListObjectsV2 => {
+            Action::ListBucket
+        }
+        Operation::ListObjectVersions => Action::ListBucketVersions,
+        Operation::ListMultipartUploads => Action::ListBucketMultipartUploads,
+        Operation::GetBucketLocation => Action::GetBucketLocation,
+        Operation::GetBucketAcl => Action::GetBucketAcl,
+        Operation::PutBucketAcl => Action::PutBucketAcl,
+        Operation::DeleteBucket => Action::DeleteBucket,
+        Operation::GetBucketVersioning => Action::GetBucketVersioning,
+        Operation::PutBucketVersioning => Action::PutBucketVersioning,
+        Operation::GetObjectLockConfiguration => Action::GetBucketObjectLockConfiguration,
+        Operation::PutObjectLockConfiguration => Action::PutBucketObjectLockConfiguration,
+        Operation::GetBucketPolicy => Action::GetBucketPolicy,
+        Operation::GetBucketPolicyStatus => Action::GetBucketPolicyStatus,
+        Operation::PutBucketPolicy => Action::PutBucketPolicy,
+        Operation::DeleteBucketPolicy => Action::DeleteBucketPolicy,
+        Operation::GetBucketLifecycleConfiguration => Action::GetLifecycleConfiguration,
+        Operation::PutBucketLifecycleConfiguration | Operation::DeleteBucketLifecycle => {
+            Action::PutLifecycleConfiguration
+        }
+        Operation::PutBucketNotificationConfiguration => Action::PutBucketNotification,
+        Operation::GetBucketWebsite => Action::GetBucketWebsite,
+        Operation::PutBucketWebsite => Action::PutBucketWebsite,
+        Operation::DeleteBucketWebsite => Action::DeleteBucketWebsite,
+        Operation::GetBucketCors => Action::GetBucketCORS,
+        Operation::PutBucketCors | Operation::DeleteBucketCors => Action::PutBucketCORS,
+        Operation::GetBucketTagging => Action::GetBucketTagging,
+        Operation::PutBucketTagging | Operation::DeleteBucketTagging => Action::PutBucketTagging,
+        Operation::GetPublicAccessBlock => Action::GetBucketPublicAccessBlock,
+        Operation::PutPublicAccessBlock | Operation::DeletePublicAccessBlock => {
+            Action::PutBucketPublicAccessBlock
+        }
+        Operation::GetBucketOwnershipControls => Action::GetBucketOwnershipControls,
+        Operation::PutBucketOwnershipControls | Operation::DeleteBucketOwnershipControls => {
+            Action::PutBucketOwnershipControls
+        }
+        Operation::GetBucketEncryption => Action::GetEncryptionConfiguration,
+        Operation::PutBucketEncryption | Operation::DeleteBucketEncryption => {
+            Action::PutEncryptionConfiguration
+        }
+        Operation::GetObject | Operation::HeadObject => Action::GetObject,
+        Operation::GetObjectAttributes => Action::GetObjectAttributes,
+        Operation::GetObjectTagging => Action::GetObjectTagging,
+        Operation::PutObjectTagging => Action::PutObjectTagging,
+        Operation::DeleteObjectTagging => Action::DeleteObjectTagging,
+        Operation::GetObjectAcl => Action::GetObjectAcl,
+        Operation::PutObjectAcl => Action::PutObjectAcl,
+        Operation::GetObjectRetention => Action::GetObjectRetention,
+        Operation::PutObjectRetention => Action::PutObjectRetention,
+        Operation::GetObjectLegalHold => Action::GetObjectLegalHold,
+        Operation::PutObjectLegalHold => Action::PutObjectLegalHold,
+        Operation::PutObject
+        | Operation::CopyObject
+        | Operation::CreateMultipartUpload
+        | Operation::UploadPart
+        | Operation::UploadPartCopy
+        | Operation::CompleteMultipartUpload => Action::PutObject,
+        Operation::AbortMultipartUpload => Action::AbortMultipartUpload,
+        Operation::ListParts => Action::ListMultipartUploadParts,
+        Operation::DeleteObject | Operation::DeleteObjects => Action::DeleteObject,
+        Operation::GetBucketNotificationConfiguration => Action::GetBucketNotification,
+    }
+}
+
+/// Whether the operation creates an object, with the ACL, tags and lock of its headers.
+pub fn creates_object(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::PutObject | Operation::CopyObject | Operation::CreateMultipartUpload
+    )
+}
+
+/// Whether the operation touches the version that its `versionId` names.
+pub fn takes_version(action: Action) -> bool {
+    action.for_version(Some("any")) != action
+        || matches!(
+            action,
+            Action::GetObjectRetention
+                | Action::PutObjectRetention
+                | Action::GetObjectLegalHold
+                | Action::PutObjectLegalHold
+        )
+}
+
+/// An action of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Required {
+    pub action: Action,
+    /// Whether something has to allow it. Otherwise it is enough that no policy denies it.
+    pub needs_grant: bool,
+}
+
+/// Every action that a request needs, its own first. `has_tags` says whether it gives the object tags.
+pub fn required(
+    operation: Operation,
+    action: Action,
+    headers: &HeaderMap,
+    has_tags: bool,
+) -> Vec<Required> {
+    let has = |name: &str| headers.contains_key(name);
+    let is_set = |name: &str| {
+        headers.get(name).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"false"))
+    };
+    let mut wanted = vec![(action, true)];
+    let mut acl_action = None;
+    if creates_object(operation) {
+        let has_retention =
+            has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date");
+        wanted.extend([
+            (Action::PutObjectTagging, has_tags),
+            (Action::PutObjectRetention, has_retention),
+            (Action::PutObjectLegalHold, has("x-amz-object-lock-legal-hold")),
+        ]);
+        acl_action = Some(Action::PutObjectAcl);
+    } else if action == Action::CreateBucket {
+        let has_lock = is_set("x-amz-bucket-object-lock-enabled");
+        wanted.extend([
+            (Action::PutBucketObjectLockConfiguration, has_lock),
+            (Action::PutBucketVersioning, has_lock),
+            (Action::PutBucketOwnershipControls, has("x-amz-object-ownership")),
+        ]);
+        acl_action = Some(Action::PutBucketAcl);
+    }
+    wanted.extend([
+        (Action::GetObject, action == Action::GetObjectAttributes),
+        (Action::BypassGovernanceRetention, is_set("x-amz-bypass-governance-retention")),
+    ]);
+    let wanted = wanted.into_iter().filter(|(_, is_wanted)| *is_wanted);
+    let wanted = wanted.map(|(action, _)| Required { action, needs_grant: true });
+    wanted.chain(acl_action.and_then(|action| for_acl(action, headers))).collect()
+}
+
+/// Many clients always send `private`, and many policies ask for `bucket-owner-full-control`. Neither opens anything to a third party.
+fn for_acl(action: Action, headers: &HeaderMap) -> Option<Required> {
+    let has_grants = headers.keys().any(|name| name.as_str().starts_with("x-amz-grant-"));
+    let needs_grant = match headers.get("x-amz-acl").map(http::HeaderValue::as_bytes) {
+        _ if has_grants => true,
+        None | Some(b"private") => return None,
+        Some(canned) => canned != b"bucket-owner-full-control",
+    };
+    Some(Required { action, needs_grant })
+}

@@ -1,0 +1,133 @@
+//! A bucket's policy, ACL, Block Public Access and Object Ownership, and which of them may be set together.
+
+use std::collections::BTreeMap;
+
+use s3_authz::{BUCKET_ACL as ACL, POLICY};
+use s3_policy::Policy;
+use s3s::dto::{ObjectOwnership, OwnershipControls, PublicAccessBlockConfiguration, Setting};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::api::configuration::{self, OWNERSHIP, PUBLIC_ACCESS};
+use crate::authz::grants::{self, Owners};
+
+fn error(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+    S3Error::with_message(code, text.into())
+}
+
+fn is_on(setting: Option<Setting>) -> bool {
+    setting == Some(true)
+}
+
+/// The access control settings of a bucket.
+pub struct Openness {
+    pub(super) policy: Option<Policy>,
+    acl: String,
+    block: PublicAccessBlockConfiguration,
+    ownership: String,
+}
+
+impl Openness {
+    /// By the properties of the bucket.
+    pub fn of(properties: &BTreeMap<String, String>) -> S3Result<Self> {
+        let policy = properties.get(POLICY).filter(|text| !text.is_empty());
+        let policy = policy.map(|text| Policy::read(text, false)).transpose();
+        let acl = properties.get(ACL).filter(|acl| !acl.is_empty());
+        let controls: Option<OwnershipControls> = configuration::read(properties, OWNERSHIP)?;
+        let rule = controls.and_then(|controls| controls.rules.into_iter().next());
+        Ok(Self {
+            policy: policy.map_err(|text| error(S3ErrorCode::InternalError, text))?,
+            acl: acl.map_or("private", String::as_str).to_owned(),
+            block: configuration::read(properties, PUBLIC_ACCESS)?.unwrap_or_default(),
+            ownership: rule
+                .map(|rule| rule.object_ownership.as_str().to_owned())
+                .unwrap_or_default(),
+        })
+    }
+
+    /// Its ACL, as it is kept.
+    pub fn acl(&self) -> &str {
+        &self.acl
+    }
+
+    /// ACLs count for nothing: the owner of the bucket owns all.
+    pub fn has_no_acls(&self) -> bool {
+        self.ownership == ObjectOwnership::BUCKET_OWNER_ENFORCED
+    }
+
+    /// Whether an object that is written with this ACL belongs to the owner of the bucket.
+    pub(super) fn takes_ownership(&self, acl: &str) -> bool {
+        let prefers = self.ownership == ObjectOwnership::BUCKET_OWNER_PREFERRED;
+        self.has_no_acls() || prefers && acl == "bucket-owner-full-control"
+    }
+
+    /// Whether anybody may do anything.
+    pub fn is_public(&self) -> bool {
+        let owners = Owners { owner: "", bucket_owner: "" };
+        self.policy.as_ref().is_some_and(Policy::is_public)
+            || grants::of_text(&self.acl, owners).is_ok_and(|grants| grants::is_public(&grants))
+    }
+
+    /// An ACL may be set here.
+    pub fn check_acl(&self, acl: &str) -> S3Result<()> {
+        if self.has_no_acls() && acl != "bucket-owner-full-control" {
+            let text = "the owner of the bucket owns all its objects: it takes no ACLs";
+            return Err(error(S3ErrorCode::AccessControlListNotSupported, text));
+        }
+        let grants = grants::of_text(acl, Owners { owner: "", bucket_owner: "" })?;
+        if grants::is_public(&grants) && is_on(self.block.block_public_acls) {
+            return Err(error(S3ErrorCode::AccessDenied, "the bucket blocks public ACLs"));
+        }
+        Ok(())
+    }
+
+    /// The ACL and who owns objects go together.
+    pub fn check_new(&self) -> S3Result<()> {
+        if self.has_no_acls() && self.acl != "private" {
+            let text =
+                "the owner of the bucket owns all its objects: it can have no ACL but private";
+            return Err(error(S3ErrorCode::InvalidBucketAclWithObjectOwnership, text));
+        }
+        Ok(())
+    }
+
+    /// A policy may be set here.
+    pub fn check_policy(&self, policy: &Policy) -> S3Result<()> {
+        if policy.is_public() && is_on(self.block.block_public_policy) {
+            return Err(error(S3ErrorCode::AccessDenied, "the bucket blocks public policies"));
+        }
+        Ok(())
+    }
+
+    /// The settings as the authorizer takes them, without names, owner and ACL.
+    pub(super) fn facts(&self) -> s3_authz::Bucket<'_> {
+        s3_authz::Bucket {
+            policy: self.policy.as_ref(),
+            restricts_public_policy: is_on(self.block.restrict_public_buckets),
+            ignores_public_acls: is_on(self.block.ignore_public_acls),
+            acls_disabled: self.has_no_acls(),
+            ..s3_authz::Bucket::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(name: &str, value: &str) -> Openness {
+        Openness::of(&BTreeMap::from([(name.to_owned(), value.to_owned())])).unwrap()
+    }
+
+    fn blocking(name: &str) -> Openness {
+        let root = "PublicAccessBlockConfiguration";
+        with(PUBLIC_ACCESS, &format!("<{root}><{name}>true</{name}></{root}>"))
+    }
+
+    #[test]
+    fn each_setting_of_block_public_access_takes_effect() {
+        assert!(blocking("RestrictPublicBuckets").facts().restricts_public_policy);
+        assert!(blocking("IgnorePublicAcls").facts().ignores_public_acls);
+        assert!(blocking("BlockPublicAcls").check_acl("public-read").is_err());
+        assert!(!with(POLICY, "").is_public() && with(ACL, "public-read").is_public());
+    }
+}

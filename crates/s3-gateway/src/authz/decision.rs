@@ -1,0 +1,262 @@
+//! Decides one action: looks up the facts about the object that [`authorize`] needs, and no others.
+
+use http::{Extensions, StatusCode};
+use ozone_client::OzoneClient;
+use ozone_client::key::Key;
+use ozone_client::key::upload::PartOf;
+use s3_authz::{
+    AccessModel, Action, Decision, Denial, OBJECT_ACL, Object, Request, Scope, authorize,
+};
+use s3_policy::{Context, Policy};
+use s3s::dto::ServerSideEncryption;
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::authn::caller::Caller;
+use crate::authn::signing_keys::OwnPolicies;
+use crate::authz::condition_keys;
+use crate::authz::grants::{self, Owners};
+use crate::authz::target::Target;
+use crate::http::errors;
+use crate::service::Service;
+use crate::sse::encryption;
+
+/// Who sent a request. It is kept with a request that runs in the name of the bucket owner.
+#[derive(Clone)]
+pub struct Requester {
+    /// `None` for an anonymous request.
+    pub caller: Option<Caller>,
+    /// The caller's short name, by which owners, policies and ACLs know them.
+    pub user: Option<String>,
+    pub policies: OwnPolicies,
+    pub model: AccessModel,
+}
+
+impl Requester {
+    /// Whether any policy applies to them in this bucket.
+    pub fn meets_policies(&self, target: &Target) -> bool {
+        target.access.policy.is_some() || self.policies.iter().next().is_some()
+    }
+
+    /// Whether every action in this bucket runs in their own name, without a decision here.
+    pub fn is_unrestricted(&self, target: &Target) -> bool {
+        !self.meets_policies(target)
+            && (self.model == AccessModel::Ozone || self.user.as_deref() == Some(target.owner()))
+    }
+}
+
+/// One action of a request on one key, or on the bucket if the key is empty.
+pub struct Access<'a> {
+    pub action: Action,
+    pub key: &'a str,
+    pub version: Option<&'a str>,
+    pub upload_id: Option<&'a str>,
+    /// Whether the request creates the object.
+    pub creates: bool,
+    pub context: Context,
+}
+
+impl<'a> Access<'a> {
+    pub fn new(action: Action, key: &'a str, context: Context) -> Self {
+        Self { action, key, version: None, upload_id: None, creates: false, context }
+    }
+
+    /// The action as policies name it.
+    pub fn action(&self) -> Action {
+        self.action.for_version(self.version)
+    }
+
+    pub fn scope(&self) -> Scope<'a> {
+        if self.key.is_empty() { Scope::Bucket } else { Scope::Key(self.key) }
+    }
+
+    fn authorize(&self, requester: &Requester, target: &Target, object: Object<'_>) -> Decision {
+        authorize(&Request {
+            model: requester.model,
+            principal: requester.policies.principal(requester.user.as_deref()),
+            action: self.action(),
+            bucket: target.facts(),
+            scope: self.scope(),
+            object,
+            context: &self.context,
+        })
+    }
+
+    /// Why it is not allowed.
+    pub fn denial_message(
+        &self,
+        decision: Decision,
+        requester: &Requester,
+        target: &Target,
+    ) -> String {
+        let what = format!("{} on {}", self.action().name(), self.scope().arn(&target.name));
+        match decision {
+            Decision::Deny(Denial::UserPolicy) => format!("a policy of the user denies {what}"),
+            Decision::Deny(Denial::SessionPolicy) => format!("the session policy does not allow {what}"),
+            Decision::Deny(Denial::BucketPolicy) => format!("the policy of the bucket denies {what}"),
+            Decision::Deny(Denial::AmbiguousPath) => {
+                "where policies hold in a bucket with folders, no part of a path may be empty, . or ..".to_owned()
+            }
+            Decision::Deny(Denial::SignatureRequired) => format!("{what} requires a signed request"),
+            Decision::NoGrant | Decision::Allow(_) => {
+                let who = requester.user.as_deref().unwrap_or("everybody");
+                format!("neither the bucket nor a policy or ACL lets {who} do {what}")
+            }
+        }
+    }
+}
+
+/// Whether a lookup failed because there is nothing to see. Any other failure must not pass for an object without tags.
+pub fn is_absent(error: &S3Error) -> bool {
+    error
+        .status_code()
+        .is_some_and(|status| status.is_client_error() && status != StatusCode::FORBIDDEN)
+}
+
+impl Service {
+    /// The short name of the user that an access id or a Kerberos principal stands for.
+    pub(super) fn short_name(&self, name: &str) -> String {
+        if !name.contains(['@', '/']) {
+            return name.to_owned();
+        }
+        self.own_client().for_access_id(name).user().to_owned()
+    }
+
+    /// Who sent the request with these extensions.
+    pub(super) fn requester(&self, extensions: &Extensions) -> Requester {
+        if let Some(known) = extensions.get::<Requester>() {
+            return known.clone();
+        }
+        let caller = extensions.get::<Caller>().cloned();
+        let is_s3 = self.settings.access_control || caller.is_none();
+        Requester {
+            user: caller.as_ref().map(|caller| self.short_name(&caller.id)),
+            caller,
+            policies: extensions.get().cloned().unwrap_or_default(),
+            model: if is_s3 { AccessModel::S3 } else { AccessModel::Ozone },
+        }
+    }
+
+    /// The client that looks at the objects of a bucket for a decision.
+    fn inspector(&self, target: &Target) -> OzoneClient {
+        match target.owner() {
+            "" => self.own_client().clone(),
+            owner => self.client_of(&Caller::new(owner)),
+        }
+    }
+
+    /// Decides an action, and completes its condition keys.
+    ///
+    /// # Errors
+    /// A lookup failed; or the object does not exist, and the requester may learn that.
+    pub(super) async fn decide(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        access: &mut Access<'_>,
+    ) -> S3Result<Decision> {
+        let asks_for_tags =
+            target.access.policy.iter().chain(requester.policies.iter()).any(Policy::asks_for_tags);
+        let may_use_kms =
+            requester.user.is_none() && access.action().reads_data() && !self.masters.is_none();
+        let needs_object = !access.key.is_empty() && (asks_for_tags || may_use_kms);
+        let object = if access.creates { Object::New } else { Object::Unknown };
+        let mut decision = access.authorize(requester, target, object);
+        let object_may_grant = decision == Decision::NoGrant
+            && requester.model == AccessModel::S3
+            && !access.creates
+            && access.action().object_permission().is_some();
+        if needs_object || object_may_grant {
+            decision = match Box::pin(self.decide_by_object(requester, target, access)).await {
+                // Ozone's ACLs hide the object from the bucket owner: it grants nothing.
+                Err(error) if !needs_object && *error.code() == S3ErrorCode::AccessDenied => {
+                    decision
+                }
+                decided => decided?,
+            };
+        }
+        let upload_may_help = match decision {
+            Decision::Allow(_) => false,
+            Decision::Deny(_) => true,
+            Decision::NoGrant => requester.model == AccessModel::S3,
+        };
+        match access.upload_id {
+            Some(id) if upload_may_help => {
+                Box::pin(self.decide_by_upload(requester, target, access, id, decision)).await
+            }
+            _ => Ok(decision),
+        }
+    }
+
+    async fn decide_by_object(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        access: &mut Access<'_>,
+    ) -> S3Result<Decision> {
+        let (client, place) = (self.inspector(target), (&*target.name, access.key));
+        let found = self.find_version(&client, place, access.version).await;
+        let key: Option<Key> = match found {
+            Ok((version, _)) => Some(version.key),
+            Err(error) if !is_absent(&error) => return Err(error),
+            Err(error) => {
+                let is_read = !access.creates && access.action().object_permission().is_some();
+                let is_open =
+                    access.authorize(requester, target, Object::Unknown) == Decision::NoGrant;
+                if is_read && is_open && may_list(requester, target, access) {
+                    return Err(error);
+                }
+                None
+            }
+        };
+        for (name, value) in key.iter().flat_map(|key| &key.tags) {
+            access.context.insert(format!("s3:existingobjecttag/{name}"), vec![value.clone()]);
+        }
+        let Some(key) = key.filter(|_| !access.creates) else {
+            let object = if access.creates { Object::New } else { Object::Unknown };
+            return Ok(access.authorize(requester, target, object));
+        };
+        let bucket_owner = target.owner();
+        let owner = &self.short_name(key.summary.owner.as_deref().unwrap_or(bucket_owner));
+        let acl = key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
+        let acl = grants::of_text(acl, Owners { owner, bucket_owner })?;
+        let acl = &grants::typed(&acl, |name| self.short_name(name));
+        let (algorithm, _) = encryption::told(&key.metadata);
+        let uses_kms = algorithm.is_some_and(|it| it.as_str() == ServerSideEncryption::AWS_KMS);
+        Ok(access.authorize(requester, target, Object::Version { owner, acl, uses_kms }))
+    }
+
+    /// Decides again with the initiator of a multipart upload, and with what it was created with.
+    async fn decide_by_upload(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        access: &mut Access<'_>,
+        id: &str,
+        without_upload: Decision,
+    ) -> S3Result<Decision> {
+        let upload = PartOf { volume: self.volume(), bucket: &target.name, key: access.key, id };
+        let upload = match self.inspector(target).list_parts(upload, 0, 0).await.map_err(errors::of)
+        {
+            Ok(upload) => upload,
+            Err(error) if is_absent(&error) || *error.code() == S3ErrorCode::AccessDenied => {
+                return Ok(without_upload);
+            }
+            Err(error) => return Err(error),
+        };
+        condition_keys::set_upload(&mut access.context, &upload.properties);
+        let initiator = &self.short_name(upload.owner.as_deref().unwrap_or_default());
+        Ok(access.authorize(requester, target, Object::Upload { initiator }))
+    }
+}
+
+/// Who may list a key is told that it does not exist; others are denied.
+fn may_list(requester: &Requester, target: &Target, access: &Access<'_>) -> bool {
+    let mut listing = Access::new(Action::ListBucket, "", access.context.clone());
+    listing.context.insert("s3:prefix".to_owned(), vec![access.key.to_owned()]);
+    matches!(listing.authorize(requester, target, Object::Unknown), Decision::Allow(_))
+}
+
+/// The error of a denied request.
+pub fn access_denied(message: impl Into<String>) -> S3Error {
+    S3Error::with_message(S3ErrorCode::AccessDenied, message.into())
+}
