@@ -274,22 +274,38 @@ impl Bucket {
         Ok(Leaf::File(file))
     }
 
+    /// What [`Self::walk`] finds with `folders`, but a flat layout is not searched for a file above the name: that
+    /// costs two lookups per level.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub(crate) fn leaf(&self, ns: &Namespace<'_>, name: &str) -> Result<Leaf, Failure> {
+        if self.layout.is_tree() {
+            return Ok(self.walk_tree(ns, name)?.leaf);
+        }
+        self.flat_leaf(ns, name, true)
+    }
+
+    fn flat_leaf(&self, ns: &Namespace<'_>, name: &str, folders: bool) -> Result<Leaf, Failure> {
+        Ok(match ns.get(&tables::KEY, &self.flat_row(name))? {
+            Some(marker) if folders && name.ends_with('/') => Leaf::Folder(marker),
+            Some(file) => Leaf::File(file),
+            None if folders => {
+                let marker = ns.get(&tables::KEY, &self.flat_row(&format!("{name}/")))?;
+                marker.map_or(Leaf::Free, Leaf::Folder)
+            }
+            None => Leaf::Free,
+        })
+    }
+
     fn walk_flat(&self, ns: &Namespace<'_>, name: &str, folders: bool) -> Result<Walk, Failure> {
         let mut walk = Walk {
             name: name.to_owned(),
-            leaf: Leaf::Free,
+            leaf: self.flat_leaf(ns, name, folders)?,
             missing: Vec::new(),
             known_parent: 0,
             parent: None,
         };
-        if let Some(file) = ns.get(&tables::KEY, &self.flat_row(name))? {
-            walk.leaf =
-                if folders && name.ends_with('/') { Leaf::Folder(file) } else { Leaf::File(file) };
-        } else if folders
-            && let Some(marker) = ns.get(&tables::KEY, &self.flat_row(&format!("{name}/")))?
-        {
-            walk.leaf = Leaf::Folder(marker);
-        }
         // What is there is there, whatever lies above it: a rename may have put it below a file.
         if !folders || !matches!(walk.leaf, Leaf::Free) {
             return Ok(walk);

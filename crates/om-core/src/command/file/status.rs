@@ -51,7 +51,7 @@ pub(crate) fn find(
         // Asked for by its full name, a marker is a key like any other.
         return Ok(Some((marker, false)));
     }
-    match bucket.walk(ns, name, true)?.leaf {
+    match bucket.leaf(ns, name)? {
         Leaf::File(mut key) => {
             // Flat layouts say what the row says, which after a multipart upload is not a file.
             if bucket.layout.is_tree() {
