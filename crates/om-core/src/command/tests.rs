@@ -19,6 +19,7 @@ mod open_keys;
 mod references;
 mod reserved;
 mod rights;
+mod s3_names;
 mod server;
 mod snapshots;
 mod stored;

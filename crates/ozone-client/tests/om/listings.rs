@@ -7,6 +7,7 @@ use om_proto::{
     ListStatusResponse, ListVolumeResponse, OzoneFileStatusProto,
 };
 use ozone_client::fs::OzoneFileSystem;
+use ozone_client::key::listing::Query;
 use ozone_client::volume::VolumeScope;
 
 use super::*;
@@ -229,4 +230,52 @@ async fn ids_of_directories_become_their_names() {
     names.sort();
     let expected = [(10, ""), (12, "a/b"), (13, "c")].map(|(id, name)| (id, name.to_owned()));
     assert_eq!(names, expected);
+}
+
+/// The common prefixes below `t/`, and how many requests and rows they took from a server that, like Java's, knows
+/// no delimiter.
+async fn partitions(
+    layout: om_proto::BucketLayoutProto,
+    days: usize,
+    files: usize,
+) -> (Vec<String>, usize, usize) {
+    let of_day = |day| (0..files).map(move |n| format!("t/{day:04}/{n:04}"));
+    let names: Vec<String> = (0..days).flat_map(of_day).collect();
+    let directories: Vec<String> = (0..days).map(|day| format!("t/{day:04}/")).collect();
+    let (server, rows) =
+        (Server { cut: 5000, repeats: false, tells: true }, Arc::new(Mutex::new(0)));
+    let counted = Arc::clone(&rows);
+    let (om, address) = om(move |request, _| {
+        let tree = directories.iter().chain(&names).map(String::as_str).chain(["t/"]);
+        let answer = server.answer(request, &names, &tree.collect::<Vec<_>>());
+        let keys = answer.list_keys_light_response.iter().map(|page| page.basic_key_info.len());
+        let children = answer.list_status_light_response.iter().map(|page| page.statuses.len());
+        *counted.lock() += keys.chain(children).sum::<usize>();
+        Ok(answer)
+    })
+    .await;
+    let (client, bucket) = (client(&[&address]), ozone_client::Bucket { layout, ..bucket() });
+    let page = client.object_listing(&bucket, Query::new("t/", "/", 1000)).await.unwrap();
+    assert!(page.items.is_empty() && page.next_marker.is_none());
+    let (requests, rows) = (om.calls.lock().len(), *rows.lock());
+    (page.common_prefixes, requests, rows)
+}
+
+#[tokio::test]
+async fn common_prefixes_of_a_tree_are_read_from_one_directory() {
+    let layout = om_proto::BucketLayoutProto::FileSystemOptimized;
+    let (prefixes, requests, rows) = partitions(layout, 1000, 2).await;
+    assert_eq!((prefixes.len(), &*prefixes[999]), (1000, "t/0999/"));
+    assert!(requests <= 3 && rows <= 1001, "{requests} requests, {rows} rows");
+}
+
+#[tokio::test]
+async fn common_prefixes_of_a_flat_bucket_read_no_row_twice_and_skip_long_ones() {
+    let layout = om_proto::BucketLayoutProto::ObjectStore;
+    let (prefixes, requests, rows) = partitions(layout, 500, 4).await;
+    assert_eq!(prefixes.len(), 500);
+    assert!(requests <= 4 && rows <= 2000, "{requests} requests, {rows} rows");
+    let (prefixes, requests, rows) = partitions(layout, 10, 2000).await;
+    assert_eq!(prefixes.len(), 10);
+    assert!(requests <= 11 && rows <= 1400, "{requests} requests, {rows} rows");
 }

@@ -1,5 +1,7 @@
 //! `DeleteKey`: a key; in a tree also a folder, which takes what is in it along.
 
+use std::ops::ControlFlow;
+
 use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, KeyVersion, Status};
 
 use crate::command::file::status;
@@ -24,6 +26,8 @@ impl Write for DeleteKeyRequest {
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
         names::check_not_snapshot(&self.key_args.key_name, "delete")?;
+        let is_from_s3 = self.key_args.leave_marker();
+        let names_folder = is_from_s3 && self.key_args.key_name.ends_with('/');
         let bucket = super::prepare_existing(&mut self.key_args, ns, caller)?;
         if !bucket.layout.is_tree() {
             return Ok(None);
@@ -33,8 +37,14 @@ impl Write for DeleteKeyRequest {
             Leaf::Free | Leaf::BelowFile(_) => {
                 return Err(status::not_in_tree(&bucket, name));
             }
+            Leaf::File(_) if names_folder => return Err(status::not_in_tree(&bucket, name)),
             Leaf::Folder(folder) if !self.key_args.recursive.unwrap_or(false) => {
                 let below = bucket.rows_below(folder.object_id.unwrap_or(0));
+                // Otherwise a PutObject in progress would fail when it commits.
+                if is_from_s3 && has_open_file(ns, &below)? {
+                    let message = format!("A file in the directory is being written. Key:{name}");
+                    return Err(Failure::new(Status::DirectoryNotEmpty, message));
+                }
                 for slot in CHILDREN {
                     ns.foresee_prefix(slot, &below)?;
                 }
@@ -168,6 +178,18 @@ pub(crate) fn delete_folder(
     ns.remove(&tables::DIRECTORY, row);
     ns.put(&tables::DELETED_DIRECTORY, deleted_row, &folder);
     Ok(None)
+}
+
+/// Whether a file is being written in the folder whose rows begin with `below`. Multipart uploads, whose rows do
+/// not end in a client id, do not count: their completion creates the folder again.
+fn has_open_file(ns: &Namespace<'_>, below: &[u8]) -> Result<bool, Failure> {
+    let mut found = false;
+    ns.scan_prefix(tables::OPEN_FILE.slot, below, None, &mut |row, _| {
+        let id = row.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+        found = id.iter().skip(1).all(u8::is_ascii_digit);
+        if found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(found)
 }
 
 fn has_children(ns: &Namespace<'_>, bucket: &Bucket, folder: &KeyInfo) -> Result<bool, Failure> {
