@@ -51,6 +51,38 @@ class Lifecycle(Case):
         ]:
             self.refused(code, status, put, **b, LifecycleConfiguration={"Rules": [rule("a", **what)]})
 
+    def test_rules_that_aws_rejects_are_rejected(self):
+        def tags(*pairs):
+            return [{"Key": key, "Value": value} for key, value in pairs]
+
+        def keeping(count):
+            return {"NoncurrentVersionExpiration": {"NoncurrentDays": 1, "NewerNoncurrentVersions": count}}
+
+        good = rule("a", Expiration={"Days": 1})
+        for code, changes in [
+            ("InvalidRequest", {"Filter": {"And": {"Tags": tags("a1", "a2")}}}),
+            ("InvalidTag", {"Filter": {"And": {"Tags": tags(*(f"{key}1" for key in "abcdefghijk"))}}}),
+            ("InvalidTag", {"Filter": {"Tag": {"Key": "a", "Value": "v" * 257}}}),
+            ("InvalidArgument", keeping(-1)),
+            ("InvalidArgument", keeping(0)),
+            ("InvalidArgument", keeping(101)),
+            ("InvalidRequest", keeping(1) | {"Filter": None, "Prefix": ""}),
+            ("MalformedXML", {"Filter": None}),
+            ("MalformedXML", {"Filter": {}, "Prefix": "a"}),
+            ("MalformedXML", {"Filter": {"And": {}}}),
+            ("InvalidRequest", {"Filter": {"Prefix": "a" * 1025}}),
+            ("InvalidRequest", {"Filter": {"And": {"ObjectSizeGreaterThan": 5, "ObjectSizeLessThan": 5}}}),
+            ("InvalidArgument", {"Filter": {"ObjectSizeLessThan": 0}}),
+            ("MalformedXML", {"NoncurrentVersionExpiration": {}}),
+            ("MalformedXML", {"AbortIncompleteMultipartUpload": {}}),
+            ("MalformedXML", keeping(1) | {"Expiration": {}}),
+            ("InvalidRequest", {"Filter": {"Tag": tags("a1")[0]}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}}),
+        ]:
+            bad = {name: value for name, value in (good | changes).items() if value is not None}
+            with self.subTest(changes=str(changes)[:100]):
+                self.refused(code, 400, self.s3.put_bucket_lifecycle_configuration, Bucket=self.bucket, LifecycleConfiguration={"Rules": [bad]})
+        self.govern(good | keeping(100) | {"ID": "é" * 255, "Filter": {"And": {"Tags": tags("a1", "b1"), "ObjectSizeGreaterThan": 0}}})
+
     def test_objects_go_when_their_day_is_over(self):
         self.put("keep", "logs/a", "logs/b")
         self.s3.put_object(Bucket=self.bucket, Key="marked", Body=b"", Tagging="for=a-day")
