@@ -26,6 +26,12 @@ pub struct ImportArgs {
     /// Keys at once
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=512))]
     parallel: u16,
+    /// Also replace objects, metadata, tags and legal holds that may be newer in the target
+    #[arg(long)]
+    overwrite: bool,
+    /// Copy nothing: read both buckets and report every difference
+    #[arg(long, conflicts_with = "overwrite")]
+    verify: bool,
 }
 
 fn credentials(front: &str) -> Result<Credentials, Failure> {
@@ -46,8 +52,19 @@ fn credentials(front: &str) -> Result<Credentials, Failure> {
     })
 }
 
-fn line(Tally { copied, bytes, present, failed }: &Tally) -> String {
-    format!("{copied} copied ({bytes} bytes), {present} there already, {failed} failed")
+fn import_summary(
+    Tally { copied, bytes, present, updated, different, failed, .. }: &Tally,
+) -> String {
+    let rare =
+        |count: u64, what| if count == 0 { String::new() } else { format!(", {count} {what}") };
+    let (updated, kept) = (rare(*updated, "updated"), rare(*different, "kept as in the target"));
+    format!(
+        "{copied} copied ({bytes} bytes), {present} there already, {failed} failed{updated}{kept}"
+    )
+}
+
+fn verify_summary(Tally { bytes, present, different, failed, .. }: &Tally) -> String {
+    format!("{present} identical ({bytes} bytes), {different} different, {failed} failed")
 }
 
 /// Runs `ozone import …`.
@@ -62,17 +79,24 @@ pub fn run(global: &GlobalArgs, args: ImportArgs) -> Result<(), Failure> {
         target: Store::new(&session.conf, &args.target, credentials("")?).map_err(failed)?,
         prefix: args.prefix,
         parallel: args.parallel.into(),
+        overwrite: args.overwrite,
     };
+    let summary = if args.verify { verify_summary } else { import_summary };
     let spinner = ProgressBar::new_spinner();
-    let report = |tally: &Tally, error: Option<anyhow::Error>| {
-        spinner.set_message(line(tally));
-        if let Some(error) = error {
-            spinner.suspend(|| tell!("{error:#}"));
+    let report = |tally: &Tally, message: Option<&str>| {
+        spinner.set_message(summary(tally));
+        if let Some(message) = message {
+            spinner.suspend(|| tell!("{message}"));
         }
     };
-    let tally =
-        session.block_on_transfer(async { Box::pin(import.run(report)).await.map_err(failed) })?;
+    let tally = session.block_on_transfer(async {
+        let result = match args.verify {
+            true => Box::pin(import.verify(report)).await,
+            false => Box::pin(import.run(report)).await,
+        };
+        result.map_err(failed)
+    })?;
     spinner.finish_and_clear();
-    session.print(&line(&tally))?;
-    if tally.failed == 0 { Ok(()) } else { Err(Failure::Said) }
+    session.print(&summary(&tally))?;
+    if tally.failed + tally.different == 0 { Ok(()) } else { Err(Failure::Said) }
 }

@@ -1,191 +1,190 @@
-//! Copies a bucket from another S3 store, with metadata, tags, versions and marks of deletion.
+//! Copies a bucket from another S3 store, with metadata, tags, locks, versions and delete markers.
 //!
 //! ```text
-//!  versions of the source ─┐ key by key  ┌─ what the target lacks, oldest first ─► GET ═► PUT, or part by part
-//!  versions of the target ─┴─────────────┘
+//!  listing of the source ─► key by key: look it up in the target ─► align the two histories ─► copy what is missing, oldest first
+//!                                                                                           └► compare the properties of the rest
 //! ```
-//! * Nothing notes how far an import is: the two listings tell. So it can be broken off, repeated, and go on from another machine.
-//! * An object appears only if its data have the ETag of the source; objects in parts keep their parts for that.
-//! * The source is only read, and nothing is removed from the target.
+//! * There is no progress file: the two stores are the state. So an import can be interrupted, repeated, or resumed elsewhere.
+//! * No listing is assumed to be in order.
+//! * An object appears only if its data match the source's ETag, where that is a digest; multipart objects keep their parts for that.
+//! * The source is only read. Nothing is removed from the target, and newer data there are replaced only on request.
 //!
 //! Start reading at [`Import::run`].
 
+mod bucket;
+mod history;
+mod key;
 mod listing;
 mod object;
+mod properties;
+mod retry;
 mod store;
+mod verify;
 
+use std::collections::BTreeSet;
 use std::pin::pin;
-use std::time::Duration;
+use std::sync::atomic::AtomicBool;
 
-use anyhow::{Context, ensure};
 use futures_util::stream::{self, TryStreamExt};
-use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
+use bucket::Buckets;
 use listing::{Listing, Version};
-use store::Call;
 pub use store::{Credentials, Store};
 
-/// Tries for each key and each page, and the pause before the second.
-const TRIES: u32 = 3;
-const PAUSE: Duration = Duration::from_millis(500);
-
-/// What is to be copied.
+/// What is to be copied or compared.
 pub struct Import {
     /// From where.
     pub source: Store,
     /// Where to.
     pub target: Store,
-    /// What names begin with.
+    /// Only keys with this prefix.
     pub prefix: String,
     /// Keys at once.
     pub parallel: usize,
+    /// Whether the source also replaces what may be newer in the target.
+    pub overwrite: bool,
 }
 
-/// How far an import is.
+/// The progress of an import or a verification.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Tally {
-    /// Versions and marks that were copied.
+    /// Versions and delete markers that were copied.
     pub copied: u64,
-    /// Their bytes.
+    /// Bytes that were copied or compared.
     pub bytes: u64,
-    /// Those that the target had.
+    /// Versions and delete markers that the target had.
     pub present: u64,
-    /// Keys that are not whole there.
+    /// Versions whose tags or locks were updated.
+    pub updated: u64,
+    /// Keys that differ between source and target, and were left so.
+    pub different: u64,
+    /// Keys that could not be copied or compared completely.
     pub failed: u64,
 }
 
+/// What became of one key.
+#[derive(Default)]
+struct Outcome {
+    tally: Tally,
+    differences: Vec<String>,
+}
+
+/// Receives the progress after each key, and every message for the user.
+type Report<'a> = &'a mut dyn FnMut(&Tally, Option<&str>);
+
+/// Messages that concern the whole run. Each is reported once.
+#[derive(Default)]
+struct Warnings {
+    seen: BTreeSet<String>,
+    pending: Vec<String>,
+}
+
+/// The state that all keys of a run share.
+struct Run<'a> {
+    import: &'a Import,
+    buckets: Buckets,
+    warnings: Mutex<Warnings>,
+    /// Whether the source was seen to compute multipart ETags as Java Ozone does.
+    has_java_etags: AtomicBool,
+    target_can_encrypt: OnceCell<bool>,
+}
+
 impl Import {
-    /// Copies all that it can. `report` hears of each key, with the reason if it failed.
+    /// Copies all that it can. `report` receives the progress, and a message for everything that is not copied.
     ///
     /// # Errors
-    /// A bucket cannot be listed or made.
-    pub async fn run(
-        &self,
-        mut report: impl FnMut(&Tally, Option<anyhow::Error>),
-    ) -> anyhow::Result<Tally> {
-        let versioned = self.prepare().await?;
-        let listings =
-            [&self.source, &self.target].map(|store| Listing::new(store, &self.prefix, versioned));
-        let keys = stream::try_unfold(listings, |[mut source, mut target]| async move {
-            let Some(key) = source.next_key().await? else { return anyhow::Ok(None) };
-            let histories = (source.history_of(&key).await?, target.history_of(&key).await?);
-            Ok(Some(((key, histories), [source, target])))
-        });
-        let copies = keys.map_ok(|(key, (wanted, present))| async move {
-            Ok(self
-                .copy_key(&key, &wanted, present, versioned)
-                .await
-                .with_context(|| key.escape_debug().to_string()))
-        });
-        let (mut copies, mut tally) =
-            (pin!(copies.try_buffer_unordered(self.parallel.max(1))), Tally::default());
-        while let Some(outcome) = copies.try_next().await? {
-            match &outcome {
-                Ok(more) => {
-                    tally.copied += more.copied;
-                    tally.bytes += more.bytes;
-                    tally.present += more.present;
-                }
-                Err(_) => tally.failed += 1,
-            }
-            report(&tally, outcome.err());
-        }
+    /// A bucket cannot be listed or created.
+    pub async fn run(&self, mut report: impl FnMut(&Tally, Option<&str>)) -> anyhow::Result<Tally> {
+        let run = Run::new(self).await?;
+        run.prepare_target().await?;
+        let mut tally = Tally::default();
+        let copy = async |history: Vec<Version>| run.copy_key(&history).await;
+        run.each_key(&self.source, copy, &mut tally, &mut report).await?;
         Ok(tally)
     }
 
-    /// Makes the bucket, with the tags and locks of the source; whether it has versions.
-    async fn prepare(&self) -> anyhow::Result<bool> {
-        Listing::new(&self.source, &self.prefix, false).next_key().await?;
-        let versioning = self.source.setting("versioning").await?.unwrap_or_default();
-        let versioned =
-            versioning.contains("Enabled</Status>") || versioning.contains("Suspended</Status>");
-        if self.target.exchange(Call::new(Method::HEAD, "")).await?.status()
-            == StatusCode::NOT_FOUND
-        {
-            let (locks, tags) =
-                (self.source.setting("object-lock").await?, self.source.setting("tagging").await?);
-            let mut create = Call::new(Method::PUT, "");
-            if locks.is_some_and(|locks| locks.contains("<ObjectLockEnabled>Enabled")) {
-                create.headers.insert("x-amz-bucket-object-lock-enabled", "true".parse()?);
-            }
-            self.target.text(create).await?;
-            if let Some(tags) = tags.filter(|tags| tags.contains("<Tag>")) {
-                self.target.text(Call::new(Method::PUT, "").with("tagging", "").xml(tags)?).await?;
-            }
-        }
-        if versioned {
-            let on = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-            self.target
-                .text(Call::new(Method::PUT, "").with("versioning", "").xml(on.to_owned())?)
-                .await?;
-        }
-        Ok(versioned)
-    }
-
-    async fn copy_key(
+    /// Compares both buckets, their data included, and changes nothing. `report` receives a message for each difference.
+    ///
+    /// # Errors
+    /// A bucket cannot be listed.
+    pub async fn verify(
         &self,
-        key: &str,
-        wanted: &[Version],
-        present: Vec<Version>,
-        versioned: bool,
+        mut report: impl FnMut(&Tally, Option<&str>),
     ) -> anyhow::Result<Tally> {
-        let had = self.in_common(wanted, &present, versioned).await?;
-        let mut known = Some(had);
-        again(async || {
-            // A request that seemed to fail may have made a version.
-            let done = match known.take() {
-                Some(done) => done,
-                None => {
-                    self.in_common(
-                        wanted,
-                        &Listing::new(&self.target, key, versioned).history_of(key).await?,
-                        versioned,
-                    )
-                    .await?
-                }
-            };
-            for version in &wanted[done..] {
-                self.copy(version).await?;
-            }
-            Ok(())
-        })
-        .await?;
-        let new = &wanted[had..];
-        Ok(Tally {
-            copied: new.len() as u64,
-            bytes: new.iter().map(|version| version.size).sum(),
-            present: had as u64,
-            failed: 0,
-        })
-    }
-
-    /// How many of the oldest versions the target has.
-    async fn in_common(
-        &self,
-        wanted: &[Version],
-        present: &[Version],
-        versioned: bool,
-    ) -> anyhow::Result<usize> {
-        let mut count = 0;
-        while let Some((wanted, present)) = wanted.get(count).zip(present.get(count))
-            && self.is_copy(wanted, present).await?
-        {
-            count += 1;
-        }
-        ensure!(
-            !versioned || count == present.len(),
-            "the target has versions that the source has not: delete all of this key there, and import again"
-        );
-        Ok(count)
+        let run = Run::new(self).await?;
+        anyhow::ensure!(run.buckets.target_exists, "the target bucket does not exist");
+        let mut tally = Tally::default();
+        let compare = async |history: Vec<Version>| run.verify_key(&history).await;
+        run.each_key(&self.source, compare, &mut tally, &mut report).await?;
+        let look_up = async |history: Vec<Version>| run.verify_in_source(&history[0].key).await;
+        run.each_key(&self.target, look_up, &mut tally, &mut report).await?;
+        Ok(tally)
     }
 }
 
-async fn again<T>(mut work: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    for tried in 1..TRIES {
-        match work().await {
-            Ok(done) => return Ok(done),
-            Err(_) => tokio::time::sleep(PAUSE * tried).await,
+impl<'a> Run<'a> {
+    async fn new(import: &'a Import) -> anyhow::Result<Self> {
+        Ok(Self {
+            import,
+            buckets: Buckets::inspect(import).await?,
+            warnings: Mutex::default(),
+            has_java_etags: AtomicBool::new(false),
+            target_can_encrypt: OnceCell::new(),
+        })
+    }
+
+    fn warn(&self, message: String) {
+        let mut warnings = self.warnings.lock();
+        if warnings.seen.insert(message.clone()) {
+            warnings.pending.push(message);
         }
     }
-    work().await
+
+    fn report_warnings(&self, tally: &Tally, report: Report<'_>) {
+        for warning in std::mem::take(&mut self.warnings.lock().pending) {
+            report(tally, Some(&format!("warning: {warning}")));
+        }
+    }
+
+    /// Calls `work` with the versions of each key that a store lists, oldest first.
+    async fn each_key(
+        &self,
+        store: &Store,
+        work: impl AsyncFn(Vec<Version>) -> anyhow::Result<Outcome>,
+        tally: &mut Tally,
+        report: Report<'_>,
+    ) -> anyhow::Result<()> {
+        let listing = Listing::new(store, &self.import.prefix, self.buckets.versioned);
+        let histories = stream::try_unfold(listing, |mut listing| async move {
+            anyhow::Ok(listing.next_history().await?.map(|history| (history, listing)))
+        });
+        let work = &work;
+        let outcomes = histories.map_ok(|history| async move {
+            Ok((history[0].key.escape_debug().to_string(), work(history).await))
+        });
+        let mut outcomes = pin!(outcomes.try_buffer_unordered(self.import.parallel.max(1)));
+        self.report_warnings(tally, report);
+        while let Some((key, outcome)) = outcomes.try_next().await? {
+            let message = match outcome {
+                Ok(Outcome { tally: more, differences }) => {
+                    tally.copied += more.copied;
+                    tally.bytes += more.bytes;
+                    tally.present += more.present;
+                    tally.updated += more.updated;
+                    tally.different += u64::from(!differences.is_empty());
+                    (!differences.is_empty()).then(|| format!("{key}: {}", differences.join("; ")))
+                }
+                Err(error) => {
+                    tally.failed += 1;
+                    Some(format!("{key}: {error:#}"))
+                }
+            };
+            self.report_warnings(tally, report);
+            report(tally, message.as_deref());
+        }
+        Ok(())
+    }
 }

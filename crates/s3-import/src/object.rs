@@ -1,195 +1,330 @@
-//! One version on its way, streamed from store to store.
+//! The transfer of one version, streamed from store to store.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use anyhow::{Context, ensure};
-use http::header::{CONTENT_LENGTH, ETAG, IF_MATCH};
-use http::{HeaderMap, Method, Response};
+use http::header::{IF_MATCH, IF_NONE_MATCH, RANGE};
+use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use roxmltree::Document;
 
-use crate::Import;
+use crate::history::SOURCE_ETAG;
 use crate::listing::Version;
-use crate::store::{Call, field, pair};
+use crate::properties::{ENCRYPTION, Properties, is_java_ozone};
+use crate::store::{Call, Payload, field, header, status_of};
+use crate::{Run, retry};
 
-/// Names the ETag of the source where that is no MD5 of the data, as with encrypted objects.
-const SOURCE_ETAG: &str = "x-amz-meta-source-etag";
-/// What the names of the headers begin with that belong to an object.
-const KEPT: [&str; 9] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-type",
-    "expires",
-    "x-amz-meta-",
-    "x-amz-object-lock-",
-    "x-amz-website-redirect-location",
-];
-const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
-const ENCRYPTION: &str = "x-amz-server-side-encryption";
+/// S3's limits: of every part but the last, and of the parts of an upload.
+const PART_BYTES_MIN: u64 = 5 << 20;
+const PARTS_MAX: u16 = 10_000;
+/// An object without usable parts is copied in ranges of at least this size, if it is larger and has no digest.
+const RANGE_BYTES: u64 = 64 << 20;
+/// S3's limit of a single upload.
+const PUT_BYTES_MAX: u64 = 5 << 30;
 
-fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
+/// The source does not serve an object in parts that an upload could have, as when their numbers have gaps.
+#[derive(Debug, thiserror::Error)]
+#[error("the source does not serve its parts")]
+struct NoParts;
+
+/// How the data of a version are read.
+#[derive(Clone, Copy)]
+enum Split {
+    /// By part number, from 1 to this.
+    Parts(u16),
+    /// In ranges of this many bytes.
+    Ranges(u64),
 }
 
-fn length(answer: &Response<Incoming>) -> anyhow::Result<u64> {
-    header(answer.headers(), CONTENT_LENGTH.as_str())
-        .and_then(|text| text.parse().ok())
-        .context("the source tells no length")
+/// One version on its way.
+struct Transfer<'a> {
+    run: &'a Run<'a>,
+    version: &'a Version,
+    properties: &'a Properties,
+    /// The digest in the source's ETag, if it has one.
+    md5: Option<[u8; 16]>,
+    /// Lets the write fail if somebody else has written the key since it was looked up.
+    precondition: HeaderMap,
 }
 
-fn about(method: Method, version: &Version) -> Call {
-    Call::new(method, &version.key).with("versionId", version.id.as_deref())
+/// The digest of an ETag, and the count of parts that follows it.
+fn parse_etag(etag: &str) -> (Option<[u8; 16]>, Option<u16>) {
+    let (digest, suffix) = etag.split_once('-').map_or((etag, None), |(it, n)| (it, Some(n)));
+    let count = suffix.and_then(|it| it.parse().ok()).filter(|it| (1..=PARTS_MAX).contains(it));
+    let md5 = hex::decode(digest).ok().and_then(|bytes| bytes.try_into().ok());
+    (md5.filter(|_| suffix.is_some() == count.is_some()), count)
 }
 
-impl Import {
-    /// Whether a version of the target is the copy of one of the source.
-    pub(crate) async fn is_copy(
-        &self,
-        wanted: &Version,
-        present: &Version,
-    ) -> anyhow::Result<bool> {
-        if wanted.size != present.size || wanted.etag.is_some() != present.etag.is_some() {
-            return Ok(false);
-        }
-        if wanted.etag == present.etag {
-            return Ok(true);
-        }
-        let found = self.target.send(about(Method::HEAD, present)).await?;
-        Ok(header(found.headers(), SOURCE_ETAG) == wanted.etag.as_deref())
-    }
+fn xml_field(text: &str, name: &str) -> anyhow::Result<String> {
+    let document = Document::parse(text)?;
+    let value = field(document.root_element(), name);
+    Ok(value.with_context(|| format!("the target's response has no {name}"))?.to_owned())
+}
 
-    pub(crate) async fn copy(&self, version: &Version) -> anyhow::Result<()> {
-        let Some(etag) = &version.etag else {
-            return self.target.text(Call::new(Method::DELETE, &version.key)).await.map(drop);
-        };
-        let (sum, count) = etag.split_once('-').unwrap_or((etag, ""));
-        let count = count.parse::<u16>().ok().filter(|count| *count > 0);
-        let first = self.fetch(version, count.map(|_| 1)).await?;
-        // A store that does not know its parts any more sends all at once.
-        let is_whole = length(&first)? == version.size;
-        let parts = count.filter(|count| *count == 1 || !is_whole);
-        let md5 = hex::decode(sum).ok().filter(|md5| {
-            md5.len() == 16 && parts == count && !first.headers().contains_key(ENCRYPTION)
-        });
-        let mut call =
-            Call::new(if parts.is_some() { Method::POST } else { Method::PUT }, &version.key);
-        call.headers = self.properties(version, first.headers()).await?;
-        if md5.is_none() {
-            call.headers.insert(SOURCE_ETAG, etag.parse()?);
-        }
-        let Some(parts) = parts else {
-            ensure!(is_whole, "it has another size than the listing said");
-            return self.pass(first, call, md5.as_deref()).await.map(drop);
-        };
-        let begun = self.target.text(call.with("uploads", "")).await?;
-        let begun = Document::parse(&begun)?;
-        let id = field(begun.root_element(), "UploadId").context("the target names no upload")?;
-        let upload = |method| Call::new(method, &version.key).with("uploadId", id);
-        let done = self.copy_parts(version, first, parts, md5.as_deref(), upload).await;
-        if done.is_err() {
-            // One that stays is cleaned up with other old uploads.
-            let _ = self.target.text(upload(Method::DELETE)).await;
-        }
-        done
-    }
-
-    async fn copy_parts(
+impl Run<'_> {
+    pub(crate) async fn copy_delete_marker(
         &self,
         version: &Version,
-        first: Response<Incoming>,
-        count: u16,
-        md5: Option<&[u8]>,
-        upload: impl Fn(Method) -> Call,
+        current: Option<&str>,
     ) -> anyhow::Result<()> {
-        let (mut first, mut sums, mut size, mut list) =
-            (Some(first), Md5::new(), 0_u64, String::new());
-        for number in 1..=count {
-            let part = match first.take() {
-                Some(part) => part,
-                None => self.fetch(version, Some(number)).await?,
-            };
-            size = size.saturating_add(length(&part)?);
-            let (sum, etag) = self
-                .pass(part, upload(Method::PUT).with("partNumber", &*number.to_string()), None)
-                .await?;
-            sums.update(sum);
-            list +=
-                &format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{etag}\"</ETag></Part>");
-        }
-        ensure!(
-            size == version.size && md5.is_none_or(|md5| *md5 == sums.finalize()[..]),
-            "its parts do not have the size and ETag that the source lists"
-        );
-        let complete = upload(Method::POST)
-            .xml(format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>"))?;
-        self.target.text(complete).await.map(drop)
-    }
-
-    async fn fetch(
-        &self,
-        version: &Version,
-        part: Option<u16>,
-    ) -> anyhow::Result<Response<Incoming>> {
-        let mut call = about(Method::GET, version)
-            .with("partNumber", part.map(|number| number.to_string()).as_deref());
-        if let Some(etag) = version.etag.as_ref().filter(|etag| !etag.is_empty()) {
+        let mut call = Call::new(Method::DELETE, &version.key);
+        if let Some(etag) = current.filter(|etag| !etag.is_empty()) {
             call.headers.insert(IF_MATCH, format!("\"{etag}\"").parse()?);
         }
-        self.source.send(call).await
+        self.import.target.text(&call).await.map(drop)
     }
 
-    /// Sends what the source answers; returns its MD5, and the ETag that the target gives it.
-    async fn pass(
+    /// Copies a version over the one with the ETag `current`, if any. Returns the ETag of the copy.
+    pub(crate) async fn copy_object(
         &self,
-        from: Response<Incoming>,
-        to: Call,
-        md5: Option<&[u8]>,
-    ) -> anyhow::Result<([u8; 16], String)> {
-        let (length, sum) = (length(&from)?, Arc::new(Mutex::new(Md5::new())));
-        let adding = Arc::clone(&sum);
-        let body = from.into_body().map_frame(move |frame| {
-            adding.lock().update(frame.data_ref().map_or(&[][..], |data| data));
-            frame
-        });
-        let stored = self
-            .target
-            .send(to.body(body.map_err(Into::into).boxed_unsync(), length, md5)?)
-            .await?;
-        let sum: [u8; 16] = sum.lock().finalize_reset().into();
-        let etag = header(stored.headers(), ETAG.as_str()).unwrap_or_default().trim_matches('"');
-        ensure!(
-            length == 0 || etag == hex::encode(sum) || stored.headers().contains_key(ENCRYPTION),
-            "the target has stored other data than were sent"
-        );
-        Ok((sum, etag.to_owned()))
+        version: &Version,
+        properties: &Properties,
+        current: Option<&str>,
+    ) -> anyhow::Result<String> {
+        let mut precondition = HeaderMap::new();
+        match current {
+            // A directory also comes into being with its first entry.
+            _ if version.is_directory() => None,
+            Some("") => None,
+            Some(etag) => precondition.insert(IF_MATCH, format!("\"{etag}\"").parse()?),
+            None => precondition.insert(IF_NONE_MATCH, "*".parse()?),
+        };
+        let (md5, parts) = parse_etag(version.etag.as_deref().unwrap_or_default());
+        // With SSE-S3 the ETag is a digest of the plaintext; with SSE-KMS it is not.
+        let md5 =
+            md5.filter(|_| header(&properties.head, ENCRYPTION).is_none_or(|it| it == "AES256"));
+        let mut transfer = Transfer { run: self, version, properties, md5, precondition };
+        if let Some(count) = parts {
+            match transfer.in_parts(Split::Parts(count)).await {
+                Err(error) if error.is::<NoParts>() => transfer.md5 = None,
+                result => return result,
+            }
+        }
+        if transfer.md5.is_none() && version.size > 0 {
+            self.warn("the ETags of some objects cannot be checked against their data; --verify compares the data".to_owned());
+        }
+        if version.size <= if transfer.md5.is_some() { PUT_BYTES_MAX } else { RANGE_BYTES } {
+            return transfer.whole().await;
+        }
+        let bytes = RANGE_BYTES.max(version.size.div_ceil(PARTS_MAX.into()));
+        transfer.in_parts(Split::Ranges(bytes)).await
     }
 
-    /// The headers that give a copy the metadata, lock and tags of a version.
-    async fn properties(&self, version: &Version, found: &HeaderMap) -> anyhow::Result<HeaderMap> {
-        let kept = found
-            .iter()
-            .filter(|(name, _)| KEPT.iter().any(|begin| name.as_str().starts_with(begin)));
-        let mut headers: HeaderMap =
-            kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-        let until = header(found, RETAIN_UNTIL)
-            .and_then(|text| chrono::DateTime::parse_from_rfc3339(text).ok());
-        if until.is_some_and(|until| until < chrono::Utc::now()) {
-            headers.remove(RETAIN_UNTIL);
-            headers.remove("x-amz-object-lock-mode");
+    /// Whether the target has keys for SSE-S3. It is asked once, with an upload that is aborted.
+    async fn target_can_encrypt(&self, key: &str) -> anyhow::Result<bool> {
+        let target = &self.import.target;
+        let probe = self.target_can_encrypt.get_or_try_init(|| async {
+            let mut create = Call::new(Method::POST, key).with("uploads", "");
+            create.headers.insert(ENCRYPTION, "AES256".parse()?);
+            match target.text(&create).await {
+                Ok(response) => {
+                    let id = xml_field(&response, "UploadId")?;
+                    target.text(&Call::new(Method::DELETE, key).with("uploadId", &*id)).await?;
+                    Ok(true)
+                }
+                Err(error) if status_of(&error) == Some(StatusCode::NOT_IMPLEMENTED) => Ok(false),
+                Err(error) => Err(error.context("failed to encrypt it in the target")),
+            }
+        });
+        probe.await.copied()
+    }
+}
+
+impl Transfer<'_> {
+    /// The request that creates the copy. `keeps_etag` is whether it will have the source's ETag by its data alone.
+    async fn create(&self, method: Method, keeps_etag: bool) -> anyhow::Result<Call> {
+        let mut call = Call::new(method, &self.version.key);
+        call.headers = self.properties.request_headers()?;
+        let default_encryption = self.run.buckets.target_encryption.as_deref();
+        let keeps_etag = keeps_etag && !default_encryption.is_some_and(|it| it.contains("aws:kms"));
+        if self.version.is_directory() {
+            return Ok(call);
         }
-        if header(found, "x-amz-tagging-count").is_some_and(|count| count != "0") {
-            let text = self.source.text(about(Method::GET, version).with("tagging", "")).await?;
-            let document = Document::parse(&text)?;
-            let tags = document.descendants().filter_map(|tag| {
-                Some(pair(field(tag, "Key")?, field(tag, "Value").unwrap_or_default()))
+        if let Some(identity) = self.version.identity().filter(|_| !keeps_etag) {
+            call.headers.insert(SOURCE_ETAG, identity.parse()?);
+        }
+        if self.properties.head.contains_key(ENCRYPTION) && default_encryption.is_none() {
+            // The ids of the source's KMS keys mean nothing to the target.
+            if self.run.target_can_encrypt(&self.version.key).await? {
+                call.headers.insert(ENCRYPTION, "AES256".parse()?);
+            } else {
+                self.run.warn(
+                    "the target has no encryption keys: encrypted objects are stored unencrypted"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(call)
+    }
+
+    async fn whole(&self) -> anyhow::Result<String> {
+        let mut put = self.create(Method::PUT, self.md5.is_some()).await?;
+        put.headers.extend(self.precondition.clone());
+        if let Some(md5) = &self.md5 {
+            put = put.content_md5(md5)?;
+        }
+        let get = self.version.call_unchanged(Method::GET)?;
+        let check = |length: u64| {
+            ensure!(length == self.version.size, "it has another size than the listing said");
+            Ok(())
+        };
+        Ok(self.pipe(&get, &put, check).await?.etag)
+    }
+
+    async fn in_parts(&self, split: Split) -> anyhow::Result<String> {
+        let target = &self.run.import.target;
+        let has_java_etag =
+            is_java_ozone(&self.properties.head) || self.run.has_java_etags.load(Ordering::Relaxed);
+        let keeps_etag = self.md5.is_some() && matches!(split, Split::Parts(_)) && !has_java_etag;
+        let create = self.create(Method::POST, keeps_etag).await?.with("uploads", "");
+        let id = xml_field(&target.text(&create).await?, "UploadId")?;
+        let upload = |method| Call::new(method, &self.version.key).with("uploadId", &*id);
+        let result = async {
+            let parts = self.copy_parts(split, &upload(Method::PUT)).await?;
+            if let Split::Parts(_) = split {
+                self.check_digest(&parts, keeps_etag)?;
+            }
+            let parts = parts.iter().zip(1..).map(|(Piped { etag, .. }, number): (_, u16)| {
+                format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{etag}\"</ETag></Part>")
             });
-            headers.insert("x-amz-tagging", tags.collect::<Vec<_>>().join("&").parse()?);
+            let parts = parts.collect::<Vec<_>>().concat();
+            let mut complete = upload(Method::POST)
+                .xml(format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"))?;
+            complete.headers.extend(self.precondition.clone());
+            anyhow::Ok(
+                xml_field(&target.text(&complete).await?, "ETag")?.trim_matches('"').to_owned(),
+            )
+        };
+        let result = result.await;
+        if result.is_err() {
+            // An upload that stays is cleaned up with other old ones.
+            let _ = target.text(&upload(Method::DELETE)).await;
         }
-        Ok(headers)
+        result
+    }
+
+    async fn copy_parts(&self, split: Split, upload: &Call) -> anyhow::Result<Vec<Piped>> {
+        let size = self.version.size;
+        let count = match split {
+            Split::Parts(count) => count.into(),
+            Split::Ranges(bytes) => size.div_ceil(bytes),
+        };
+        let (mut parts, mut offset) = (Vec::new(), 0);
+        for number in 1..=count {
+            let (text, rest) = (number.to_string(), size - offset);
+            let put = upload.clone().with("partNumber", &*text);
+            let mut get = self.version.call_unchanged(Method::GET)?;
+            let part = match split {
+                Split::Ranges(bytes) => {
+                    let bytes = bytes.min(rest);
+                    get.headers
+                        .insert(RANGE, format!("bytes={offset}-{}", offset + bytes - 1).parse()?);
+                    let check = |length: u64| {
+                        ensure!(length == bytes, "the source does not serve ranges");
+                        Ok(())
+                    };
+                    self.pipe(&get, &put, check).await?
+                }
+                Split::Parts(_) => {
+                    let check = |length: u64| {
+                        let is_inner = (PART_BYTES_MIN..rest).contains(&length);
+                        ensure!(if number == count { length == rest } else { is_inner }, NoParts);
+                        Ok(())
+                    };
+                    self.pipe(&get.with("partNumber", &*text), &put, check).await?
+                }
+            };
+            offset += part.length;
+            parts.push(part);
+        }
+        Ok(parts)
+    }
+
+    /// S3 takes the digest of a multipart object over the digests of its parts, Java Ozone over their hexadecimal text.
+    fn check_digest(&self, parts: &[Piped], keeps_etag: bool) -> anyhow::Result<()> {
+        let Some(md5) = self.md5 else { return Ok(()) };
+        let digests: Vec<u8> = parts.iter().flat_map(|part| part.md5).collect();
+        if Md5::digest(&digests)[..] == md5 {
+            return Ok(());
+        }
+        ensure!(
+            Md5::digest(hex::encode(digests))[..] == md5,
+            "its parts do not match the ETag of the source"
+        );
+        // The copy will have another ETag, and must name the source's from its start: the next attempt does.
+        self.run.has_java_etags.store(true, Ordering::Relaxed);
+        ensure!(!keeps_etag, "the source computes multipart ETags as Java Ozone does");
+        Ok(())
+    }
+
+    /// Uploads what the source returns, if `check` accepts its length.
+    async fn pipe(
+        &self,
+        get: &Call,
+        put: &Call,
+        check: impl Fn(u64) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Piped> {
+        retry::while_throttled(async || {
+            let response = self.run.import.source.attempt(get, None).await.map_err(|error| {
+                let is_unknown =
+                    matches!(status_of(&error).map(|it| it.as_u16()), Some(400 | 404 | 416 | 501));
+                if is_unknown && get.has("partNumber") { error.context(NoParts) } else { error }
+            })?;
+            let length =
+                header(response.headers(), "content-length").and_then(|it| it.parse().ok());
+            let length = length.context("the source's response has no Content-Length")?;
+            check(length)?;
+            // Without an ETag there is no If-Match.
+            let [before, now] =
+                [&self.properties.head, response.headers()].map(|it| header(it, "last-modified"));
+            ensure!(
+                before == now || self.version.is_directory(),
+                "it changed in the source during the copy"
+            );
+            let md5 = Arc::new(Mutex::new(Md5::new()));
+            let adding = Arc::clone(&md5);
+            let body = response.into_body().map_frame(move |frame| {
+                adding.lock().update(frame.data_ref().map_or(&[][..], |data| data));
+                frame
+            });
+            let payload = Payload { body: body.map_err(Into::into).boxed_unsync(), length };
+            let stored = self.run.import.target.attempt(put, Some(payload)).await?;
+            let md5: [u8; 16] = md5.lock().finalize_reset().into();
+            let etag = header(stored.headers(), "etag").unwrap_or_default().trim_matches('"');
+            ensure!(
+                length == 0
+                    || etag == hex::encode(md5)
+                    || stored.headers().contains_key(ENCRYPTION),
+                "the target has stored other data than were sent"
+            );
+            Ok(Piped { length, md5, etag: etag.to_owned() })
+        })
+        .await
+    }
+}
+
+/// An object or part that was uploaded.
+struct Piped {
+    length: u64,
+    md5: [u8; 16],
+    /// In the target.
+    etag: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_md5_with_or_without_a_count_of_parts_is_a_digest() {
+        let of = |suffix: &str| parse_etag(&("ab".repeat(16) + suffix));
+        assert_eq!(of(""), (Some([0xab; 16]), None));
+        assert_eq!(of("-3"), (Some([0xab; 16]), Some(3)));
+        for suffix in ["-key", "-0", "-", "ab"] {
+            assert_eq!(of(suffix), (None, None), "{suffix}");
+        }
     }
 }

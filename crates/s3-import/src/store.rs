@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -18,15 +18,17 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use roxmltree::{Document, Node};
 use tokio::time::timeout;
 
+use crate::retry::{self, Interrupted, Pacer};
+
 /// How long a store may take to answer, and a second more for so many bytes that are sent.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_SECOND_MIN: u64 = 100_000;
 /// Of an answer in XML: a page of the longest names.
 const TEXT_BYTES_MAX: usize = 16 << 20;
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
-pub(crate) type Body = UnsyncBoxBody<Bytes, anyhow::Error>;
+type Body = UnsyncBoxBody<Bytes, anyhow::Error>;
 
 /// Who asks a store.
 pub struct Credentials {
@@ -46,16 +48,57 @@ pub struct Store {
     host: String,
     credentials: Credentials,
     client: HttpClient<Body>,
+    pacer: Pacer,
 }
 
 /// A request about a bucket, or a key of it.
+#[derive(Clone)]
 pub(crate) struct Call {
     method: Method,
     path: String,
     query: Vec<String>,
     pub headers: HeaderMap,
-    body: Body,
-    length: u64,
+    document: Bytes,
+}
+
+/// Data that are streamed as the body of a request.
+pub(crate) struct Payload {
+    pub body: Body,
+    pub length: u64,
+}
+
+/// An error response.
+#[derive(Default, Debug, thiserror::Error)]
+#[error("{url} answers {reason}")]
+pub(crate) struct Rejected {
+    pub url: String,
+    pub status: StatusCode,
+    /// S3's code and message, or the status.
+    pub reason: String,
+    pub is_delete_marker: bool,
+}
+
+impl Rejected {
+    pub fn is_throttled(&self) -> bool {
+        is_throttling(self.status) || self.reason.starts_with("SlowDown")
+    }
+
+    pub fn is_denied(&self) -> bool {
+        matches!(self.status, StatusCode::FORBIDDEN | StatusCode::NOT_IMPLEMENTED)
+    }
+}
+
+fn is_throttling(status: StatusCode) -> bool {
+    matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS)
+}
+
+/// The status of the response that caused an error.
+pub(crate) fn status_of(error: &anyhow::Error) -> Option<StatusCode> {
+    error.downcast_ref::<Rejected>().map(|rejected| rejected.status)
+}
+
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
 }
 
 /// `name=value`, as queries and tags have it.
@@ -75,14 +118,7 @@ impl Call {
         } else {
             format!("/{}", utf8_percent_encode(key, IN_PATH))
         };
-        Self {
-            method,
-            path,
-            query: Vec::new(),
-            headers: HeaderMap::new(),
-            body: Body::default(),
-            length: 0,
-        }
+        Self { method, path, query: Vec::new(), headers: HeaderMap::new(), document: Bytes::new() }
     }
 
     pub fn with<'a>(mut self, name: &str, value: impl Into<Option<&'a str>>) -> Self {
@@ -90,17 +126,19 @@ impl Call {
         self
     }
 
-    /// With data that the store has to refuse unless they have this MD5.
-    pub fn body(mut self, body: Body, length: u64, md5: Option<&[u8]>) -> anyhow::Result<Self> {
-        if let Some(md5) = md5 {
-            self.headers.insert("content-md5", STANDARD.encode(md5).parse()?);
-        }
-        Ok(Self { body, length, ..self })
+    pub fn has(&self, parameter: &str) -> bool {
+        self.query.iter().any(|pair| pair.split('=').next() == Some(parameter))
+    }
+
+    /// The store has to reject a body that has another MD5.
+    pub fn content_md5(mut self, md5: &[u8]) -> anyhow::Result<Self> {
+        self.headers.insert("content-md5", STANDARD.encode(md5).parse()?);
+        Ok(self)
     }
 
     pub fn xml(self, text: String) -> anyhow::Result<Self> {
-        let (length, md5) = (text.len() as u64, Md5::digest(&text));
-        self.body(Full::from(text).map_err(Into::into).boxed_unsync(), length, Some(&md5))
+        let call = self.content_md5(&Md5::digest(&text))?;
+        Ok(Self { document: text.into(), ..call })
     }
 }
 
@@ -124,15 +162,26 @@ impl Store {
             host,
             credentials,
             client: http_client(conf, uri.scheme_str() == Some("https"))?,
+            pacer: Pacer::default(),
         })
     }
 
-    /// The answer, whatever its status.
-    pub(crate) async fn exchange(&self, call: Call) -> anyhow::Result<Response<Incoming>> {
+    /// The response, whatever its status.
+    pub(crate) async fn exchange(
+        &self,
+        call: &Call,
+        payload: Option<Payload>,
+    ) -> anyhow::Result<Response<Incoming>> {
+        self.pacer.wait().await;
+        let is_upload = payload.is_some();
+        let Payload { body, length } = payload.unwrap_or_else(|| Payload {
+            body: Full::new(call.document.clone()).map_err(Into::into).boxed_unsync(),
+            length: call.document.len() as u64,
+        });
         let mark = if call.query.is_empty() { "" } else { "?" };
-        let (mut parts, body) = Request::new(call.body).into_parts();
+        let (mut parts, body) = Request::new(body).into_parts();
         parts.uri = format!("{}{}{mark}{}", self.url, call.path, call.query.join("&")).parse()?;
-        (parts.method, parts.headers) = (call.method, call.headers);
+        (parts.method, parts.headers) = (call.method.clone(), call.headers.clone());
         parts.headers.insert(HOST, self.host.parse()?);
         let Credentials { id, secret, token, region } = &self.credentials;
         if let Some(token) = token {
@@ -140,61 +189,80 @@ impl Store {
         }
         s3_gateway::sign(&mut parts, id, secret, region)?;
         if matches!(parts.method, Method::PUT | Method::POST) {
-            parts.headers.insert(CONTENT_LENGTH, call.length.into());
+            parts.headers.insert(CONTENT_LENGTH, length.into());
         }
-        let patience = PATIENCE + Duration::from_secs(call.length / BYTES_PER_SECOND_MIN);
-        let answer = timeout(patience, self.client.request(Request::from_parts(parts, body))).await;
-        answer
-            .with_context(|| format!("{} does not answer", self.url))?
-            .with_context(|| self.url.clone())
+        let limit = RESPONSE_TIMEOUT + Duration::from_secs(length / BYTES_PER_SECOND_MIN);
+        let response = timeout(limit, self.client.request(Request::from_parts(parts, body))).await;
+        let response = response.with_context(|| format!("{} does not answer", self.url))?;
+        let response = response.with_context(|| self.url.clone());
+        let response = if is_upload { response.context(Interrupted) } else { response }?;
+        self.pacer.record(is_throttling(response.status()));
+        Ok(response)
     }
 
-    /// An answer that says yes.
-    pub(crate) async fn send(&self, call: Call) -> anyhow::Result<Response<Incoming>> {
-        self.accepted(self.exchange(call).await?).await
-    }
-
-    async fn accepted(&self, answer: Response<Incoming>) -> anyhow::Result<Response<Incoming>> {
-        let status = answer.status();
+    /// Sends a request once. An error response is a [`Rejected`].
+    pub(crate) async fn attempt(
+        &self,
+        call: &Call,
+        payload: Option<Payload>,
+    ) -> anyhow::Result<Response<Incoming>> {
+        let response = self.exchange(call, payload).await?;
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        self.read(answer).await?;
-        bail!("{} answers {status}", self.url)
+        let is_delete_marker = header(response.headers(), "x-amz-delete-marker") == Some("true");
+        let text = body_text(response).await.unwrap_or_default();
+        let reason = error_in(&text).unwrap_or_else(|| status.to_string());
+        Err(Rejected { url: self.url.clone(), status, reason, is_delete_marker }.into())
     }
 
-    /// The body of an answer, unless it is an error, which may come with status 200.
-    async fn read(&self, answer: Response<Incoming>) -> anyhow::Result<String> {
-        let body =
-            timeout(PATIENCE, Limited::new(answer.into_body(), TEXT_BYTES_MAX).collect()).await?;
-        let text = String::from_utf8_lossy(&body.map_err(|error| anyhow!(error))?.to_bytes())
-            .trim_start()
-            .to_owned();
-        if text.contains("<Error")
-            && let Ok(document) = Document::parse(&text)
-        {
-            let [code, message] = ["Code", "Message"]
-                .map(|name| field(document.root_element(), name).unwrap_or_default());
-            bail!("{} answers {code}: {message}", self.url);
-        }
-        Ok(text)
+    /// A successful response; throttling is waited out.
+    pub(crate) async fn send(&self, call: &Call) -> anyhow::Result<Response<Incoming>> {
+        retry::while_throttled(async || self.attempt(call, None).await).await
     }
 
-    pub(crate) async fn text(&self, call: Call) -> anyhow::Result<String> {
-        self.read(self.send(call).await?).await
+    pub(crate) async fn head(&self, call: &Call) -> anyhow::Result<HeaderMap> {
+        Ok(self.send(call).await?.into_parts().0.headers)
     }
 
-    /// A setting of the bucket; `None` if it is not set, or the store knows none of this kind.
+    /// The body of a successful response. An error can also come with status 200.
+    pub(crate) async fn text(&self, call: &Call) -> anyhow::Result<String> {
+        retry::while_throttled(async || {
+            let text = body_text(self.attempt(call, None).await?).await?;
+            match error_in(&text) {
+                Some(reason) => {
+                    Err(Rejected { url: self.url.clone(), reason, ..Rejected::default() }.into())
+                }
+                None => Ok(text),
+            }
+        })
+        .await
+    }
+
+    /// A setting of the bucket; `None` if it is not set, or the store has none of this kind.
     pub(crate) async fn setting(&self, name: &str) -> anyhow::Result<Option<String>> {
-        let answer = self.exchange(Call::new(Method::GET, "").with(name, "")).await?;
-        if matches!(
-            answer.status(),
-            StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED | StatusCode::METHOD_NOT_ALLOWED
-        ) {
-            return Ok(None);
+        match self.text(&Call::new(Method::GET, "").with(name, "")).await {
+            Err(error)
+                if matches!(status_of(&error).map(|it| it.as_u16()), Some(404 | 405 | 501)) =>
+            {
+                Ok(None)
+            }
+            text => text.map(Some).with_context(|| format!("failed to read the bucket's {name}")),
         }
-        self.read(self.accepted(answer).await.with_context(|| format!("the bucket's {name}"))?)
-            .await
-            .map(Some)
     }
+}
+
+async fn body_text(response: Response<Incoming>) -> anyhow::Result<String> {
+    let body = Limited::new(response.into_body(), TEXT_BYTES_MAX).collect();
+    let body = timeout(RESPONSE_TIMEOUT, body).await?.map_err(|error| anyhow!(error))?;
+    Ok(String::from_utf8_lossy(&body.to_bytes()).trim_start().to_owned())
+}
+
+/// The code and message of an error document.
+fn error_in(text: &str) -> Option<String> {
+    let document = text.contains("<Error").then(|| Document::parse(text).ok())??;
+    let root = Some(document.root_element()).filter(|root| root.tag_name().name() == "Error")?;
+    let [code, message] = ["Code", "Message"].map(|name| field(root, name).unwrap_or_default());
+    Some(format!("{code}: {message}"))
 }

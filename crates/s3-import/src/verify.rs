@@ -1,0 +1,128 @@
+//! The comparison of one key in source and target.
+
+use anyhow::{Context, ensure};
+use futures_util::future::try_join;
+use http::{Method, StatusCode};
+use http_body_util::BodyExt;
+use md5::{Digest, Md5};
+use tokio::time::timeout;
+
+use crate::history::{self, Stored};
+use crate::listing::{Listing, Version};
+use crate::properties::ENCRYPTION;
+use crate::store::{Call, RESPONSE_TIMEOUT, Store, status_of};
+use crate::{Outcome, Run, retry};
+
+/// The MD5 of the data of a version, as the store returns them.
+async fn digest(store: &Store, version: &Version) -> anyhow::Result<[u8; 16]> {
+    let mut body = store.send(&version.call_unchanged(Method::GET)?).await?.into_body();
+    let mut md5 = Md5::new();
+    while let Some(frame) =
+        timeout(RESPONSE_TIMEOUT, body.frame()).await.context("a read timed out")?
+    {
+        md5.update(frame?.data_ref().map_or(&[][..], |data| data));
+    }
+    Ok(md5.finalize().into())
+}
+
+impl Run<'_> {
+    /// Compares a key of the source with the target.
+    pub(crate) async fn verify_key(&self, source: &[Version]) -> anyhow::Result<Outcome> {
+        retry::on_failure(async || self.try_verify_key(source).await).await
+    }
+
+    async fn try_verify_key(&self, source: &[Version]) -> anyhow::Result<Outcome> {
+        let (mut outcome, first) = (Outcome::default(), &source[0]);
+        let target = self.target_history(&first.key).await?;
+        if target.is_empty() {
+            // A store with directories shows one that has entries as a common prefix only.
+            if first.is_directory() && Listing::has_keys(&self.import.target, &first.key).await? {
+                outcome.tally.present = 1;
+            } else {
+                outcome.differences.push("missing in the target".to_owned());
+            }
+            return Ok(outcome);
+        }
+        let pairs: Vec<_> = match (source, &target[..]) {
+            // Whoever copied it may have chosen other parts, and so another ETag.
+            ([one], [copy]) if one.etag.is_some() && copy.version.etag.is_some() => {
+                vec![(one, copy)]
+            }
+            _ => source
+                .iter()
+                .zip(history::align(source, &target).into_iter().map(|at| &target[at]))
+                .collect(),
+        };
+        for (side, count) in [("source", source.len()), ("target", target.len())] {
+            if count > pairs.len() {
+                outcome
+                    .differences
+                    .push(format!("{} version(s) only in the {side}", count - pairs.len()));
+            }
+        }
+        for (version, copy) in pairs {
+            let different = match version.etag {
+                Some(_) => self.compare(version, copy).await?,
+                None => Vec::new(),
+            };
+            if different.is_empty() {
+                outcome.tally.present += 1;
+                outcome.tally.bytes += version.size;
+            } else {
+                outcome
+                    .differences
+                    .push(version.describe(&format!("differs in {}", different.join(", "))));
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// The names of what differs.
+    async fn compare(&self, version: &Version, copy: &Stored) -> anyhow::Result<Vec<&'static str>> {
+        let wanted = self.source_properties(version).await?;
+        ensure!(
+            wanted.unreadable.is_empty(),
+            "the source denies reading its {}",
+            wanted.unreadable.join(" and ")
+        );
+        let differences = wanted.compare(&self.target_properties(copy).await?);
+        let is_same_data = version.size == copy.version.size && {
+            let (source, target) = (&self.import.source, &self.import.target);
+            let (source, target) =
+                try_join(digest(source, version), digest(target, &copy.version)).await?;
+            source == target
+        };
+        if wanted.head.contains_key(ENCRYPTION) && !copy.headers.contains_key(ENCRYPTION) {
+            self.warn(
+                "objects that are encrypted in the source are unencrypted in the target".to_owned(),
+            );
+        }
+        let all = [
+            ("data", !is_same_data),
+            ("metadata", differences.metadata),
+            ("tags", differences.tags),
+            ("retention", differences.retention.is_some()),
+            ("legal hold", differences.legal_hold.is_some()),
+        ];
+        Ok(all.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect())
+    }
+
+    /// Checks that a key of the target exists in the source.
+    pub(crate) async fn verify_in_source(&self, key: &str) -> anyhow::Result<Outcome> {
+        let source = &self.import.source;
+        let exists = retry::on_failure(async || {
+            if key.ends_with('/') && Listing::has_keys(source, key).await? {
+                return Ok(true);
+            }
+            if self.buckets.versioned {
+                return Ok(!Listing::history_of(source, key, true).await?.is_empty());
+            }
+            match source.head(&Call::new(Method::HEAD, key)).await {
+                Err(error) if status_of(&error) == Some(StatusCode::NOT_FOUND) => Ok(false),
+                head => head.map(|_| true),
+            }
+        });
+        let differences = (!exists.await?).then(|| "only in the target".to_owned());
+        Ok(Outcome { differences: differences.into_iter().collect(), ..Outcome::default() })
+    }
+}
