@@ -42,6 +42,7 @@ impl MasterKeys {
     /// A line is no key; the message has its number, and nothing of the key.
     pub fn read(text: &str) -> anyhow::Result<Self> {
         let (mut keys, mut usual) = (BTreeMap::new(), None);
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
         for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
@@ -62,5 +63,20 @@ impl MasterKeys {
             usual.get_or_insert_with(|| name.to_owned());
         }
         Ok(Self { keys, usual: usual.context("there is no key")? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_may_have_any_line_end() {
+        let key = STANDARD.encode([7; 32]);
+        for end in ["\n", "\r\n", "\r"] {
+            let read =
+                MasterKeys::read(&format!("# keys{end}b = {key}{end}a = {key}{end}")).unwrap();
+            assert_eq!((read.keys.len(), read.usual.as_str()), (2, "b"), "{end:?}");
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use ozone_config::{Configuration, decode_text};
 use tokio::process::Command;
 
@@ -20,6 +20,8 @@ const SCRIPT: &str = "net.topology.script.file.name";
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// More is no table of racks, in bytes.
 const TABLE_BYTES_MAX: u64 = 64 << 20;
+/// Invalid lines of a table that one look-up reports one by one.
+const LINE_WARNINGS_MAX: usize = 20;
 
 /// How long the rack of a client counts.
 const CLIENT_RACK_AGE_MAX: Duration = Duration::from_secs(600);
@@ -62,19 +64,24 @@ impl Racks {
         Ok(found.unwrap_or(Self::One))
     }
 
-    /// The rack of a datanode by its address, else by its name, if anybody knows it.
+    /// The rack of a datanode by its address, else by its name. Logs a warning if it has none, and for each invalid line of the table.
     pub async fn of(&self, address: &str, host: &str) -> Option<String> {
+        let (rack, warnings) = self.resolve(address, host).await;
+        for warning in warnings {
+            tracing::warn!(host, "{warning}");
+        }
+        rack
+    }
+
+    /// The rack, and what an operator should know about the look-up.
+    async fn resolve(&self, address: &str, host: &str) -> (Option<String>, Vec<String>) {
         let found = match self {
-            Self::One => Ok(None),
-            Self::Table(path) => look_up(path.clone(), address.to_owned(), host.to_owned()).await,
-            Self::Script(path) => ask(path, address).await.map(Some),
+            Self::One => Ok((None, Vec::new())),
+            Self::Table(path) => look_up(path, address, host).await,
+            Self::Script(path) => ask(path, address).await.map(|rack| (Some(rack), Vec::new())),
         };
         found.unwrap_or_else(|error| {
-            tracing::warn!(
-                host,
-                "its rack is not known, so it stands in the default one: {error:#}"
-            );
-            None
+            (None, vec![format!("failed to resolve the rack, using the default rack: {error:#}")])
         })
     }
 }
@@ -106,7 +113,10 @@ impl ClientRacks {
         if let Some(rack) = self.remembered(address) {
             return rack;
         }
-        let rack: Arc<str> = self.of_datanode(address, address).await.into();
+        // Most clients are in no table, so this is no reason for a warning.
+        let (rack, warnings) = self.racks.resolve(address, address).await;
+        tracing::debug!(address, ?rack, ?warnings, "resolved the rack of a client");
+        let rack = rack.map_or_else(|| Arc::clone(&self.default), Arc::from);
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= CLIENTS_MAX {
             known.clear();
@@ -122,11 +132,37 @@ impl ClientRacks {
     }
 }
 
-async fn look_up(path: PathBuf, address: String, host: String) -> anyhow::Result<Option<String>> {
-    let text = tokio::task::spawn_blocking(move || read_table(&path)).await??;
-    let named = |name: &str| text.lines().filter_map(row).find(|(known, _)| *known == name);
-    let found = named(&address).or_else(|| named(&host));
-    found.map(|(_, rack)| checked(rack)).transpose()
+async fn look_up(
+    path: &Path,
+    address: &str,
+    host: &str,
+) -> anyhow::Result<(Option<String>, Vec<String>)> {
+    let owned = path.to_owned();
+    let text = tokio::task::spawn_blocking(move || read_table(&owned)).await??;
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let (file, mut rows, mut warnings) = (path.display(), Vec::new(), Vec::new());
+    let mut invalid = 0;
+    for (number, line) in (1_u64..).zip(text.lines()) {
+        match row(line) {
+            Ok(row) => rows.extend(row.filter(|(name, _)| [address, host].contains(name))),
+            Err(error) => {
+                invalid += 1;
+                if invalid <= LINE_WARNINGS_MAX {
+                    warnings.push(format!("{file}:{number}: ignored an invalid line: {error}"));
+                }
+            }
+        }
+    }
+    if invalid > LINE_WARNINGS_MAX {
+        warnings.push(format!("{file}: ignored {invalid} invalid lines in all"));
+    }
+    let named = |name: &str| rows.iter().find(|(known, _)| *known == name);
+    let rack = named(address).or_else(|| named(host)).map(|(_, rack)| rack.clone());
+    if rack.is_none() {
+        warnings
+            .push(format!("{file} has no line for {address} or {host}, using the default rack"));
+    }
+    Ok((rack, warnings))
 }
 
 fn read_table(path: &Path) -> anyhow::Result<String> {
@@ -137,11 +173,16 @@ fn read_table(path: &Path) -> anyhow::Result<String> {
     decode_text(&bytes).map_err(anyhow::Error::msg).with_context(name)
 }
 
-/// Host and rack; other lines are passed over, as Hadoop does.
-fn row(line: &str) -> Option<(&str, &str)> {
-    let mut words = line.split_whitespace();
-    let (host, rack) = (words.next()?, words.next()?);
-    (!host.starts_with('#') && words.next().is_none()).then_some((host, rack))
+/// The host and rack of a line; `None` for a blank line or a comment.
+fn row(line: &str) -> anyhow::Result<Option<(&str, String)>> {
+    let mut words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
+    match [words.next(), words.next(), words.next()] {
+        [None, ..] => Ok(None),
+        [Some(host), Some(rack), None] if !host.contains([',', ';']) => {
+            Ok(Some((host, checked(rack)?)))
+        }
+        _ => bail!("expected a host and a rack, separated by white space"),
+    }
 }
 
 async fn ask(script: &Path, address: &str) -> anyhow::Result<String> {
@@ -192,6 +233,29 @@ mod tests {
         assert_eq!(racks.of("10.0.0.4", "dn4").await, None, "no slash");
         fs::remove_file(&path).unwrap();
         assert_eq!(racks.of("10.0.0.1", "dn1").await, None);
+    }
+
+    #[tokio::test]
+    async fn invalid_lines_and_a_datanode_without_a_line_are_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("racks.txt");
+        let racks = racks("TableMapping", TABLE, &path);
+        for table in ["dn1 /rack1 # row 3\n", "# racks\rdn0 /rack0\rdn1 /rack1\r"] {
+            fs::write(&path, table).unwrap();
+            assert_eq!(
+                racks.resolve("10.0.0.1", "dn1").await,
+                (Some("/rack1".to_owned()), Vec::new())
+            );
+        }
+        for line in ["dn1,/rack1", "dn1, /rack1", "dn1 /rack 1", "dn1 rack1", "dn1 # /rack1"] {
+            fs::write(&path, format!("# racks\r\n{line}\r\n")).unwrap();
+            let (rack, warnings) = racks.resolve("10.0.0.1", "dn1").await;
+            assert_eq!((rack, warnings.len()), (None, 2), "{line}");
+            assert!(warnings[0].contains("racks.txt:2: "), "{warnings:?}");
+        }
+        fs::write(&path, "").unwrap();
+        let (_, warnings) = racks.resolve("10.0.0.1", "dn1").await;
+        assert!(warnings[0].contains("racks.txt has no line for 10.0.0.1 or dn1"), "{warnings:?}");
     }
 
     #[tokio::test]
