@@ -107,6 +107,38 @@ fn a_signal_counts_whenever_it_comes() {
     }
 }
 
+#[test]
+fn a_decommission_that_starts_nothing_says_so() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().join("cluster");
+    let mut cluster = Running::start(&data, &["--datanodes", "1"]);
+    cluster.until("Press Ctrl-C");
+    let decommission = |input: &str| {
+        let hosts = home.path().join("hosts");
+        fs::write(&hosts, input).unwrap();
+        let mut command = Command::new(PROGRAM);
+        command.args(["admin", "datanode", "decommission", "--force", "-"]);
+        command.env("OZONE_CONF_DIR", data.join("conf")).stdin(fs::File::open(hosts).unwrap());
+        let output = command.output().unwrap();
+        let [out, errors] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        (output.status.success(), out, errors)
+    };
+    for (input, message) in [
+        ("", "No host was named"),
+        ("# rack 3\n", "No host was named"),
+        ("127.0.0.1\n127.0.0.9\n", "Nothing was started"),
+    ] {
+        let (is_success, out, errors) = decommission(input);
+        assert!(
+            !is_success && out.is_empty() && errors.contains(message),
+            "{input:?}: {out}{errors}"
+        );
+    }
+    let (is_success, out, errors) = decommission("# rack 3\n127.0.0.1\n");
+    assert!(is_success, "{errors}");
+    assert_eq!(out, "Started decommissioning datanode(s):\n127.0.0.1\n");
+}
+
 /// Waits for a file that a start makes.
 fn appears(cluster: &mut Running, path: &Path) {
     let started = Instant::now();

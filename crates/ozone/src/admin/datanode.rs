@@ -1,5 +1,7 @@
 //! `ozone admin datanode`: the machines with the data, what they hold, and how they leave.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 use hdds_client::scm::ScmClient;
 use hdds_proto::container::{
@@ -170,51 +172,74 @@ pub fn run(session: &Session, command: DatanodeCommand) -> Result<(), Failure> {
     match command {
         DatanodeCommand::List(args) => list(session, &args),
         DatanodeCommand::DiskBalancer(command) => disk_balancer::run(session, command),
-        DatanodeCommand::Decommission(LeaveArgs { hosts: args, force }) => {
-            let (client, hosts) = (args.scm.client(session)?, items::read(&args.hosts)?);
-            let request =
-                DecommissionNodesRequestProto { hosts: hosts.clone(), force: Some(force) };
-            let answer = async { client.decommission_nodes(request).await.map_err(failed) };
-            let failures = session.block_on(answer)?.failed_hosts;
-            session
-                .print(&format!("Started decommissioning datanode(s):\n{}", hosts.join("\n")))?;
-            told(&failures, "Some nodes could not enter the decommission workflow")
+        DatanodeCommand::Decommission(LeaveArgs { hosts, force }) => {
+            let heading = "Started decommissioning datanode(s):";
+            let error = "Some nodes could not enter the decommission workflow";
+            change_state(session, &hosts, heading, error, async |client, hosts| {
+                let request = DecommissionNodesRequestProto { hosts, force: Some(force) };
+                Ok(client.decommission_nodes(request).await.map_err(failed)?.failed_hosts)
+            })
         }
         DatanodeCommand::Maintenance(MaintenanceArgs { leave, end }) => {
-            let (client, hosts) =
-                (leave.hosts.scm.client(session)?, items::read(&leave.hosts.hosts)?);
-            let request = StartMaintenanceNodesRequestProto {
-                hosts: hosts.clone(),
-                end_in_hours: Some(end.into()),
-                force: Some(leave.force),
-            };
-            let answer = async { client.start_maintenance_nodes(request).await.map_err(failed) };
-            let failures = session.block_on(answer)?.failed_hosts;
-            session.print(&format!(
-                "Entering maintenance mode on datanode(s):\n{}",
-                hosts.join("\n")
-            ))?;
-            told(&failures, "Some nodes could not start the maintenance workflow")
+            let heading = "Entering maintenance mode on datanode(s):";
+            let error = "Some nodes could not start the maintenance workflow";
+            change_state(session, &leave.hosts, heading, error, async |client, hosts| {
+                let (end_in_hours, force) = (Some(end.into()), Some(leave.force));
+                let request = StartMaintenanceNodesRequestProto { hosts, end_in_hours, force };
+                Ok(client.start_maintenance_nodes(request).await.map_err(failed)?.failed_hosts)
+            })
         }
-        DatanodeCommand::Recommission(args) => {
-            let (client, hosts) = (args.scm.client(session)?, items::read(&args.hosts)?);
-            let request = RecommissionNodesRequestProto { hosts: hosts.clone() };
-            let answer = async { client.recommission_nodes(request).await.map_err(failed) };
-            let failures = session.block_on(answer)?.failed_hosts;
-            session
-                .print(&format!("Started recommissioning datanode(s):\n{}", hosts.join("\n")))?;
-            told(&failures, "Some nodes could be recommissioned")
+        DatanodeCommand::Recommission(hosts) => {
+            let heading = "Started recommissioning datanode(s):";
+            let error = "Some nodes could be recommissioned";
+            change_state(session, &hosts, heading, error, async |client, hosts| {
+                let request = RecommissionNodesRequestProto { hosts };
+                Ok(client.recommission_nodes(request).await.map_err(failed)?.failed_hosts)
+            })
         }
         DatanodeCommand::Status(args) => leaving::run(session, &args),
         DatanodeCommand::UsageInfo(args) => usage(session, &args),
     }
 }
 
-fn told(failures: &[DatanodeAdminErrorResponseProto], whole: &str) -> Result<(), Failure> {
-    for failure in failures {
+/// Sends a request that changes the operational state of datanodes, and reports the result under Java's heading and error.
+fn change_state(
+    session: &Session,
+    args: &HostArgs,
+    heading: &str,
+    error: &str,
+    send: impl AsyncFnOnce(
+        &ScmClient,
+        Vec<String>,
+    ) -> Result<Vec<DatanodeAdminErrorResponseProto>, Failure>,
+) -> Result<(), Failure> {
+    let (client, hosts) = (args.scm.client(session)?, items::hosts(&args.hosts)?);
+    // SCM rejects some requests as a whole and others host by host; its response does not say which.
+    let (failures, is_unchanged) = session.block_on(async {
+        let before = out_of_service(&client).await?;
+        let failures = send(&client, hosts.clone()).await?;
+        let is_unchanged = !failures.is_empty()
+            && out_of_service(&client).await.is_ok_and(|after| after == before);
+        Ok((failures, is_unchanged))
+    })?;
+    if !is_unchanged {
+        session.print(&format!("{heading}\n{}", hosts.join("\n")))?;
+    }
+    for failure in &failures {
         tell!("Error: {}: {}", failure.host, failure.error);
     }
-    if failures.is_empty() { Ok(()) } else { Err(Failure::new(whole)) }
+    if is_unchanged {
+        tell!("Nothing was started: no datanode has changed its operational state");
+    }
+    if failures.is_empty() { Ok(()) } else { Err(Failure::new(error)) }
+}
+
+/// The ids of the datanodes that are not in service.
+async fn out_of_service(client: &ScmClient) -> Result<BTreeSet<String>, Failure> {
+    let nodes = client.query_nodes(None, None).await.map_err(failed)?;
+    let in_service = Some(NodeOperationalState::InService);
+    let others = nodes.iter().filter(|node| node.node_operational_states().next() != in_service);
+    Ok(others.map(|node| shapes::id(&node.node_id)).collect())
 }
 
 /// A datanode, and if asked how full it is.

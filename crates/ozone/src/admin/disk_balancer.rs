@@ -170,7 +170,7 @@ fn targets(session: &Session, args: &TargetArgs) -> Result<Vec<(String, String)>
                     .to_owned(),
             ));
         }
-        let named = items::read(&args.datanodes)?;
+        let named = items::hosts(&args.datanodes)?;
         return Ok(named.into_iter().map(|name| (name.clone(), name)).collect());
     }
     let client = args.scm.client(session)?;
