@@ -46,7 +46,7 @@ struct Transfer<'a> {
     properties: &'a Properties,
     /// The digest in the source's ETag, if it has one.
     md5: Option<[u8; 16]>,
-    /// Lets the write fail if somebody else has written the key since it was looked up.
+    /// Lets the write fail if another client has written the key since it was looked up.
     precondition: HeaderMap,
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn is_user_name(key: &str) -> bool {
 /// What conditions can ask about a request, by their names in small letters.
 pub type Context = BTreeMap<String, Vec<String>>;
 
-/// A key of conditions as a [`Context`] has it. Tags are told apart by the case of their names.
+/// A key of conditions as a [`Context`] has it. Tag keys are case-sensitive.
 pub fn condition_key(name: &str) -> String {
     let (kind, tag) = name.split_at(name.find('/').unwrap_or(name.len()));
     kind.to_ascii_lowercase() + tag
