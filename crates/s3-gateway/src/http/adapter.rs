@@ -14,13 +14,14 @@ use http::request::Parts;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
-use s3s::host::{MultiDomain, S3Host};
+use s3s::host::S3Host;
 use s3s::path::{ParseS3PathError, S3Path, parse_virtual_hosted_style};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::http::checksums::Sums;
 use crate::http::context::RequestContext;
+use crate::http::domains::Domains;
 use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, not_implemented};
 use crate::http::operation::{Operation, Payload, is_subresource};
@@ -33,7 +34,7 @@ const KEY_BYTES_MAX: usize = 1024;
 /// The handlers of one volume behind `s3s`.
 pub struct Adapter {
     s3s: S3Service,
-    domains: Option<MultiDomain>,
+    domains: Option<Domains>,
 }
 
 /// What is needed to complete the response to a request.
@@ -47,11 +48,7 @@ impl Adapter {
     /// `ozone.s3g.domain.name` has an invalid domain.
     pub fn new(service: Service) -> anyhow::Result<Self> {
         let names = &service.settings.domains;
-        let domains = || {
-            let domains = (!names.is_empty()).then(|| MultiDomain::new(names)).transpose();
-            domains.map_err(|error| anyhow::anyhow!("ozone.s3g.domain.name: {error}"))
-        };
-        let (for_s3s, domains) = (domains()?, domains()?);
+        let (for_s3s, domains) = (Domains::new(names)?, Domains::new(names)?);
         let mut builder = S3ServiceBuilder::new(service);
         if let Some(domains) = for_s3s {
             builder.set_host(domains);

@@ -7,6 +7,7 @@ pub(crate) mod chunked;
 pub(crate) mod conditions;
 pub(crate) mod context;
 pub(crate) mod cors;
+pub(crate) mod domains;
 pub(crate) mod error_response;
 pub(crate) mod errors;
 pub(crate) mod headers;

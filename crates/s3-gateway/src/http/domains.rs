@@ -1,0 +1,53 @@
+//! Virtual-hosted style: the bucket in the `Host` header.
+
+use s3s::S3Result;
+use s3s::host::{MultiDomain, S3Host, VirtualHost};
+
+/// The domains of `ozone.s3g.domain.name`, on any port. `s3s` alone takes `domain:9878` for the name of a bucket.
+pub struct Domains {
+    names: Vec<String>,
+    parser: MultiDomain,
+}
+
+impl Domains {
+    /// `None` without names.
+    ///
+    /// # Errors
+    /// A name is not a domain, or lies below another one.
+    pub fn new(names: &[String]) -> anyhow::Result<Option<Self>> {
+        if names.is_empty() {
+            return Ok(None);
+        }
+        let parser = MultiDomain::new(names);
+        let parser = parser.map_err(|error| anyhow::anyhow!("ozone.s3g.domain.name: {error}"))?;
+        Ok(Some(Self { names: names.to_vec(), parser }))
+    }
+}
+
+impl S3Host for Domains {
+    fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
+        let is_known =
+            |name: &&str| self.names.iter().any(|domain| name.ends_with(domain.as_str()));
+        let without_port = host.rsplit_once(':').map(|(name, _)| name).filter(is_known);
+        self.parser.parse_host_header(without_port.unwrap_or(host))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_is_no_part_of_a_bucket_name() {
+        let domains = Domains::new(&["s3.test".to_owned(), "other.test:81".to_owned()]);
+        let domains = domains.unwrap().unwrap();
+        for (host, bucket) in [
+            ("photos.s3.test", Some("photos")),
+            ("photos.s3.test:9878", Some("photos")),
+            ("s3.test:9878", None),
+            ("photos.other.test:81", Some("photos")),
+        ] {
+            assert_eq!(domains.parse_host_header(host).unwrap().bucket(), bucket, "{host}");
+        }
+    }
+}
