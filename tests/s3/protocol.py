@@ -179,6 +179,11 @@ class Presigned(Case):
         for of, status in ((b"", 200), (b"data", 200), (b"other", 400)):
             self.assertEqual(send("PUT", self.url("put_object", "s3v4", Key="p", ChecksumCRC32=crc32(of)), b"data").status, status, of)
 
+    def test_a_payload_hash_in_the_query_is_verified(self):
+        self.s3.put_bucket_acl(**self.b, ACL="public-read-write")
+        url = f"/{self.bucket}/p?X-Amz-Content-Sha256={hashlib.sha256(b'data').hexdigest()}"
+        self.assertEqual([send("PUT", url, body).outcome for body in (b"other", b"data")], [(400, "XAmzContentSHA256Mismatch"), (200, "")])
+
     def test_a_malformed_signature_is_a_400(self):
         url = client("alice", signature_version="s3v4").generate_presigned_url("get_object", Params=self.b | {"Key": "k"})
         wrong = [re.sub(f"X-Amz-{part}=", "x-gone=", url) for part in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")]
@@ -253,7 +258,9 @@ class Headers(Case):
             ("GET", "If-None-Match", others, 200),
             ("PUT", "If-Match", others, 412),
             ("PUT", "If-None-Match", among, 412),
+            ("DELETE", "If-Match", others, 412),
             ("PUT", "If-Match", among, 200),
+            ("DELETE", "If-Match", f'"a", "{hashlib.md5().hexdigest()}"', 204),
         ):
             self.assertEqual(self.call(method, "/k", headers={name: value}).status, status, (method, name, value))
 
@@ -340,6 +347,8 @@ class Errors(Case):
         missing = self.call("GET", "-none")
         self.assertEqual((missing.element("Message"), missing.element("BucketName")), ("The specified bucket does not exist", f"{self.bucket}-none"))
         self.assertEqual(self.call("PUT", "/k", headers={"If-None-Match": "*"}).element("Condition"), "If-None-Match")
+        with self.assertRaises(self.s3.exceptions.NoSuchKey):
+            self.s3.get_object(**self.b, Key="control\x01")
         preflight = send("OPTIONS", f"/{self.bucket}/k", headers={"Origin": "http://a.test", "Access-Control-Request-Method": "GET"})
         self.assertEqual(preflight.outcome, (403, "AccessForbidden"))
 

@@ -12,8 +12,8 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::object_names::has_name;
 use crate::api::versions::check_version_id;
+use crate::http::conditions;
 use crate::http::errors;
-use crate::http::unsupported::refuse_subresources;
 use crate::service::Service;
 
 /// Entries of one DeleteObjects, as at AWS.
@@ -115,7 +115,6 @@ impl Service {
         &self,
         request: S3Request<DeleteObjectInput>,
     ) -> S3Result<S3Response<DeleteObjectOutput>> {
-        refuse_subresources(&request.uri, &["versionId"])?;
         let client = self.client(&request)?;
         let input = &request.input;
         let has_other =
@@ -266,13 +265,13 @@ impl Service {
         wanted: &ETagCondition,
     ) -> S3Result<Deleted> {
         let client = self.client(request)?;
-        let (reader, etag) = match wanted {
-            ETagCondition::Any => (client.clone(), None),
+        let reader = match wanted {
+            ETagCondition::Any => client.clone(),
             // The response reveals what the object holds.
-            ETagCondition::ETag(etag) => {
+            ETagCondition::ETag(_) => {
                 let source =
                     CopySource::Bucket { bucket: bucket.into(), key: key.into(), version_id: None };
-                (self.admit_source(request, &source).await?, Some(etag.value()))
+                self.admit_source(request, &source).await?
             }
         };
         // Java's Ozone Managers do not compare, and Ozonide's do not distinguish a delete marker from no key.
@@ -281,9 +280,11 @@ impl Service {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
         let (newest, _) = self.existing(&reader, (bucket, key), None, found).await?;
-        if etag.is_some_and(|etag| newest.key.summary.etag.as_deref() != Some(etag)) {
+        let etag = newest.key.summary.etag.as_deref();
+        if !wanted.is_any() && !etag.is_some_and(|etag| conditions::matches(wanted, etag)) {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
+        let etag = etag.filter(|_| !wanted.is_any());
         let deleted = client.delete_object_if(self.volume(), bucket, key, etag).await;
         deleted.map(Deleted::new).map_err(errors::of)
     }

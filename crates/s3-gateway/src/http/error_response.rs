@@ -186,6 +186,9 @@ pub fn render(error: &S3Error, subject: &Subject, request_id: &str) -> Response<
         }
     }
     document.push_str("</Error>");
+    // XML 1.0 has no way to write these, and the client must be able to read the code.
+    let is_illegal = |letter: char| letter < ' ' && !matches!(letter, '\t' | '\n' | '\r');
+    let document = document.replace(is_illegal, "\u{fffd}");
     let document = escape_controls(document.as_bytes()).unwrap_or_else(|| document.into());
     let mut response = Response::new(Body::from(document));
     *response.status_mut() = status;

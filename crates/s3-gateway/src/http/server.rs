@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chrono::Utc;
 use futures_util::TryStreamExt;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use ozone_client::OzoneClient;
@@ -252,7 +252,7 @@ impl Door {
         mut parts: http::request::Parts,
         body: axum::body::Body,
     ) -> S3Result<Response<Body>> {
-        let payload_hash = PayloadHash::of(&parts.headers)?;
+        let payload_hash = PayloadHash::of(&parts)?;
         let proof = match self.prove(&mut parts).await {
             Ok(proof) => proof,
             Err(refusal) => {
@@ -294,10 +294,14 @@ enum PayloadHash {
 }
 
 impl PayloadHash {
-    fn of(headers: &HeaderMap) -> S3Result<Self> {
-        let Some(value) = headers.get("x-amz-content-sha256") else { return Ok(Self::Unsigned) };
+    fn of(parts: &http::request::Parts) -> S3Result<Self> {
+        const NAME: &str = "x-amz-content-sha256";
+        let parameters = query::parse(&parts.uri);
+        let in_query = parameters.iter().find(|(name, _)| name.eq_ignore_ascii_case(NAME));
+        let in_header = parts.headers.get(NAME).map(http::HeaderValue::as_bytes);
+        let value = in_header.or(in_query.map(|(_, value)| value.as_bytes()));
         let mut sum = [0; 32];
-        match value.as_bytes() {
+        match value.unwrap_or_default() {
             b"" | b"UNSIGNED-PAYLOAD" => Ok(Self::Unsigned),
             value if value.starts_with(b"STREAMING-") => Ok(Self::Chunked),
             value if hex::decode_to_slice(value, &mut sum).is_ok() => Ok(Self::Sha256(sum)),
