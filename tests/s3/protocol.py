@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import http.client
+import json
 import os
 import pathlib
 import re
@@ -17,7 +18,7 @@ from access import client, secret
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from cases import ENDPOINT
+from cases import ENDPOINT, ozone
 
 PLACE = urllib.parse.urlsplit(ENDPOINT)
 WRONG_MD5 = "1B2M2Y8AsgTpgAmY7PhCfg=="
@@ -322,6 +323,14 @@ class Buckets(Case):
         self.assertEqual(self.s3.get_bucket_tagging(Bucket=name)["TagSet"], tags)
         self.assertEqual([self.s3.head_bucket(Bucket=each)["BucketRegion"] for each in (name, self.bucket)], [self.bucket, "us-east-1"])
         self.assertEqual([found["Name"] for found in self.s3.list_buckets(BucketRegion=self.bucket)["Buckets"]], [name])
+
+    def test_a_user_who_may_not_tag_buckets_creates_none_with_tags(self):
+        user, policy = client(self.bucket), pathlib.Path(os.environ["S3_WORK"]) / "no-tags.json"
+        policy.write_text(json.dumps({"Statement": {"Effect": "Deny", "Action": "s3:PutBucketTagging", "Resource": "*"}}))
+        ozone("admin", "policy", "set", self.bucket, "no-tags", str(policy))
+        with self.assertRaisesRegex(user.exceptions.ClientError, "AccessDenied"):
+            user.create_bucket(Bucket=f"{self.bucket}-new", CreateBucketConfiguration={"Tags": [{"Key": "a", "Value": "b"}]})
+        user.create_bucket(Bucket=f"{self.bucket}-new")
 
     def test_buckets_of_others_do_not_end_a_listing(self):
         for user, suffix in (("bob", "a"), ("bob", "b"), ("alice", "c")):

@@ -30,12 +30,6 @@ impl Place {
         Self { bucket: decoded(bucket), key: decoded(key) }
     }
 
-    /// As policies name it.
-    pub fn resource(&self) -> String {
-        let slash = if self.key.is_empty() { "" } else { "/" };
-        format!("{}{}{slash}{}", s3_policy::ARN, self.bucket, self.key)
-    }
-
     /// Whether the bucket is in the host, and not in the path.
     pub fn is_in_host(headers: &HeaderMap, domains: &[String]) -> bool {
         label(headers, domains).is_some()

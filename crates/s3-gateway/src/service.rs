@@ -8,7 +8,6 @@ use chrono::{DateTime, FixedOffset};
 use http::header::CONTENT_LENGTH;
 use ozone_client::OzoneClient;
 use ozone_daemon::audit::{AuditLog, Entry};
-use ozone_http::Remote;
 use s3s::dto::*;
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
@@ -24,10 +23,6 @@ use crate::notify::webhooks::Webhooks;
 use crate::place::Place;
 use crate::settings::Settings;
 use crate::sse::master_keys::Masters;
-
-/// Which request a message is about.
-#[derive(Clone, Default, Debug)]
-pub struct RequestId(pub Arc<str>);
 
 /// Answers S3 calls about the buckets of one volume.
 #[derive(Clone)]
@@ -65,13 +60,10 @@ impl Service {
         places: &[Place],
     ) -> Option<Entry> {
         self.audit.as_ref()?;
-        let user = request.extensions.get::<Caller>().map(|caller| &*caller.id);
-        let remote = request.extensions.get::<Remote>().map(|remote| remote.0);
-        let id = RequestContext::id_of(&request.extensions);
         // A bucket that is yet to be made.
         let named = [Place::of(&request.uri, &request.headers, &self.settings.domains)];
         let places = if places.is_empty() { &named } else { places };
-        Some(audit::begin(&audit::action(operation), user, remote, places, &id))
+        Some(RequestContext::of(&request.extensions).audit_entry(&audit::action(operation), places))
     }
 
     fn end(&self, entry: Option<Entry>, failure: Option<&S3Error>) {
@@ -108,7 +100,7 @@ impl Service {
 
     /// The cluster in the name of the caller.
     pub fn client<T>(&self, request: &S3Request<T>) -> S3Result<OzoneClient> {
-        let caller = request.extensions.get::<Caller>();
+        let caller = RequestContext::of(&request.extensions).caller.as_ref();
         let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
         Ok(self.client_of(caller))
     }
@@ -137,10 +129,11 @@ pub fn date(time: &Timestamp) -> S3Result<DateTime<FixedOffset>> {
 /// Where a request comes from.
 fn origin<T>(request: &S3Request<T>) -> Origin {
     let length = request.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
+    let context = RequestContext::of(&request.extensions);
     Origin {
-        caller: request.extensions.get::<Caller>().cloned(),
-        remote: request.extensions.get::<Remote>().copied(),
-        id: RequestId(RequestContext::id_of(&request.extensions)),
+        caller: context.caller.clone(),
+        remote: context.remote,
+        id: Arc::clone(&context.id),
         length: length.and_then(|length| length.parse().ok()),
     }
 }
@@ -183,7 +176,7 @@ macro_rules! serve {
                     let place = places.first().cloned();
                     let mut admitted = self.admit(operation, &mut request, places).await;
                     if admitted.is_ok() {
-                        admitted = self.check_object_name(operation.name(), &request, place.as_ref()).await;
+                        admitted = self.check_object_name(operation, &request, place.as_ref()).await;
                     }
                     let answered = match admitted {
                         Ok(()) => self.$name(request).await,

@@ -58,8 +58,9 @@ pub fn missing(code: S3ErrorCode, what: &str) -> S3Error {
 }
 
 /// The tags in a validated `CreateBucketConfiguration`, which `s3s` skips.
-fn tags_of_new_bucket(document: &[u8]) -> S3Result<Vec<Tag>> {
+pub fn tags_of_new_bucket(request: &http::Extensions) -> S3Result<Vec<Tag>> {
     let mut tags = Vec::new();
+    let Some(document) = &RequestContext::of(request).document else { return Ok(tags) };
     let read = Deserializer::new(document).named_element("CreateBucketConfiguration", |reader| {
         reader.for_each_element(|reader, name| match name {
             b"Tags" => reader.list_content::<Tag>("Tag").map(|more| tags.extend(more)),
@@ -77,9 +78,7 @@ pub fn of_new_bucket(request: &S3Request<CreateBucketInput>) -> S3Result<BTreeMa
         None | Some(b"global") => {}
         Some(_) => return Err(errors::not_implemented("a bucket namespace other than global")),
     }
-    let context = request.extensions.get::<RequestContext>();
-    let document = context.and_then(|context| context.document.as_deref());
-    let tag_set = document.map(tags_of_new_bucket).transpose()?.unwrap_or_default();
+    let tag_set = tags_of_new_bucket(&request.extensions)?;
     if !tag_set.is_empty() {
         tags::checked(tag_set.clone(), BUCKET_TAGS_MAX)?;
         properties.insert(TAGS.to_owned(), to_text(&Tagging { tag_set })?);

@@ -13,6 +13,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::api::object_names::has_name;
 use crate::api::versions::check_version_id;
 use crate::http::conditions;
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 
@@ -154,7 +155,8 @@ impl Service {
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
         let objects = std::mem::take(&mut request.input.delete.objects);
         check_entries(&objects)?;
-        let DeniedKeys(mut denied) = request.extensions.remove().unwrap_or_default();
+        let DeniedKeys(mut denied) =
+            std::mem::take(&mut RequestContext::of_mut(&mut request.extensions).denied_keys);
         let client = self.client(&request)?;
         let bucket = self.current_bucket(&request, &request.input.bucket).await?;
         let mut report = Report::default();

@@ -14,6 +14,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::api::properties;
 use crate::http::errors;
+use crate::http::operation::Operation;
 use crate::place::Place;
 use crate::service::Service;
 
@@ -81,7 +82,7 @@ impl Service {
     /// Keeps an operation from reaching another object than the one that it names. Runs before every handler.
     pub(crate) async fn check_object_name<T>(
         &self,
-        operation: &str,
+        operation: Operation,
         request: &S3Request<T>,
         place: Option<&Place>,
     ) -> S3Result<()> {
@@ -96,14 +97,17 @@ impl Service {
         }
         match operation {
             // Deleting nothing succeeds, and lookups compare the name that they find.
-            "delete_object" | "delete_objects" | "get_object" | "head_object" => Ok(()),
-            "put_object" | "copy_object" => check_new_name(key, false),
-            "create_multipart_upload" => check_new_name(key, true),
-            "upload_part"
-            | "upload_part_copy"
-            | "list_parts"
-            | "complete_multipart_upload"
-            | "abort_multipart_upload" => Err(S3Error::new(S3ErrorCode::NoSuchUpload)),
+            Operation::DeleteObject
+            | Operation::DeleteObjects
+            | Operation::GetObject
+            | Operation::HeadObject => Ok(()),
+            Operation::PutObject | Operation::CopyObject => check_new_name(key, false),
+            Operation::CreateMultipartUpload => check_new_name(key, true),
+            Operation::UploadPart
+            | Operation::UploadPartCopy
+            | Operation::ListParts
+            | Operation::CompleteMultipartUpload
+            | Operation::AbortMultipartUpload => Err(S3Error::new(S3ErrorCode::NoSuchUpload)),
             _ => {
                 let client = self.client(request)?;
                 Box::pin(self.find_version(&client, (bucket, key), None)).await.map(drop)

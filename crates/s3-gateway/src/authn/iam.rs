@@ -15,10 +15,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 use sha2::{Digest, Sha256};
 
-use crate::authn::caller::Caller;
 use crate::authn::sessions::{SECONDS, Session};
-use crate::authn::signing_keys::{Keys, OwnPolicies};
+use crate::authn::signing_keys::Keys;
 use crate::authz::condition_keys::context_of;
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use s3_policy::{Question, Verdict};
 
@@ -91,9 +91,9 @@ fn client_of(
     action: &str,
     user: &str,
 ) -> S3Result<OzoneClient> {
-    let caller = parts.extensions.get::<Caller>();
+    let caller = RequestContext::of(&parts.extensions).caller.as_ref();
     let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
-    let own = parts.extensions.get::<OwnPolicies>().cloned().unwrap_or_default();
+    let own = RequestContext::of(&parts.extensions).policies.clone().unwrap_or_default();
     let own_client = caller.client(client);
     let name = Some(own_client.user());
     let question = Question {
@@ -126,7 +126,7 @@ pub fn who_asks(parts: &Parts, call: &Call) -> S3Result<Option<(String, String)>
     if call.get("Action").map(String::as_str) != Some(ACTION) {
         return Ok(None);
     }
-    let caller = parts.extensions.get::<Caller>();
+    let caller = RequestContext::of(&parts.extensions).caller.as_ref();
     let id = &caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?.id;
     let arn = tagged("Arn", &format!("arn:aws:iam::{id}:root"));
     Ok(Some((ACTION.to_owned(), arn + &tagged("UserId", id) + &tagged("Account", id))))
@@ -218,9 +218,11 @@ async fn temporary_key<'a>(
     parts: &Parts,
     field: impl Fn(&str) -> Option<&'a str>,
 ) -> S3Result<String> {
-    let own = parts.extensions.get::<OwnPolicies>();
-    let caller =
-        parts.extensions.get::<Caller>().filter(|_| own.is_some_and(|own| !own.is_session));
+    let own = RequestContext::of(&parts.extensions).policies.as_ref();
+    let caller = RequestContext::of(&parts.extensions)
+        .caller
+        .as_ref()
+        .filter(|_| own.is_some_and(|own| !own.is_session));
     let user = caller.map(|caller| &*caller.id).ok_or_else(|| {
         let text = "a key that counts for ever asks for temporary ones";
         refusal("AccessDenied", StatusCode::FORBIDDEN, text)

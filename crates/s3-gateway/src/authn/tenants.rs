@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use http::Extensions;
 use ozone_client::tenant::{DELIMITER, S3Context};
 use s3s::S3Result;
 
-use crate::authn::caller::Caller;
-use crate::authn::signing_keys::OwnPolicies;
 use crate::authz::cache::Recent;
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 
@@ -32,10 +30,9 @@ impl Tenants {
     pub async fn enter(
         &self,
         usual: &Service,
-        request: &mut Extensions,
+        request: &mut RequestContext,
     ) -> S3Result<Option<Service>> {
-        let Some(caller) =
-            request.get_mut::<Caller>().filter(|caller| caller.id.contains(DELIMITER))
+        let Some(caller) = request.caller.as_mut().filter(|caller| caller.id.contains(DELIMITER))
         else {
             return Ok(None);
         };
@@ -51,7 +48,7 @@ impl Tenants {
             return Ok(None);
         }
         caller.id = context.user.as_str().into();
-        request.get_or_insert_default::<OwnPolicies>().is_tenant_admin = context.is_tenant_admin;
+        request.policies.get_or_insert_default().is_tenant_admin = context.is_tenant_admin;
         Ok(Some(usual.in_volume(&context.volume)))
     }
 }

@@ -103,7 +103,7 @@ pub struct Required {
     pub needs_grant: bool,
 }
 
-/// Every action that a request needs, its own first. `has_tags` says whether it gives the object tags.
+/// Every action that a request needs, its own first. `has_tags` says whether it gives the object or the new bucket tags.
 pub fn required(
     operation: Operation,
     action: Action,
@@ -130,6 +130,7 @@ pub fn required(
         wanted.extend([
             (Action::PutBucketObjectLockConfiguration, has_lock),
             (Action::PutBucketVersioning, has_lock),
+            (Action::PutBucketTagging, has_tags),
             (Action::PutBucketOwnershipControls, has("x-amz-object-ownership")),
         ]);
         acl_action = Some(Action::PutBucketAcl);

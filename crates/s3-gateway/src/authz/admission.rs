@@ -19,6 +19,7 @@ pub use s3_authz::{BUCKET_ACL as ACL, OBJECT_ACL, POLICY};
 use s3s::dto::{CopyObjectInput, CopySource, DeleteObjectsInput, TaggingDirective};
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
+use crate::api::configuration::tags_of_new_bucket;
 use crate::api::deletion::DeniedKeys;
 use crate::authn::caller::Caller;
 use crate::authz::actions::{self, Required};
@@ -26,6 +27,7 @@ pub use crate::authz::bucket_access::Openness;
 use crate::authz::condition_keys::{REQUEST_TAG_KEYS, context_of, set_request_tags, with_body};
 use crate::authz::decision::{Access, Requester, access_denied, is_absent};
 use crate::authz::target::Target;
+use crate::http::context::RequestContext;
 use crate::http::operation::Operation;
 use crate::place::Place;
 use crate::service::Service;
@@ -80,12 +82,12 @@ impl Service {
         {
             self.expect_owner(&place.bucket, expected.as_bytes()).await?;
         }
-        if request.extensions.get::<Caller>().is_none() {
+        if RequestContext::of(&request.extensions).caller.is_none() {
             check_anonymous(&request.uri)?;
         } else if !self.settings.signatures {
             return Ok(());
         }
-        let requester = self.requester(&request.extensions);
+        let requester = self.requester(RequestContext::of(&request.extensions));
         let action = actions::of_operation(operation);
         let Some(first) = places.first() else {
             return Box::pin(self.admit_without_bucket(operation, action, request, &requester))
@@ -100,8 +102,9 @@ impl Service {
             let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
             let takes = target.access.takes_ownership(acl.unwrap_or_default());
             let writer = requester.user.as_deref().filter(|_| !takes).map(Into::into);
-            request.extensions.insert(Caller { writer, ..Caller::new(target.owner()) });
-            request.extensions.insert(requester);
+            let context = RequestContext::of_mut(&mut request.extensions);
+            context.caller = Some(Caller { writer, ..Caller::new(target.owner()) });
+            context.requester = Some(requester);
         }
         Ok(())
     }
@@ -148,9 +151,7 @@ impl Service {
                 Err(error) => return Err(error),
             }
         }
-        if !denied.is_empty() {
-            request.extensions.insert(DeniedKeys(denied));
-        }
+        RequestContext::of_mut(&mut request.extensions).denied_keys = DeniedKeys(denied);
         Ok(run_as)
     }
 
@@ -201,7 +202,8 @@ impl Service {
         };
         let context = context_of(&request.headers, &request.uri, Some(user), &request.extensions);
         let access = Access::new(action, "", with_body(context, &request.input, 0));
-        let required = actions::required(operation, action, &request.headers, false);
+        let has_tags = !tags_of_new_bucket(&request.extensions)?.is_empty();
+        let required = actions::required(operation, action, &request.headers, has_tags);
         let requester = Requester { model: AccessModel::Ozone, ..requester.clone() };
         self.admit_actions(&requester, &target, &required, access).await.map(drop)
     }
@@ -235,7 +237,7 @@ impl Service {
         if let Some(expected) = request.headers.get("x-amz-source-expected-bucket-owner") {
             self.expect_owner(bucket, expected.as_bytes()).await?;
         }
-        let requester = self.requester(&request.extensions);
+        let requester = self.requester(RequestContext::of(&request.extensions));
         if requester.caller.is_some() && !self.settings.signatures {
             return self.client(request);
         }

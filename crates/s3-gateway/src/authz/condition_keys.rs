@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use http::request::Parts;
 use http::{Extensions, HeaderMap, Uri};
-use ozone_http::{OverTls, Remote};
 use s3_authz::OBJECT_ACL;
 use s3_policy::Context;
 
 use crate::api::tags::tags_of;
 use crate::authn::signature::{Kind, Signed};
+use crate::http::context::RequestContext;
 use crate::sse::{customer_keys, encryption};
 
 /// How a request was signed, in the words of `s3:authType` and `s3:signatureversion`.
@@ -62,15 +62,15 @@ pub fn context_of(
             add(format!("s3:{}", name.to_ascii_lowercase()), &value);
         }
     }
-    if let Some(remote) = extensions.get::<Remote>() {
+    let request = RequestContext::of(extensions);
+    if let Some(remote) = request.remote {
         add("aws:sourceip".to_owned(), &remote.0.to_canonical().to_string());
     }
-    if let Some(signing) = extensions.get::<Signing>() {
+    if let Some(signing) = request.signing {
         add("s3:authtype".to_owned(), signing.place);
         add("s3:signatureversion".to_owned(), signing.version);
     }
-    let is_secure = extensions.get::<OverTls>().is_some();
-    add("aws:securetransport".to_owned(), if is_secure { "true" } else { "false" });
+    add("aws:securetransport".to_owned(), if request.is_secure { "true" } else { "false" });
     let tags = headers.get("x-amz-tagging").and_then(|tags| tags.to_str().ok());
     set_request_tags(&mut context, tags_of(tags).unwrap_or_default());
     context

@@ -1,6 +1,6 @@
 //! Decides one action: looks up the facts about the object that [`authorize`] needs, and no others.
 
-use http::{Extensions, StatusCode};
+use http::StatusCode;
 use ozone_client::OzoneClient;
 use ozone_client::key::Key;
 use ozone_client::key::upload::PartOf;
@@ -16,6 +16,7 @@ use crate::authn::signing_keys::OwnPolicies;
 use crate::authz::condition_keys;
 use crate::authz::grants::{self, Owners};
 use crate::authz::target::Target;
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 use crate::sse::encryption;
@@ -121,17 +122,17 @@ impl Service {
         self.own_client().for_access_id(name).user().to_owned()
     }
 
-    /// Who sent the request with these extensions.
-    pub(super) fn requester(&self, extensions: &Extensions) -> Requester {
-        if let Some(known) = extensions.get::<Requester>() {
+    /// Who sent a request.
+    pub(super) fn requester(&self, context: &RequestContext) -> Requester {
+        if let Some(known) = &context.requester {
             return known.clone();
         }
-        let caller = extensions.get::<Caller>().cloned();
+        let caller = context.caller.clone();
         let is_s3 = self.settings.access_control || caller.is_none();
         Requester {
             user: caller.as_ref().map(|caller| self.short_name(&caller.id)),
             caller,
-            policies: extensions.get().cloned().unwrap_or_default(),
+            policies: context.policies.clone().unwrap_or_default(),
             model: if is_s3 { AccessModel::S3 } else { AccessModel::Ozone },
         }
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
-use http::Extensions;
 use ozone_client::OzoneClient;
 use ozone_client::s3_secret::SignFor;
 use ozone_config::Configuration;
@@ -15,6 +14,7 @@ use crate::authn::caller::Caller;
 use crate::authn::signing_keys;
 use crate::authn::tenants::Tenants;
 use crate::authz::decision::{Access, Requester};
+use crate::http::context::RequestContext;
 use crate::metrics::Metrics;
 use crate::notify::webhooks::Webhooks;
 use crate::service::Service;
@@ -78,9 +78,11 @@ pub async fn explain(
         Arc::new(Metrics::new()),
         Webhooks::default(),
     );
-    let mut request = Extensions::new();
-    request.insert(Caller::new(access_id));
-    request.insert(signing_keys::read(&user).map_err(told)?);
+    let mut request = RequestContext {
+        caller: Some(Caller::new(access_id)),
+        policies: Some(signing_keys::read(&user).map_err(told)?),
+        ..RequestContext::default()
+    };
     let service =
         Tenants::default().enter(&usual, &mut request).await.map_err(told)?.unwrap_or(usual);
     let requester = Requester { model: AccessModel::S3, ..service.requester(&request) };

@@ -9,7 +9,7 @@ pub(crate) mod admission;
 mod bucket_access;
 pub(crate) mod cache;
 pub(crate) mod condition_keys;
-mod decision;
+pub(crate) mod decision;
 pub mod explain;
 pub(crate) mod grants;
 mod target;

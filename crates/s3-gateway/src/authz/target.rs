@@ -12,6 +12,7 @@ use crate::authn::caller::Caller;
 use crate::authz::bucket_access::Openness;
 use crate::authz::decision::Requester;
 use crate::authz::grants::{self, Owners};
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 
@@ -162,7 +163,7 @@ impl Service {
         request: &S3Request<T>,
         name: &str,
     ) -> S3Result<Arc<Bucket>> {
-        self.bucket_for(request.extensions.get(), name).await
+        self.bucket_for(RequestContext::of(&request.extensions).caller.as_ref(), name).await
     }
 
     async fn bucket_for(&self, caller: Option<&Caller>, name: &str) -> S3Result<Arc<Bucket>> {

@@ -129,8 +129,7 @@ pub fn values(sums: &Checksum) -> [Option<&String>; 5] {
 impl Sums {
     /// For the body of a request.
     pub fn of_request<T>(request: &S3Request<T>) -> Self {
-        let context = request.extensions.get::<RequestContext>();
-        Self::new(&request.headers, context.and_then(|context| context.trailers.clone()))
+        Self::new(&request.headers, RequestContext::of(&request.extensions).trailers.clone())
     }
 
     /// For a body with these headers.

@@ -1,20 +1,43 @@
 //! The state of a request that travels with it through `s3s` to its handler.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, Uri};
+use ozone_daemon::audit::Entry;
+use ozone_http::Remote;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
+use crate::api::deletion::DeniedKeys;
+use crate::audit;
+use crate::authn::caller::Caller;
+use crate::authn::signing_keys::OwnPolicies;
+use crate::authz::condition_keys::Signing;
+use crate::authz::decision::Requester;
 use crate::http::body_limits::Intake;
 use crate::http::chunked::Trailers;
 use crate::http::operation::Operation;
+use crate::place::Place;
 
 /// What the gateway knows of a request beyond the input that `s3s` parses.
 #[derive(Clone, Default)]
 pub struct RequestContext {
     /// Returned as `x-amz-request-id`.
     pub id: Arc<str>,
+    /// The address of the client.
+    pub remote: Option<Remote>,
+    /// Whether the request came over TLS.
+    pub is_secure: bool,
+    /// In whose name the request runs; `None` while it is anonymous.
+    pub caller: Option<Caller>,
+    /// How the request was signed, where signatures are checked.
+    pub signing: Option<Signing>,
+    /// The policies of the user who signed it.
+    pub policies: Option<OwnPolicies>,
+    /// Who sent the request, once `caller` has become the bucket owner.
+    pub requester: Option<Requester>,
+    /// The keys of a `DeleteObjects` that the requester may not delete.
+    pub denied_keys: DeniedKeys,
     /// The operation that the request was validated for.
     pub operation: Option<Operation>,
     /// The limits of the body, if there is one.
@@ -30,14 +53,26 @@ pub struct RequestContext {
 }
 
 impl RequestContext {
+    /// The context of a request; that of an anonymous one if it has none.
+    pub fn of(extensions: &Extensions) -> &Self {
+        static EMPTY: LazyLock<RequestContext> = LazyLock::new(RequestContext::default);
+        extensions.get().unwrap_or_else(|| &*EMPTY)
+    }
+
     /// The context of a request, created on first use.
     pub fn of_mut(extensions: &mut Extensions) -> &mut Self {
         extensions.get_or_insert_default()
     }
 
-    /// The request ID; empty for a request without a context.
+    /// The request ID.
     pub fn id_of(extensions: &Extensions) -> Arc<str> {
-        extensions.get::<Self>().map(|context| Arc::clone(&context.id)).unwrap_or_default()
+        Arc::clone(&Self::of(extensions).id)
+    }
+
+    /// The entry of the audit log for this request, without its outcome.
+    pub fn audit_entry(&self, action: &str, places: &[Place]) -> Entry {
+        let user = self.caller.as_ref().map(|caller| &*caller.id);
+        audit::begin(action, user, self.remote.map(|remote| remote.0), places, &self.id)
     }
 
     /// Prepares a request that `s3s` has parsed for the handler of `operation`.

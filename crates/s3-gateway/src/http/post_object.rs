@@ -27,6 +27,8 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 use crate::authn::caller::{Caller, check_signer, is_signature_parameter, scope};
 use crate::authn::signature;
 use crate::authn::signing_keys::Keys;
+use crate::authz::condition_keys::Signing;
+use crate::http::context::RequestContext;
 use crate::http::errors::not_implemented;
 use crate::http::operation::is_subresource;
 use crate::http::{query, xml, xml_schema};
@@ -85,8 +87,9 @@ where
     if let (Some(keys), Some(signed)) = (keys, signed) {
         let token = fields.get("x-amz-security-token").map(String::as_str);
         let policies = keys.check(&signed, token).await?.policies;
-        parts.extensions.insert(policies);
-        parts.extensions.insert(crate::authz::condition_keys::Signing::of_form(&signed));
+        let context = RequestContext::of_mut(&mut parts.extensions);
+        context.policies = Some(policies);
+        context.signing = Some(Signing::of_form(&signed));
     }
     if let Some(name) = file.file_name()
         && let Some(key) = fields.get_mut("key")
@@ -114,9 +117,7 @@ where
     *request.uri_mut() = path.parse().map_err(|_| S3Error::new(S3ErrorCode::InvalidURI))?;
     *request.headers_mut() = headers(&fields, parts.headers.get(HOST))?;
     *request.extensions_mut() = parts.extensions;
-    if let Some(caller) = caller {
-        request.extensions_mut().insert(caller);
-    }
+    RequestContext::of_mut(request.extensions_mut()).caller = caller;
     let answer = put(request).await?;
     match refused.get() {
         Some(code) => Err(S3Error::new(code.clone())),

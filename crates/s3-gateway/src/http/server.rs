@@ -9,12 +9,12 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use ozone_client::OzoneClient;
 use ozone_daemon::audit::{AuditLog, operation};
-use ozone_http::Remote;
 use ozone_http::axum::{self, Router};
+use ozone_http::{OverTls, Remote};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::audit;
-use crate::authn::caller::{Caller, check_signer, identify};
+use crate::authn::caller::{check_signer, identify};
 use crate::authn::iam;
 use crate::authn::sessions;
 use crate::authn::signature::{self, Kind, Signed};
@@ -100,7 +100,10 @@ impl Door {
 
     pub(crate) async fn call(&self, mut request: Request<Body>) -> S3Result<Response<Body>> {
         tracing::debug!(method = %request.method(), path = request.uri().path(), "request");
-        let of_tenant = self.tenants.enter(&self.usual, request.extensions_mut()).await?;
+        let of_tenant = self
+            .tenants
+            .enter(&self.usual, RequestContext::of_mut(request.extensions_mut()))
+            .await?;
         let of_tenant = of_tenant
             .map(Adapter::new)
             .transpose()
@@ -140,6 +143,8 @@ impl Door {
         let (intake, body) = Intake::watch(body, &self.room, boundary.is_some());
         let context = RequestContext {
             id: Arc::clone(&id),
+            remote: parts.extensions.get().copied(),
+            is_secure: parts.extensions.get::<OverTls>().is_some(),
             intake: intake.clone(),
             ..RequestContext::default()
         };
@@ -180,24 +185,19 @@ impl Door {
             Some(_) => signature::of(parts, &self.domains, now)?,
             None => None,
         };
-        if let Some(signed) = &signed {
-            let signing = Signing::of(parts, signed);
-            parts.extensions.insert(signing);
-        }
+        let signing = signed.as_ref().map(|signed| Signing::of(parts, signed));
         let token = sessions::token_of(parts);
-        if let Some(caller) = identify(parts, now)? {
-            parts.extensions.insert(caller);
-        }
+        let caller = identify(parts, now)?;
+        let context = RequestContext::of_mut(&mut parts.extensions);
+        (context.signing, context.caller) = (signing, caller);
         if self.keys.is_some() {
-            check_signer(parts.extensions.get(), signed.as_ref())?;
+            check_signer(context.caller.as_ref(), signed.as_ref())?;
         }
         match (&self.keys, signed) {
             (Some(keys), Some(signed)) => {
                 let proven = keys.check(&signed, token.as_deref()).await?;
-                parts.extensions.insert(proven.policies);
-                if let Some(caller) =
-                    parts.extensions.get_mut::<Caller>().filter(|_| proven.goes_along)
-                {
+                context.policies = Some(proven.policies);
+                if let Some(caller) = context.caller.as_mut().filter(|_| proven.goes_along) {
                     caller.signed = Some(Arc::new(signed.clone()));
                 }
                 Ok(Some((signed, proven.key)))
@@ -209,11 +209,9 @@ impl Door {
     /// Notes what no call of S3 is, or never becomes one.
     fn note(&self, call: &str, parts: &http::request::Parts, failure: Option<&S3Error>) {
         if let Some(audit) = &self.audit {
-            let user = parts.extensions.get::<Caller>().map(|caller| &*caller.id);
-            let remote = parts.extensions.get::<Remote>().map(|remote| remote.0);
-            let id = RequestContext::id_of(&parts.extensions);
+            let context = RequestContext::of(&parts.extensions);
             let place = Place::of(&parts.uri, &parts.headers, &self.domains);
-            let entry = audit::begin(call, user, remote, &[place], &id);
+            let entry = context.audit_entry(call, &[place]);
             audit.note(audit::end(entry, failure));
         }
     }

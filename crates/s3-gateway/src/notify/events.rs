@@ -1,6 +1,7 @@
 //! What calls have done to objects, as it is told to webhooks: the records of AWS, in the envelope of MinIO.
 
 use std::any::Any;
+use std::sync::Arc;
 
 use chrono::{SecondsFormat, Utc};
 use ozone_http::Remote;
@@ -11,7 +12,7 @@ use crate::api::configuration;
 use crate::authn::caller::Caller;
 use crate::notify::configuration::{PROPERTY, asked};
 use crate::place::Place;
-use crate::service::{RequestId, Service};
+use crate::service::Service;
 
 /// Something that has happened to an object.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -27,7 +28,7 @@ pub struct Event {
 pub struct Origin {
     pub caller: Option<Caller>,
     pub remote: Option<Remote>,
-    pub id: RequestId,
+    pub id: Arc<str>,
     /// Bytes of its body.
     pub length: Option<u64>,
 }
@@ -119,7 +120,7 @@ fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin
         "requestParameters": {
             "sourceIPAddress": origin.remote.map(|remote| remote.0.to_string()),
         },
-        "responseElements": { "x-amz-request-id": &*origin.id.0 },
+        "responseElements": { "x-amz-request-id": &*origin.id },
         "s3": {
             "s3SchemaVersion": "1.0",
             "configurationId": rule,
