@@ -13,6 +13,7 @@ import re
 import unittest
 import uuid
 
+import botocore.session
 from access import client
 from botocore import xform_name
 from botocore.exceptions import ClientError
@@ -324,7 +325,9 @@ class Model(unittest.TestCase):
         self.assertFalse(findings, "\n" + "\n".join(findings))
 
     def test_every_other_operation_is_rejected(self):
-        routes = {name: self.model.operation_model(name).http for name in self.model.operation_names}
+        # A client edits the routes of its own model.
+        model = botocore.session.get_session().get_service_model("s3")
+        routes = {name: model.operation_model(name).http for name in model.operation_names}
         routes = {name: (http["method"], http["requestUri"]) for name, http in routes.items()}
         served = {routes[name] for name in REQUESTS}
         for name, (method, uri) in routes.items():
