@@ -107,6 +107,15 @@ class Deletion(Directories):
         self.assertTrue(written)
         self.assertEqual([key for key in self.keys() if not key.endswith("/")], written)
 
+    def test_a_multipart_upload_outlives_its_empty_directory(self):
+        upload = {"Bucket": self.bucket, "Key": "d/new"}
+        upload["UploadId"] = self.s3.create_multipart_upload(**upload)["UploadId"]
+        self.delete("d/")
+        self.assertEqual(self.keys(), [])
+        etag = self.s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]
+        self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+        self.assertEqual(self.get("d/new"), b"x")
+
     def test_a_bucket_can_be_deleted_after_all_listed_objects(self):
         self.put("a/b/c/1", "a/d/2")
         self.delete("a/b/c/1")
@@ -168,3 +177,7 @@ class DeepPaths(Directories):
     def test_a_path_of_50000_levels_is_reported_as_missing(self):
         path = f"ofs://{os.environ['OM']}/s3v/{self.bucket}" + "/a" * 50_000
         self.assertTrue(failing("fs", "-ls", path).endswith("No such file or directory\n"))
+
+
+class DeepPathsOfLegacy(DeepPaths):
+    layout = "LEGACY"

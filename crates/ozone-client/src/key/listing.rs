@@ -126,7 +126,7 @@ impl<'a, T: Item> Collector<'a, T> {
         Self { query, listing: Listing::default(), group, skipped: 0, ends_with_group: false }
     }
 
-    /// Entries that the page still has room for.
+    /// How many more entries fit into the page.
     fn room(&self) -> u32 {
         let taken = self.listing.items.len() + self.listing.common_prefixes.len();
         self.query.count_max.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX))
