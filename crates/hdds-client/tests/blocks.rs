@@ -62,6 +62,20 @@ async fn what_is_written_is_read_back_whole_and_in_parts() {
 }
 
 #[tokio::test]
+async fn a_further_range_of_a_large_block_takes_one_request() {
+    let cluster = FakeCluster::start(1).await;
+    let data = text(3 * CHUNK);
+    write(&cluster, &data).await.unwrap();
+    let location = cluster.written_location(2 * MB);
+    for (from, calls) in [(0, 2), (2 * CHUNK, 3)] {
+        let mut reader =
+            BlockReader::open(&cluster.datanodes, &location, from as u64, 10).await.unwrap();
+        assert_eq!(reader.next().await.unwrap(), Some(data.slice(from..from + 10)));
+        assert_eq!(cluster.nodes[0].calls(), calls);
+    }
+}
+
+#[tokio::test]
 async fn an_empty_read_past_the_end_is_empty() {
     let cluster = FakeCluster::start(1).await;
     write(&cluster, &text(10)).await.unwrap();

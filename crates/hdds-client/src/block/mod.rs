@@ -1,6 +1,7 @@
 //! Blocks: where they are, writing and reading them.
 
 mod chunk;
+mod chunk_lists;
 pub mod exclude;
 mod finalize;
 mod length;
@@ -11,6 +12,7 @@ mod writer;
 
 pub(crate) use chunk::BUFFERS;
 pub use chunk::Chunk;
+pub(crate) use chunk_lists::ChunkLists;
 pub use exclude::{Exclude, ExcludeList};
 pub use finalize::{finalize_block, finalize_in_pipeline};
 pub use length::{BlockLength, Replicas, longest_replica};

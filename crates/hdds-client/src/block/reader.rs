@@ -27,6 +27,8 @@ pub(super) const NO_REPLICA: &str =
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
+/// The chunk list of a block of more bytes is cached when a range of it is read.
+const CACHED_BYTES_MIN: u64 = 1 << 20;
 
 /// What a replica answers first.
 enum Opened {
@@ -85,11 +87,16 @@ impl BlockReader {
         let until = offset.saturating_add(length);
         let is_small =
             location.length <= SMALL_BYTES_MAX && (offset, until) == (0, location.length);
-        let (at_hand, mut chunks) = match source.open(is_small && length > 0).await? {
-            Opened::Whole(data) => (Some(data), Vec::new()),
-            Opened::Chunks(chunks) => (None, chunks),
+        let wanted = |chunk: &ChunkInfo| chunk.offset < until && chunk.offset + chunk.len > offset;
+        let (at_hand, chunks) = if length < location.length && location.length > CACHED_BYTES_MIN {
+            let all = source.cached_chunks(until).await?;
+            (None, all.iter().filter(|chunk| wanted(chunk)).cloned().collect())
+        } else {
+            match source.open(is_small && length > 0).await? {
+                Opened::Whole(data) => (Some(data), Vec::new()),
+                Opened::Chunks(chunks) => (None, chunks.into_iter().filter(wanted).collect()),
+            }
         };
-        chunks.retain(|chunk| chunk.offset < until && chunk.offset + chunk.len > offset);
         Ok(Self {
             at_hand,
             source,
@@ -213,6 +220,17 @@ impl Source {
         .await
     }
 
+    async fn cached_chunks(&self, until: u64) -> Result<Arc<[ChunkInfo]>, BlockError> {
+        let (lists, block) = (self.datanodes.chunk_lists(), self.location.block);
+        if let Some(chunks) = lists.get(block, until) {
+            return Ok(chunks);
+        }
+        let chunks: Arc<[ChunkInfo]> =
+            self.ask_any(|node| self.block_data_from(node)).await?.chunks.into();
+        lists.insert(block, Arc::clone(&chunks));
+        Ok(chunks)
+    }
+
     /// `None` where the replica refuses, or the block has several chunks: only the checksums of the last come along.
     async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
         let answer = self.datanodes.exchange(node, self.commands().get_small_file()).await?;
@@ -241,7 +259,10 @@ impl Source {
     /// The bytes `from..until` (offsets in the block) of a chunk that covers them.
     async fn read(&self, chunk: &ChunkInfo, from: u64, until: u64) -> Result<Bytes, BlockError> {
         let part = Part::of(chunk, from, until);
-        let data = self.ask_any(|node| self.part_from(node, &part)).await?;
+        let data = self.ask_any(|node| self.part_from(node, &part)).await;
+        // The checksums may be what is corrupt.
+        let data =
+            data.inspect_err(|_| self.datanodes.chunk_lists().remove(self.location.block))?;
         Ok(cut(data, (from - part.info.offset) as usize, (until - from) as usize))
     }
 

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tonic::transport::Endpoint;
 
 use self::line::Line;
+use crate::block::ChunkLists;
 use crate::ring::Ring;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
 
@@ -39,6 +40,7 @@ struct Inner {
     installed: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
     ratis: ratis::Channels,
     dialer: Dialer,
+    chunk_lists: ChunkLists,
 }
 
 impl Datanodes {
@@ -57,8 +59,13 @@ impl Datanodes {
                 installed: Mutex::default(),
                 ratis: ratis::Channels::new(dialer.clone()),
                 dialer,
+                chunk_lists: ChunkLists::default(),
             }),
         }
+    }
+
+    pub(crate) fn chunk_lists(&self) -> &ChunkLists {
+        &self.inner.chunk_lists
     }
 
     /// Settings in force.
