@@ -5,6 +5,7 @@ pub mod abort;
 pub mod fsck;
 pub mod limits;
 pub mod listing;
+pub mod object;
 pub mod s3;
 
 mod messages {

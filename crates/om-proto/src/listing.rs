@@ -2,7 +2,7 @@
 //!
 //! * A request may name the delimiter by which the client groups keys. The Ozone Manager then returns only the first
 //!   key of each common prefix. The client groups the keys itself in any case, so it need not know who answers.
-//! * A row of a light listing names the checksums of its key.
+//! * A row of a light listing names the checksums of its key, and the plaintext size of an encrypted object.
 
 use hdds_proto::hdds::KeyValue;
 use prost::Message;
@@ -11,6 +11,8 @@ use crate::OmRequest;
 
 /// The field of `BasicKeyInfo` that is [`RowExtension::checksums`].
 pub const CHECKSUMS_FIELD: u32 = 1000;
+/// The field of `BasicKeyInfo` that is [`RowExtension::plaintext_size`].
+pub const PLAINTEXT_SIZE_FIELD: u32 = 1001;
 /// The only checksum property whose value is listed.
 pub const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
 
@@ -82,4 +84,7 @@ pub struct RowExtension {
     /// The properties that begin with [`crate::s3::CHECKSUM`]. Only [`CHECKSUM_TYPE`] has its value.
     #[prost(message, repeated, tag = "1000")]
     pub checksums: Vec<KeyValue>,
+    /// Of an object whose stored size differs, see [`crate::object::size`].
+    #[prost(uint64, optional, tag = "1001")]
+    pub plaintext_size: Option<u64>,
 }

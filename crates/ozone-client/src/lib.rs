@@ -73,6 +73,8 @@ pub struct OzoneClient {
     pub(crate) ahead: key::BlocksAhead,
     /// Aborts of open keys that are under way.
     pub(crate) aborts: TaskTracker,
+    /// The blocks that lookups of keys ask for.
+    pub(crate) extent: key::Extent,
 }
 
 impl OzoneClient {
@@ -97,7 +99,8 @@ impl OzoneClient {
         };
         let (user, key_provider) = (user.into(), Arc::default());
         let (ahead, aborts) = (key::BlocksAhead::default(), TaskTracker::new());
-        Ok(Self { om, blocks, settings, user, writer: None, names, key_provider, ahead, aborts })
+        let (writer, extent) = (None, key::Extent::Whole);
+        Ok(Self { om, blocks, settings, user, writer, names, key_provider, ahead, aborts, extent })
     }
 
     /// The same connections, in the name of an S3 access id: it owns what is made, and its rights count.

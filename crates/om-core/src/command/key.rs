@@ -19,6 +19,7 @@ pub mod purge;
 pub mod recover_lease;
 pub mod rename;
 pub mod rename_batch;
+mod replacement;
 pub mod set_properties;
 pub mod set_times;
 pub(crate) mod stored;

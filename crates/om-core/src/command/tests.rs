@@ -17,6 +17,7 @@ mod multipart;
 mod old_rows;
 mod open_keys;
 mod references;
+mod replacement;
 mod reserved;
 mod rights;
 mod s3_names;

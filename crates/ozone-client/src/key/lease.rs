@@ -11,7 +11,7 @@ use om_proto::{
     CommitKeyRequest, KeyArgs, KeyInfo, KeyLocation, OmRequest, RecoverLeaseRequest, Status, Type,
 };
 
-use super::{Key, key_args, location};
+use super::{Extent, Key, key_args, location};
 use crate::{ClientError, OzoneClient};
 
 /// The metadata that marks such a file.
@@ -39,6 +39,11 @@ impl OzoneClient {
                 self.stored_key_info(volume, bucket, key, version_id.clone(), refresh).await?;
             if !info.metadata.iter().any(|pair| pair.key == HSYNC_CLIENT) {
                 return Ok(info);
+            }
+            if self.extent != Extent::Whole && !refresh {
+                // Its size depends on its last block.
+                refresh = true;
+                continue;
             }
             match Box::pin(self.extend_to_synced(&mut info)).await {
                 // The Ozone Manager may have cached where the block was.

@@ -73,14 +73,15 @@ impl<T> Default for Listing<T> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct ListedKey {
-    /// The name of an empty directory ends with a slash.
+    /// The name of an empty directory ends with a slash. An encrypted object has the size of its plaintext.
     pub summary: KeySummary,
     /// Its checksum properties, see [`RowExtension::checksums`]. Java Ozone lists none.
     pub checksums: BTreeMap<String, String>,
 }
 
 impl ListedKey {
-    pub(super) fn new(summary: KeySummary, extension: RowExtension) -> Self {
+    pub(super) fn new(mut summary: KeySummary, extension: RowExtension) -> Self {
+        summary.data_size = extension.plaintext_size.unwrap_or(summary.data_size);
         Self { summary, checksums: crate::volume::metadata(extension.checksums) }
     }
 }

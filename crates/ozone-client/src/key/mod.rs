@@ -4,11 +4,14 @@ mod abort;
 mod checksum;
 mod committed;
 mod encryption;
+mod extent;
 pub mod gdpr;
 mod lease;
 pub mod listing;
 pub mod many;
+mod parts;
 mod reader;
+mod replace;
 mod retries;
 mod small;
 mod tags;
@@ -30,6 +33,9 @@ use om_proto::{
 
 pub use checksum::{Combine, FileChecksum};
 pub use encryption::Encryption;
+pub use extent::Extent;
+pub use parts::KeyPart;
+use parts::parts;
 pub use reader::KeyReader;
 pub(crate) use small::BlocksAhead;
 pub use small::SMALL_BYTES_MAX;
@@ -108,8 +114,9 @@ impl Key {
             .file_encryption_info
             .map(|file| Encryption { info: file, part_starts: part_starts(newest) });
         let locations = newest.map(|list| &list.key_locations[..]).unwrap_or_default();
-        let locations = locations.iter().map(location).collect();
-        let metadata = metadata(info.metadata);
+        let mut metadata = metadata(info.metadata);
+        let omitted = extent::omitted_blocks(&mut metadata);
+        let locations = omitted.into_iter().chain(locations.iter().map(location)).collect();
         Self {
             summary: KeySummary {
                 volume: info.volume_name,
@@ -176,32 +183,6 @@ pub(crate) fn key_args(volume: &str, bucket: &str, key: &str) -> KeyArgs {
     }
 }
 
-/// A part of a key that was uploaded in parts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct KeyPart {
-    /// Its number in the upload.
-    pub number: u32,
-    /// Bytes.
-    pub size: u64,
-}
-
-/// None for keys that were written in one.
-fn parts(info: &KeyInfo) -> Vec<KeyPart> {
-    let newest = info.key_location_list.last();
-    let Some(list) = newest.filter(|list| list.is_multipart_key.unwrap_or_default()) else {
-        return Vec::new();
-    };
-    let mut parts: Vec<KeyPart> = Vec::new();
-    for block in &list.key_locations {
-        let number = block.part_number.unwrap_or_default().unsigned_abs();
-        match parts.last_mut().filter(|part| part.number == number) {
-            Some(part) => part.size += block.length,
-            None => parts.push(KeyPart { number, size: block.length }),
-        }
-    }
-    parts
-}
-
 impl OzoneClient {
     /// A key with the places of its data. `refresh` makes the server ask SCM anew where they are. The size of a
     /// file that is open after an hsync includes all that was synced, for which datanodes are asked.
@@ -232,21 +213,6 @@ impl OzoneClient {
         self.stored_key_info(volume, bucket, key, None, refresh).await.map(Key::from_wire)
     }
 
-    /// As [`Self::key`], with the parts in which it was uploaded; none if it was written in one.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn key_with_parts(
-        &self,
-        volume: &str,
-        bucket: &str,
-        key: &str,
-    ) -> Result<(Key, Vec<KeyPart>), ClientError> {
-        let info = self.key_info(volume, bucket, key, None, false).await?;
-        let parts = parts(&info);
-        Ok((Key::from_wire(info), parts))
-    }
-
     async fn stored_key_info(
         &self,
         volume: &str,
@@ -257,10 +223,12 @@ impl OzoneClient {
     ) -> Result<KeyInfo, ClientError> {
         names::check_volume(volume)?;
         names::check_bucket(bucket)?;
+        let extent = if refresh { Extent::Whole } else { self.extent };
         let args = KeyArgs {
-            sort_datanodes: Some(self.settings.topology_aware_read),
+            sort_datanodes: Some(self.settings.topology_aware_read && extent != Extent::Nothing),
+            key_locations: extent.to_wire().into_iter().collect(),
             latest_version_location: Some(true),
-            head_op: Some(false),
+            head_op: Some(extent == Extent::Nothing),
             force_update_container_cache_from_scm: Some(refresh),
             version_id,
             ..key_args(volume, bucket, key)

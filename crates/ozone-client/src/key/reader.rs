@@ -1,6 +1,6 @@
 //! Reading a key, block after block.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -260,14 +260,13 @@ impl KeyReader {
         let old = &self.key.summary;
         let found = self.client.stored_key(&old.volume, &old.bucket, &old.name, true).await?;
         // An open file may have grown, and the Ozone Manager does not know the length of its last block.
-        let (known, found) = (&mut self.key.locations, found.locations);
         let id = |at: &BlockLocation| (at.block.container, at.block.local);
-        if !known.iter().map(id).eq(found.iter().take(known.len()).map(id)) {
-            // Somebody wrote another version of the key: what was read would not fit the rest.
-            return Err(error.into());
-        }
-        for (known, found) in known.iter_mut().zip(found) {
-            (known.pipeline, known.token) = (found.pipeline, found.token);
+        let found: HashMap<_, _> = found.locations.iter().map(|found| (id(found), found)).collect();
+        for range in self.current.iter().map(|(range, _)| range).chain(&self.pending) {
+            let known = &mut self.key.locations[range.block];
+            // Otherwise the key was overwritten, and its new data would not fit what was read.
+            let Some(found) = found.get(&id(known)) else { return Err(error.into()) };
+            (known.pipeline, known.token) = (found.pipeline.clone(), found.token.clone());
         }
         if let Some((range, _)) = self.current.take() {
             self.pending.push_front(range);

@@ -196,7 +196,7 @@ impl OzoneClient {
         Ok(KeyWriter { upload_properties, ..opened.await? })
     }
 
-    /// Opens a key for writing its data anew with another replication. Its properties and tags stay; the writer
+    /// Opens a key for rewriting its data with another replication. Its properties, tags and parts stay; the writer
     /// fails to close if somebody else wrote the key meanwhile.
     ///
     /// # Errors
@@ -219,7 +219,7 @@ impl OzoneClient {
         let mut new = NewKey {
             size: key.summary.data_size,
             replication: Some(replication),
-            metadata: key.metadata.clone(),
+            metadata: self.metadata_with_parts(key).await?,
             expected_generation: Some(key.generation),
         };
         let law = gdpr::encryptor(&mut new.metadata);

@@ -1,9 +1,11 @@
 //! From a stored key to the few fields of `BasicKeyInfo`, without decoding the rest.
 
-use om_proto::listing::{CHECKSUM_TYPE, CHECKSUMS_FIELD};
+use om_proto::listing::{CHECKSUM_TYPE, CHECKSUMS_FIELD, PLAINTEXT_SIZE_FIELD};
+use om_proto::object::{self, ENCRYPTION_FORMAT};
 use om_proto::s3::CHECKSUM;
 use om_proto::{BasicKeyInfo, KeyInfo};
 use ozone_db::CodecError;
+use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::fields::{Content, Fields};
@@ -26,7 +28,7 @@ fn target(field: u32) -> Option<u32> {
 }
 
 const KEY_NAME: u32 = 3;
-const METADATA: u32 = 11;
+pub(crate) const METADATA: u32 = 11;
 const ENCRYPTION: u32 = 12;
 
 /// Appends the row as a `BasicKeyInfo` in field `into`, under another name if one is given.
@@ -40,7 +42,7 @@ pub(crate) fn put_row(
     name: Option<&[u8]>,
 ) -> Result<(), CodecError> {
     let mut row = Vec::with_capacity(192);
-    let mut encrypted = false;
+    let (mut encrypted, mut is_sse) = (false, false);
     for field in Fields::of(key) {
         let field = field?;
         match (field.number, field.content) {
@@ -51,9 +53,11 @@ pub(crate) fn put_row(
                 }
             }
             (METADATA, Content::Bytes(pair)) => {
-                if let Some(etag) = etag(pair)? {
+                let (name, value) = property(pair)?;
+                if let Some(etag) = value.filter(|_| name == b"ETag") {
                     put_bytes(&mut row, 8, etag);
                 }
+                is_sse |= name == ENCRYPTION_FORMAT.as_bytes();
                 put_checksum(&mut row, pair)?;
             }
             (ENCRYPTION, Content::Bytes(_)) => encrypted = true,
@@ -64,6 +68,11 @@ pub(crate) fn put_row(
                 }
             }
         }
+    }
+    if is_sse {
+        let key = KeyInfo::decode(key).map_err(|error| CodecError(error.to_string()))?;
+        encode_key(PLAINTEXT_SIZE_FIELD, WireType::Varint, &mut row);
+        encode_varint(object::size(&key), &mut row);
     }
     encode_key(10, WireType::Varint, &mut row);
     row.push(u8::from(encrypted));
@@ -82,8 +91,8 @@ fn put_checksum(row: &mut Vec<u8>, pair: &[u8]) -> Result<(), CodecError> {
     Ok(())
 }
 
-/// The value of a metadata pair named `ETag`.
-fn etag(pair: &[u8]) -> Result<Option<&[u8]>, CodecError> {
+/// The name and value of an encoded metadata pair.
+pub(crate) fn property(pair: &[u8]) -> Result<(&[u8], Option<&[u8]>), CodecError> {
     let (mut key, mut value) = (&b""[..], None);
     for field in Fields::of(pair) {
         let field = field?;
@@ -93,7 +102,7 @@ fn etag(pair: &[u8]) -> Result<Option<&[u8]>, CodecError> {
             _ => {}
         }
     }
-    Ok(value.filter(|_| key == b"ETag"))
+    Ok((key, value))
 }
 
 /// The same for a key that is decoded already.
@@ -117,7 +126,6 @@ pub(crate) fn of_key(key: KeyInfo) -> BasicKeyInfo {
 mod tests {
     use hdds_proto::hdds::KeyValue;
     use om_proto::ListKeysLightResponse;
-    use prost::Message;
 
     use super::*;
 

@@ -31,7 +31,11 @@ pub(crate) fn read(
     } else if let Some(found) = lookup::stored(&request.key_args, ns, PLACE, reply, &response)? {
         return Ok(Read::Stored(found));
     } else {
-        response.key_info = Some(lookup::find(&request.key_args, ns)?);
+        let mut key = lookup::find(&request.key_args, ns)?;
+        if let [range] = &request.key_args.key_locations[..] {
+            om_proto::object::limit_to_range(&mut key, range);
+        }
+        response.key_info = Some(key);
     }
     reply.get_key_info_response = Some(Box::new(response));
     Ok(lookup::locate(&request.key_args))

@@ -77,6 +77,7 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
     if args.latest_version_location.unwrap_or(false) && key.key_location_list.len() > 1 {
         key.key_location_list.drain(..key.key_location_list.len() - 1);
     }
+    om_proto::object::record_encrypted_parts(&mut key);
     if let Some(part) = args.multipart_number.filter(|part| *part > 0) {
         only_part(&mut key, part);
     }

@@ -5,6 +5,7 @@ use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK};
 use om_proto::{KeyInfo, SetKeyPropertiesRequest, SetKeyPropertiesResponse, Status};
 
 use super::delete_versions::may_bypass;
+use super::replacement;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::key;
@@ -21,6 +22,7 @@ impl Write for SetKeyPropertiesRequest {
     ) -> Result<Option<BlocksWanted>, Failure> {
         let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         self.bypass_governance = Some(may_bypass(self.bypass_governance, &bucket, caller));
+        let is_replacement = replacement::take_mark(self)?;
         let own = |name: &String| versions::OWN_PROPERTIES.contains(&name.as_str());
         if let Some(pair) = self.properties.iter().find(|pair| own(&pair.key)) {
             let message = format!("{} is set by the Ozone Manager alone", pair.key);
@@ -31,18 +33,25 @@ impl Write for SetKeyPropertiesRequest {
             self.change(&mut key);
             limits::check_pairs("metadata", &key.metadata, METADATA_BYTES_MAX)?;
         }
+        if is_replacement {
+            self.key_args.version_id = Some(replacement::IN_LOG.to_owned());
+        }
         Ok(None)
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = &self.key_args;
         let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let wanted = args.version_id.as_deref().unwrap_or_default();
+        let is_replacement = args.version_id() == replacement::IN_LOG;
+        let wanted = if is_replacement { "" } else { args.version_id() };
         let found = versions::find(tx.ns, &bucket, &args.key_name, wanted)?;
         let Some(mut key) = found.filter(|key| !versions::is_marker(key)) else {
             return Err(super::not_found(&args.key_name));
         };
         self.check_locks(&key, &bucket)?;
+        if is_replacement {
+            replacement::renew(args, tx.ns, &bucket, &mut key)?;
+        }
         self.change(&mut key);
         if self.replaces_tags.unwrap_or(false) {
             key.tags.clone_from(&args.tags);

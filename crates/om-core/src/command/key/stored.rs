@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use om_proto::object::OF_ENCRYPTED;
 use om_proto::{KeyArgs, OmResponse};
 use ozone_db::CodecError;
 use prost::Message;
@@ -14,7 +15,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use super::list::put_bytes;
 use crate::command::Unlocated;
 use crate::command::file::fields::Fields;
-use crate::command::file::page;
+use crate::command::file::{light, page};
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
@@ -71,7 +72,7 @@ impl StoredKey {
         let locate = !args.head_op.unwrap_or(false);
         // A row that is malformed is reported by whoever decodes it.
         let Ok(seen) = Seen::of(&row, locate) else { return Ok(None) };
-        if seen.versions > 1 && args.latest_version_location.unwrap_or(false) {
+        if seen.is_sse || seen.versions > 1 && args.latest_version_location() {
             return Ok(None);
         }
         Ok(Some(Box::new(Self {
@@ -112,6 +113,8 @@ impl Unlocated for StoredKey {
 #[derive(Default)]
 struct Seen {
     is_file: bool,
+    /// The response for an encrypted object may have a property that its row lacks.
+    is_sse: bool,
     versions: usize,
     /// Of all blocks, if they are wanted.
     containers: BTreeSet<i64>,
@@ -124,6 +127,10 @@ impl Seen {
             let field = field?;
             match field.number {
                 IS_FILE => seen.is_file = field.whole.ends_with(&[1]),
+                light::METADATA => {
+                    let (name, _) = light::property(field.bytes()?)?;
+                    seen.is_sse |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
+                }
                 page::VERSIONS => {
                     seen.versions += 1;
                     if locate {

@@ -207,7 +207,7 @@ pub fn copy(session: &Session, args: &CopyArgs) -> Result<(), Failure> {
         let bucket = bucket::find(&client, &address).await?;
         let replication = args.replication.given_or_configured(session)?;
         let mut reader = client.read_key(&address.volume, &address.bucket, from).await?;
-        let mut metadata = reader.key().metadata.clone();
+        let mut metadata = client.metadata_with_parts(reader.key()).await?;
         gdpr::forget_secret(&mut metadata);
         if gdpr::is_on(&bucket.metadata) {
             metadata.insert(gdpr::FLAG.to_owned(), true.to_string());

@@ -1,0 +1,61 @@
+//! A `SetKeyProperties` that stands for a copy of an object onto itself: an overwrite with the same data.
+//!
+//! The client names the generation that it expects and removes `Version-Id`, which a leader of an earlier version
+//! rejects. The log entry names a version that cannot exist, so a follower of an earlier version changes nothing.
+
+use om_proto::s3::VERSION_ID;
+use om_proto::{KeyArgs, KeyInfo, SetKeyPropertiesRequest, Status};
+
+use crate::FeatureLevel;
+use crate::error::OmError;
+use crate::layout::Bucket;
+use crate::namespace::Namespace;
+use crate::versions::Versioning;
+
+/// The version id of a replacement in the log.
+pub(super) const IN_LOG: &str = "replacement";
+
+/// Whether a client's request is a replacement; removes the property that marks it.
+///
+/// # Errors
+/// It names the version [`IN_LOG`].
+pub(super) fn take_mark(request: &mut SetKeyPropertiesRequest) -> Result<bool, OmError> {
+    let (args, properties) = (&request.key_args, &mut request.properties);
+    if args.version_id() == IN_LOG {
+        return Err(OmError::new(Status::KeyNotFound, format!("there is no version {IN_LOG}")));
+    }
+    let mark = properties.iter().position(|pair| pair.key == VERSION_ID && pair.value.is_none());
+    let may_replace = args.expected_data_generation.is_some() && args.version_id().is_empty();
+    Ok(mark.filter(|_| may_replace).map(|at| properties.remove(at)).is_some())
+}
+
+/// Gives the key the times of a new object.
+///
+/// # Errors
+/// An older member would not apply it, it has to be a new version, or the key has changed since its lookup.
+pub(super) fn renew(
+    args: &KeyArgs,
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    key: &mut KeyInfo,
+) -> Result<(), OmError> {
+    let failed = |status, cause: &str| {
+        Err(OmError::new(
+            status,
+            format!("Failed to replace key {} in place: {cause}", args.key_name),
+        ))
+    };
+    if ns.agreed.level < FeatureLevel::OBJECT_MODEL {
+        return failed(Status::NotSupportedOperation, "an Ozone Manager is of an earlier version");
+    }
+    if bucket.versioning != Versioning::Off {
+        return failed(Status::NotSupportedOperation, "the bucket has versioning");
+    }
+    if args.expected_data_generation != key.update_id {
+        return failed(Status::AtomicWriteConflict, "it was modified concurrently");
+    }
+    let now = args.modification_time.unwrap_or(key.modification_time);
+    (key.creation_time, key.modification_time) = (now, now);
+    key.metadata.retain(|pair| pair.key != "Commit-Time");
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! Lookups for a part of a key's data. A pipeline and a token come with each block, so a lookup of all blocks costs
+//! more the larger the key is.
+
+use std::collections::BTreeMap;
+
+use hdds_client::BlockLocation;
+use hdds_types::{BlockId, ContainerId, LocalId};
+use om_proto::KeyLocation;
+use om_proto::object::{FIRST_BLOCK_OFFSET, SUFFIX};
+
+use crate::OzoneClient;
+
+/// What will be read of a key. Offsets and lengths are in bytes of the object as S3 shows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Extent {
+    /// All data.
+    Whole,
+    /// Only its size and properties.
+    Nothing,
+    /// A range, which may reach beyond the end.
+    Range {
+        /// Its first byte.
+        offset: u64,
+        /// Its length.
+        length: u64,
+    },
+    /// So many bytes at the end.
+    Suffix(u64),
+}
+
+impl Extent {
+    pub(super) fn to_wire(self) -> Option<KeyLocation> {
+        let (offset, length) = match self {
+            Self::Whole | Self::Nothing => return None,
+            Self::Range { offset, length } => (offset, length),
+            Self::Suffix(length) => (SUFFIX, length),
+        };
+        Some(KeyLocation { offset, length, ..KeyLocation::default() })
+    }
+}
+
+/// A location that stands for the blocks before the first one of a response. It cannot be read.
+pub(super) fn omitted_blocks(metadata: &mut BTreeMap<String, String>) -> Option<BlockLocation> {
+    let length = metadata.remove(FIRST_BLOCK_OFFSET)?.parse().ok()?;
+    let block = BlockId { container: ContainerId(0), local: LocalId(0), bcsid: 0 };
+    Some(BlockLocation { block, offset: 0, length, token: None, pipeline: None })
+}
+
+impl OzoneClient {
+    /// The same client, whose lookups return keys of which only this extent can be read.
+    #[must_use]
+    pub fn for_extent(&self, extent: Extent) -> Self {
+        Self { extent, ..self.clone() }
+    }
+}
