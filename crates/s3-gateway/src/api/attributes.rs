@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ozone_client::OzoneClient;
-use ozone_client::key::versions::Version;
-use ozone_client::key::{Key, KeyPart};
+use ozone_client::key::{Extent, Key, KeyPart};
 use s3s::dto::*;
-use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+use s3s::{S3Request, S3Response, S3Result};
 
 use crate::api::storage;
 use crate::api::versions;
@@ -28,7 +26,7 @@ pub struct PartOfObject {
 }
 
 /// An object that was written in one is its own first part.
-fn part(parts: &[KeyPart], size: u64, number: i32) -> Option<PartOfObject> {
+pub(crate) fn part(parts: &[KeyPart], size: u64, number: i32) -> Option<PartOfObject> {
     if parts.is_empty() {
         return (number == 1).then_some(PartOfObject { bytes: 0..size, count: None, position: 0 });
     }
@@ -40,33 +38,18 @@ fn part(parts: &[KeyPart], size: u64, number: i32) -> Option<PartOfObject> {
 }
 
 impl Service {
-    /// An object in the version that is asked for, its parts, and the one that is asked for.
-    pub(crate) async fn find_part(
-        &self,
-        client: &OzoneClient,
-        place: (&str, &str),
-        version: Option<&str>,
-        number: Option<i32>,
-    ) -> S3Result<(Version, Vec<KeyPart>, Option<PartOfObject>)> {
-        let (version, parts) = self.find_version(client, place, version).await?;
-        let Some(number) = number else { return Ok((version, parts, None)) };
-        let part = part(&parts, version.key.summary.data_size, number);
-        let part = part.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidPart))?;
-        Ok((version, parts, Some(part)))
-    }
-
     pub(crate) async fn get_object_attributes(
         &self,
         request: S3Request<GetObjectAttributesInput>,
     ) -> S3Result<S3Response<GetObjectAttributesOutput>> {
-        let client = self.client(&request)?;
+        let client = self.client(&request)?.for_extent(Extent::Nothing);
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
         let input = request.input;
         let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
         let (version, parts) = self.find_version(&client, place, asked).await?;
         let version_id = versions::shown(&version, asked);
-        let key = version.key;
-        self.secret(&key.metadata, customer.as_ref()).await?;
+        let object = self.object(version.key, parts, customer.as_ref()).await?;
+        let (key, parts) = (object.key, object.parts);
         // Clients send one header with commas.
         let asked = input.object_attributes.iter().flat_map(|names| names.as_str().split(','));
         let asked: Vec<&str> = asked.map(str::trim).collect();
@@ -81,8 +64,7 @@ impl Service {
             e_tag: key.summary.etag.map(ETag::Strong).filter(|_| wants(ObjectAttributes::ETAG)),
             last_modified: Some(time(key.summary.modification_time)),
             object_parts: shown,
-            object_size: wants(ObjectAttributes::OBJECT_SIZE)
-                .then_some(key.summary.data_size.cast_signed()),
+            object_size: wants(ObjectAttributes::OBJECT_SIZE).then_some(object.size.cast_signed()),
             storage_class: wants(ObjectAttributes::STORAGE_CLASS).then_some(storage_class),
             version_id,
             ..GetObjectAttributesOutput::default()

@@ -11,6 +11,7 @@ use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::object_names::has_name;
+use crate::api::summary;
 use crate::api::versions::check_version_id;
 use crate::http::conditions;
 use crate::http::context::RequestContext;
@@ -282,11 +283,11 @@ impl Service {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
         let (newest, _) = self.existing(&reader, (bucket, key), None, found).await?;
-        let etag = newest.key.summary.etag.as_deref();
-        if !wanted.is_any() && !etag.is_some_and(|etag| conditions::matches(wanted, etag)) {
+        if !conditions::matches(wanted, &summary::of_key(&newest.key).etag.unwrap_or_default()) {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
-        let etag = etag.filter(|_| !wanted.is_any());
+        // The Ozone Manager can compare only a stored ETag.
+        let etag = newest.key.summary.etag.as_deref().filter(|_| !wanted.is_any());
         let deleted = client.delete_object_if(self.volume(), bucket, key, etag).await;
         deleted.map(Deleted::new).map_err(errors::of)
     }

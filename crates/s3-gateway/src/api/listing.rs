@@ -9,7 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::api::storage;
+use crate::api::{storage, summary};
 use crate::http::{checksums, errors, part_checksums};
 use crate::service::{Service, owner, time};
 
@@ -82,7 +82,7 @@ pub(crate) fn page_size(parameter: &str, asked: Option<i32>, limit: u32) -> S3Re
 
 fn contents(keys: Vec<ListedKey>, encoding: NameEncoding, with_owner: bool) -> Vec<Object> {
     let object = |key: ListedKey| {
-        let (checksums, key) = (Checksums::of(&key.checksums), key.summary);
+        let (checksums, key) = (Checksums::of(&key.checksums), summary::with_etag(key.summary));
         Object {
             checksum_algorithm: checksums.algorithms,
             checksum_type: checksums.kind,

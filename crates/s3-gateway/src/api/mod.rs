@@ -2,7 +2,10 @@
 
 pub(crate) mod attributes;
 pub(crate) mod buckets;
+pub(crate) mod completion;
 pub(crate) mod configuration;
+pub(crate) mod copies;
+pub(crate) mod data;
 pub(crate) mod deletion;
 pub(crate) mod directory_deletion;
 pub(crate) mod lifecycle;
@@ -11,7 +14,9 @@ pub(crate) mod lock;
 pub(crate) mod object_names;
 pub(crate) mod objects;
 pub(crate) mod properties;
+pub(crate) mod reads;
 pub(crate) mod storage;
+pub(crate) mod summary;
 pub(crate) mod tags;
 pub(crate) mod upload_listing;
 pub(crate) mod uploads;

@@ -9,8 +9,8 @@ use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::listing::{Checksums, NameEncoding, page_size};
-use crate::api::storage;
 use crate::api::versions::check_version_id;
+use crate::api::{storage, summary};
 use crate::http::errors;
 use crate::service::{Service, owner, time};
 
@@ -39,7 +39,7 @@ async fn unversioned(
     let page = client.object_listing(bucket, query).await?;
     let rows = page.items.into_iter().map(|key| Row {
         checksums: Checksums::of(&key.checksums),
-        key: key.summary,
+        key: summary::with_etag(key.summary),
         id: NULL_VERSION.to_owned(),
         is_marker: false,
         is_latest: true,
@@ -69,7 +69,7 @@ async fn versioned(
         };
         rows.push(Row {
             checksums: Checksums::of(&version.key.metadata),
-            key: version.key.summary,
+            key: summary::of_key(&version.key),
             id: version.id,
             is_marker: version.is_marker,
             is_latest,

@@ -25,7 +25,7 @@ use crate::http::domains::Domains;
 use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, not_implemented};
 use crate::http::operation::{Operation, Payload, is_subresource};
-use crate::http::{conditions, headers, query, xml};
+use crate::http::{conditions, headers, keep_alive, query, xml};
 use crate::service::Service;
 
 /// As at AWS; `s3s` enforces it.
@@ -79,7 +79,8 @@ impl Adapter {
         if matches!(operation.payload(), Payload::Json | Payload::Xml(_)) {
             body = Box::pin(document(operation, &mut parts, body)).await?.into();
         }
-        let response = self.s3s.call(Request::from_parts(parts, body)).await.map_err(|error| {
+        let response = keep_alive::call(&self.s3s, Request::from_parts(parts, body)).await;
+        let response = response.map_err(|error| {
             tracing::error!(?error, ?operation, "failed to build a response");
             S3Error::new(S3ErrorCode::InternalError)
         })?;

@@ -8,6 +8,7 @@ use ozone_client::key::{Condition, Key};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
+use crate::api::summary;
 use crate::http::headers::http_date;
 use crate::http::operation::Operation;
 use crate::service::{Service, time};
@@ -136,15 +137,17 @@ impl Service {
         match (if_match, if_none_match) {
             (None, None) => Ok(Condition::None),
             (None, Some(ETagCondition::Any)) => Ok(Condition::Absent),
-            (Some(ETagCondition::ETag(etag)), None) if !etag.value().contains(SEPARATOR) => {
+            (Some(ETagCondition::ETag(etag)), None)
+                if !etag.value().contains(SEPARATOR) && !summary::is_derived(etag.value()) =>
+            {
                 Ok(Condition::ETag(etag.into_value()))
             }
             (Some(condition), None) => {
                 let found = self.find(client, bucket, name).await?;
-                generation_if(matches(&condition, etag_of(&found)), &found)
+                generation_if(matches(&condition, &etag_of(&found)), &found)
             }
             (None, Some(condition)) => match self.find(client, bucket, name).await {
-                Ok(found) => generation_if(!matches(&condition, etag_of(&found)), &found),
+                Ok(found) => generation_if(!matches(&condition, &etag_of(&found)), &found),
                 Err(error) if error.code() == &S3ErrorCode::NoSuchKey => Ok(Condition::Absent),
                 Err(error) => Err(error),
             },
@@ -156,8 +159,8 @@ impl Service {
     }
 }
 
-fn etag_of(key: &Key) -> &str {
-    key.summary.etag.as_deref().unwrap_or_default()
+fn etag_of(key: &Key) -> String {
+    summary::of_key(key).etag.unwrap_or_default()
 }
 
 /// The key must stay as it was compared.

@@ -167,20 +167,12 @@ pub fn kind(properties: &BTreeMap<String, String>) -> ChecksumType {
 pub fn of_parts(
     properties: &BTreeMap<String, String>,
 ) -> Option<(&'static str, impl Iterator<Item = &str>)> {
-    let name = NAMES.into_iter().find(|name| properties.contains_key(*name))?;
-    Some((name, properties.get(OF_PARTS)?.split(' ')))
+    Some((algorithm_of(properties)?, properties.get(OF_PARTS)?.split(' ')))
 }
 
-/// A copy is written in one, so that these sums are not its own: takes them away, and returns the algorithm that it
-/// should have instead.
-pub fn forget(properties: &mut BTreeMap<String, String>) -> Option<&'static str> {
-    let had_parts = properties.remove(OF_PARTS).is_some();
-    properties.remove(ALGORITHM);
-    if !had_parts {
-        return None;
-    }
-    properties.remove(TYPE);
-    NAMES.into_iter().find(|name| properties.remove(*name).is_some())
+/// The header of the checksum that an object has.
+pub fn algorithm_of(properties: &BTreeMap<String, String>) -> Option<&'static str> {
+    NAMES.into_iter().find(|name| properties.contains_key(*name))
 }
 
 #[cfg(test)]
@@ -223,10 +215,9 @@ mod tests {
     fn a_composite_sum_says_of_how_many_parts_it_is() {
         let wanted = Wanted::new("SHA256", None).unwrap();
         let part = part(wanted.name, &[b'A'; 1024]);
-        let mut kept = wanted.complete(&[&part], None).unwrap();
+        let kept = wanted.complete(&[&part], None).unwrap();
         assert_eq!(kept[wanted.name], "Ok6Cs5b96ux6+MWQkJO7UBT5sKPBeXBLwvj/hK89smg=-1");
-        assert_eq!(forget(&mut kept), Some(wanted.name));
-        assert_eq!(kept, BTreeMap::new());
+        assert_eq!(algorithm_of(&kept), Some(wanted.name));
         let without = UploadedPart { checksums: BTreeMap::new(), ..part };
         assert_eq!(wanted.complete(&[&without], None).unwrap(), BTreeMap::new());
     }

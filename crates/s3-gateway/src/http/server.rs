@@ -338,7 +338,6 @@ fn plain(
         is_signed.then_some(guard)
     });
     let trailers = Trailers::default();
-    parts.extensions.insert(trailers.clone());
     RequestContext::of_mut(&mut parts.extensions).trailers = Some(trailers.clone());
     parts.headers.insert(http::header::CONTENT_LENGTH, decoded_length);
     let data = decode(body.into_data_stream(), trailers, guard);

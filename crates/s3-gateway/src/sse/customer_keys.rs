@@ -1,7 +1,7 @@
 //! Objects that are encrypted with a key which only their client has (SSE-C).
 //!
-//! The gateway encrypts and decrypts and forgets the key; with the object it keeps where the stream begins, and the MD5 of the key, to know
-//! it again.
+//! The gateway forgets the key after each request. The object keeps a salted check value, by which a wrong key is
+//! recognized; objects of earlier versions keep the MD5 of the key.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,17 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use md5::{Digest, Md5};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::sse::cipher::Secret;
+use crate::sse::counter_mode;
+use crate::sse::encryption::{hex_property, segmented_salt};
+use crate::sse::object_key::{ObjectKey, new_salt};
+use crate::sse::secret::Secret;
 
 /// Properties of such an object. Those of users are in small letters.
 pub const PROPERTIES: [&str; 2] = [KEY_MD5, BEGINNING];
 const KEY_MD5: &str = "Customer-Key-MD5";
 const BEGINNING: &str = "Customer-Key-IV";
+/// In place of the MD5. Gateways of earlier versions find no matching key, and so do not serve the ciphertext.
+const WITHHELD: &str = "withheld";
 /// What begins the names of the headers with the key of an object, and with that of the source of a copy.
 pub const OWN: &str = "x-amz-server-side-encryption-customer-";
 pub const OF_SOURCE: &str = "x-amz-copy-source-server-side-encryption-customer-";
@@ -24,6 +29,7 @@ pub const OF_SOURCE: &str = "x-amz-copy-source-server-side-encryption-customer-"
 pub const ALGORITHM: &str = "AES256";
 
 /// The key of a client.
+#[derive(PartialEq, Eq)]
 pub struct CustomerKey {
     key: [u8; 32],
     /// As clients tell it.
@@ -64,8 +70,8 @@ impl CustomerKey {
         Ok(Some(Self { key, md5: md5.to_owned() }))
     }
 
-    /// What an answer says of it.
-    pub fn told(&self) -> HeaderMap {
+    /// The headers that confirm it in a response.
+    pub fn headers(&self) -> HeaderMap {
         let values = [("algorithm", ALGORITHM), ("key-md5", &self.md5)];
         let header = |(name, value): (&str, &str)| {
             let name = HeaderName::try_from(format!("{OWN}{name}")).ok()?;
@@ -74,12 +80,14 @@ impl CustomerKey {
         values.into_iter().filter_map(header).collect()
     }
 
-    /// Encrypts a new object, and notes with it what is needed to read it.
-    pub fn begin(&self, properties: &mut BTreeMap<String, String>) -> Secret {
-        let beginning = uuid::Uuid::new_v4();
-        properties.insert(KEY_MD5.to_owned(), self.md5.clone());
-        properties.insert(BEGINNING.to_owned(), beginning.simple().to_string());
-        Secret { key: self.key, beginning: beginning.into_bytes() }
+    /// The key of a new object. Adds to its properties what is needed to read it.
+    ///
+    /// # Errors
+    /// The random source failed.
+    pub fn begin(&self, properties: &mut BTreeMap<String, String>) -> S3Result<Secret> {
+        properties.insert(KEY_MD5.to_owned(), WITHHELD.to_owned());
+        let key = Box::new(ObjectKey::create(&self.key, &new_salt()?, properties));
+        Ok(Secret::Segmented { key, hides_digests: true })
     }
 }
 
@@ -104,14 +112,16 @@ pub fn open(
             return Err(refusal(S3ErrorCode::InvalidRequest, text));
         }
     };
-    if *known != key.md5 {
-        let text = "the object is encrypted with another key";
-        return Err(refusal(S3ErrorCode::InvalidRequest, text));
-    }
-    let beginning = properties.get(BEGINNING).and_then(|text| hex::decode(text).ok());
-    let beginning = beginning.and_then(|beginning| beginning.try_into().ok());
-    let lost = || refusal(S3ErrorCode::InternalError, "the object lacks where its stream begins");
-    Ok(Some(Secret { key: key.key, beginning: beginning.ok_or_else(lost)? }))
+    let secret = if let Some(salt) = segmented_salt(properties)? {
+        let key = Box::new(ObjectKey::new(&key.key, &salt));
+        key.belongs_to(properties).then_some(Secret::Segmented { key, hides_digests: true })
+    } else {
+        let beginning = hex_property(properties, BEGINNING)?;
+        let secret = Secret::CounterMode(counter_mode::Key { key: key.key, beginning });
+        (*known == key.md5).then_some(secret)
+    };
+    let wrong = || refusal(S3ErrorCode::InvalidRequest, "the object is encrypted with another key");
+    secret.map(Some).ok_or_else(wrong)
 }
 
 #[cfg(test)]
@@ -137,9 +147,10 @@ mod tests {
     fn an_object_is_read_with_its_key_and_with_no_other() {
         let key = CustomerKey::of(&headers(&[7; 32]), OWN).unwrap().unwrap();
         let mut properties = BTreeMap::new();
-        let secret = key.begin(&mut properties);
+        let secret = key.begin(&mut properties).unwrap();
+        assert!(properties.values().all(|value| *value != key.md5));
         let found = open(&properties, Some(&key)).unwrap().unwrap();
-        assert_eq!((found.key, found.beginning), (secret.key, secret.beginning));
+        assert_eq!(found.etag(0, String::new()), secret.etag(0, String::new()));
         let other = CustomerKey::of(&headers(&[8; 32]), OWN).unwrap().unwrap();
         assert!(open(&properties, Some(&other)).is_err());
         assert!(open(&properties, None).is_err());

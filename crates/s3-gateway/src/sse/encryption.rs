@@ -1,22 +1,26 @@
 //! Which objects are encrypted, and with what: a key that only the client has (SSE-C), or one that is made from a master key
 //! (SSE-S3, SSE-KMS), since the request or the bucket wants it.
 //!
-//! The gateway encrypts and decrypts. Whoever reads such an object through another door sees what is stored.
+//! The gateway encrypts and decrypts. Other APIs read the ciphertext.
 
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderValue, StatusCode};
-use ozone_client::key::KeyPart;
+use om_proto::object::{ENCRYPTION_FORMAT, SEGMENTED};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::configuration::{self, missing, to_text};
 use crate::service::Service;
-use crate::sse::cipher::{Cipher, Secret};
+use crate::sse::counter_mode;
 use crate::sse::customer_keys::{self, CustomerKey};
+use crate::sse::master_keys;
+use crate::sse::object_key::{KEY_CHECK, ObjectKey, SALT, Salt, new_salt};
+use crate::sse::secret::Secret;
 
 /// Properties of an object that the server encrypts. Those of users are in small letters.
-pub const PROPERTIES: [&str; 4] = [ALGORITHM, MASTER, BEGINNING, SEALED];
+pub const PROPERTIES: [&str; 7] =
+    [ALGORITHM, MASTER, BEGINNING, SEALED, ENCRYPTION_FORMAT, SALT, KEY_CHECK];
 const ALGORITHM: &str = "Server-Side-Encryption";
 const MASTER: &str = "Encryption-Key-Id";
 const BEGINNING: &str = "Encryption-IV";
@@ -96,6 +100,43 @@ pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     headers
 }
 
+/// A salt or an IV.
+///
+/// # Errors
+/// The object lacks it.
+pub fn hex_property(properties: &BTreeMap<String, String>, name: &str) -> S3Result<[u8; 16]> {
+    let bytes = properties.get(name).and_then(|text| hex::decode(text).ok()?.try_into().ok());
+    bytes.ok_or_else(|| {
+        let text =
+            format!("Failed to decrypt the object: its property {name} is missing or invalid");
+        S3Error::with_message(S3ErrorCode::InternalError, text)
+    })
+}
+
+/// The salt of an encrypted object; `None` for one in counter mode.
+///
+/// # Errors
+/// A later version wrote it in another format, or its salt is missing.
+pub fn segmented_salt(properties: &BTreeMap<String, String>) -> S3Result<Option<Salt>> {
+    match properties.get(ENCRYPTION_FORMAT).map(String::as_str) {
+        None => Ok(None),
+        Some(SEGMENTED) => hex_property(properties, SALT).map(Some),
+        Some(other) => {
+            let text = format!("this gateway cannot decrypt the format {other}: upgrade it");
+            Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
+        }
+    }
+}
+
+/// Whether two objects are both unencrypted, or are encrypted in one format under one version of one master key.
+pub fn has_same_master_key(a: &BTreeMap<String, String>, b: &BTreeMap<String, String>) -> bool {
+    fn version(properties: &BTreeMap<String, String>) -> Option<&str> {
+        properties.get(SEALED)?.split(' ').next()
+    }
+    [ENCRYPTION_FORMAT, ALGORITHM, MASTER].iter().all(|name| a.get(*name) == b.get(*name))
+        && version(a) == version(b)
+}
+
 impl Service {
     /// How a bucket wants the objects that say nothing themselves.
     async fn wanted_by<T>(&self, request: &S3Request<T>, bucket: &str) -> S3Result<Option<Wanted>> {
@@ -129,7 +170,7 @@ impl Service {
                     "an object is encrypted by its client's key or by the server's, not both",
                 ));
             }
-            return Ok(Some(customer.begin(properties)));
+            return customer.begin(properties).map(Some);
         }
         let wanted = match wanted {
             Some(wanted) => wanted,
@@ -138,15 +179,15 @@ impl Service {
                 None => return Ok(None),
             },
         };
-        let beginning = uuid::Uuid::new_v4().into_bytes();
-        let made = self.masters.make(wanted.master.as_deref(), &beginning).await?;
+        let salt = new_salt()?;
+        let made = self.masters.make(wanted.master.as_deref(), &salt).await?;
         properties.insert(ALGORITHM.to_owned(), wanted.algorithm.to_owned());
         properties.insert(MASTER.to_owned(), made.master);
-        properties.insert(BEGINNING.to_owned(), hex::encode(beginning));
         if let Some(sealed) = made.sealed {
             properties.insert(SEALED.to_owned(), sealed);
         }
-        Ok(Some(Secret { key: made.key, beginning }))
+        let key = Box::new(ObjectKey::create(&made.key, &salt, properties));
+        Ok(Some(Secret::Segmented { key, hides_digests: wanted.algorithm != S3 }))
     }
 
     /// What an object with these properties is encrypted with; `None` for one that is in clear.
@@ -155,36 +196,25 @@ impl Service {
         properties: &BTreeMap<String, String>,
         customer: Option<&CustomerKey>,
     ) -> S3Result<Option<Secret>> {
-        if !properties.contains_key(ALGORITHM) {
+        let Some(algorithm) = properties.get(ALGORITHM) else {
             return customer_keys::open(properties, customer);
-        }
+        };
         if customer.is_some() {
             let text = "the object is not encrypted with a key of a client";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
         }
-        let lost = || {
-            S3Error::with_message(
-                S3ErrorCode::InternalError,
-                "the object lacks where its stream begins",
-            )
-        };
-        let beginning = properties.get(BEGINNING).and_then(|text| hex::decode(text).ok());
-        let beginning = beginning.and_then(|bytes| bytes.try_into().ok()).ok_or_else(lost)?;
         let master = properties.get(MASTER).map(String::as_str).unwrap_or_default();
         let sealed = properties.get(SEALED).map(String::as_str);
-        let key = self.masters.find(master, sealed, &beginning).await?;
-        Ok(Some(Secret { key, beginning }))
-    }
-
-    /// What decrypts an object from an offset on.
-    pub(crate) async fn decrypt(
-        &self,
-        properties: &BTreeMap<String, String>,
-        customer: Option<&CustomerKey>,
-        (parts, offset): (&[KeyPart], u64),
-    ) -> S3Result<Option<Cipher>> {
-        let secret = self.secret(properties, customer).await?;
-        Ok(secret.map(|secret| secret.cipher(parts, offset)))
+        let Some(salt) = segmented_salt(properties)? else {
+            let beginning = hex_property(properties, BEGINNING)?;
+            let key = self.masters.find(master, sealed, &beginning).await?;
+            return Ok(Some(Secret::CounterMode(counter_mode::Key { key, beginning })));
+        };
+        let key = Box::new(ObjectKey::new(&self.masters.find(master, sealed, &salt).await?, &salt));
+        if !key.belongs_to(properties) {
+            return Err(master_keys::incorrect(master));
+        }
+        Ok(Some(Secret::Segmented { key, hides_digests: algorithm != S3 }))
     }
 
     pub(crate) async fn put_bucket_encryption(

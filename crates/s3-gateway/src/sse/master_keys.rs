@@ -37,9 +37,18 @@ fn refusal(code: &'static str, text: impl Into<String>) -> S3Error {
     error
 }
 
+/// The master key of this name is not the one that encrypted an object.
+pub fn incorrect(master: &str) -> S3Error {
+    tracing::error!(
+        master,
+        "failed to decrypt object: it was encrypted under another master key of this name"
+    );
+    let text = format!("the object was encrypted under another master key with the name {master}");
+    refusal("KMS.IncorrectKeyException", text)
+}
+
 fn derive(master: &[u8], beginning: &[u8; 16]) -> [u8; 32] {
-    // Keys of any length will do.
-    let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(master) else { return [0; 32] };
+    let mut mac = Hmac::<Sha256>::new_from_slice(master).expect("HMAC takes keys of any length");
     mac.update(b"object of S3");
     mac.update(beginning);
     mac.finalize().into_bytes().into()

@@ -1,19 +1,22 @@
-//! Data of encrypted objects: AES-256 in counter mode, so that stored bytes are as many as those in clear, and reading may begin anywhere.
+//! The format of earlier versions: AES-256 in counter mode, without authentication. Such objects are read, and uploads
+//! that were begun in it are completed in it; nothing else is written so.
 //!
-//! Each part of an upload counts from a beginning of its own, since nobody knows how long those before it will be. A part that is uploaded
-//! twice is encrypted twice with the same stream: who has both from the disks of datanodes can compare them.
+//! Each part has its own key stream, whose first counter block is the IV combined with the part number.
 
 use aes::Aes256;
 use aes::cipher::{KeyIvInit, StreamCipher, StreamCipherSeek};
 use bytes::{Bytes, BytesMut};
 use ctr::Ctr128BE;
+use md5::{Digest, Md5};
 use ozone_client::key::KeyPart;
+
+use crate::sse::segments::Corrupt;
 
 type Stream = Ctr128BE<Aes256>;
 
 /// What the data of an object are encrypted with.
 #[derive(Clone)]
-pub struct Secret {
+pub struct Key {
     /// The key.
     pub key: [u8; 32],
     /// Where its stream begins.
@@ -22,7 +25,7 @@ pub struct Secret {
 
 /// Encrypts, or decrypts, which is the same.
 pub struct Cipher {
-    secret: Secret,
+    secret: Key,
     /// Boxed: it is large, and most objects need none.
     stream: Box<Stream>,
     /// Bytes of the part that is under way.
@@ -31,7 +34,7 @@ pub struct Cipher {
     parts: Vec<KeyPart>,
 }
 
-impl Secret {
+impl Key {
     fn stream(&self, part: u32) -> Box<Stream> {
         let mut beginning = self.beginning;
         for (byte, of_part) in beginning.iter_mut().zip(part.to_be_bytes()) {
@@ -82,13 +85,90 @@ impl Cipher {
     }
 }
 
+/// Compares the plaintext of a whole object with its ETag, the only evidence that the key is the right one.
+pub struct EtagCheck {
+    expected: Vec<u8>,
+    /// The number of parts that the ETag names; `None` for an object that was written in one piece.
+    count: Option<usize>,
+    /// Bytes that remain of each part, the current one last.
+    remaining: Vec<u64>,
+    current: Md5,
+    digests: Vec<u8>,
+}
+
+impl EtagCheck {
+    /// `None` if the ETag is no digest.
+    pub fn new(etag: &str, parts: &[KeyPart], size: u64) -> Option<Self> {
+        let (digest, count, remaining) = match etag.split_once('-') {
+            None => (etag, None, vec![size]),
+            Some((digest, count)) => {
+                let sizes = parts.iter().rev().map(|part| part.size).filter(|size| *size > 0);
+                (digest, Some(count.parse().ok()?), sizes.collect())
+            }
+        };
+        let expected = hex::decode(digest).ok()?;
+        Some(Self { expected, count, remaining, current: Md5::new(), digests: Vec::new() })
+    }
+
+    /// Takes the next plaintext.
+    ///
+    /// # Errors
+    /// It ends the object, which does not have its ETag.
+    pub fn update(&mut self, mut data: &[u8]) -> Result<(), Corrupt> {
+        while let Some(left) = self.remaining.last_mut() {
+            let (now, later) =
+                data.split_at(data.len().min(usize::try_from(*left).unwrap_or(usize::MAX)));
+            self.current.update(now);
+            (*left, data) = (*left - now.len() as u64, later);
+            if *left > 0 {
+                return Ok(());
+            }
+            self.digests.extend(self.current.finalize_reset());
+            self.remaining.pop();
+        }
+        if self.matches() { Ok(()) } else { Err(Corrupt) }
+    }
+
+    fn matches(&self) -> bool {
+        let Some(count) = self.count else { return self.digests == self.expected };
+        let mut digests = self.digests.clone();
+        // An empty last part has no block.
+        if digests.len() / Md5::output_size() < count {
+            digests.extend(Md5::digest([]));
+        }
+        // Java's Ozone Manager digests the hexadecimal text.
+        let candidates = [Md5::digest(&digests), Md5::digest(hex::encode(&digests))];
+        candidates.iter().any(|digest| digest[..] == self.expected[..])
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn plaintext_that_does_not_have_the_etag_fails_at_its_last_byte() {
+        let of_parts = |parts: &[&str]| {
+            let digests: Vec<u8> = parts.iter().flat_map(Md5::digest).collect();
+            format!("{}-{}", hex::encode(Md5::digest(digests)), parts.len())
+        };
+        let parts = [(1, 2), (4, 3)].map(|(number, size)| KeyPart { number, size });
+        for (etag, parts) in [
+            (hex::encode(Md5::digest("hello")), &[][..]),
+            (of_parts(&["he", "llo"]), &parts),
+            (of_parts(&["he", "llo", ""]), &parts),
+        ] {
+            for (last, expected) in [(b"o", Ok(())), (b"x", Err(Corrupt))] {
+                let mut check = EtagCheck::new(&etag, parts, 5).unwrap();
+                assert_eq!(check.update(b"hell"), Ok(()));
+                assert_eq!(check.update(last), expected, "{etag}");
+            }
+        }
+    }
+
+    #[test]
     fn parts_that_were_encrypted_alone_are_read_as_one_from_anywhere() {
-        let secret = Secret { key: [7; 32], beginning: [9; 16] };
+        let secret = Key { key: [7; 32], beginning: [9; 16] };
         let plain: Vec<u8> = (0..200_u8).collect();
         let parts = [(2, 33), (5, 1), (9, 166)].map(|(number, size)| KeyPart { number, size });
         let (mut stored, mut at) = (Vec::new(), 0);

@@ -1,0 +1,338 @@
+//! `CopyObject` and `UploadPartCopy`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use http::header::{IF_MATCH, IF_NONE_MATCH};
+use http::{Extensions, HeaderMap, HeaderValue};
+use om_proto::s3::{CHECKSUM, VERSIONING};
+use ozone_client::OzoneClient;
+use ozone_client::key::{Condition, Key, KeySummary, NewKey, gdpr};
+use s3s::dto::*;
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::data::{Object, ObjectWriter, Written};
+use crate::api::properties::{self, ETAG};
+use crate::api::tags::tags_of;
+use crate::api::{storage, uploads, versions};
+use crate::authz::admission::OBJECT_ACL;
+use crate::http::checksums::{self, Summed, Sums};
+use crate::http::conditions::{Conditions, in_header};
+use crate::http::errors;
+use crate::http::keep_alive::{self, KeepAlive};
+use crate::http::part_checksums::{self, Wanted};
+use crate::service::Service;
+use crate::sse::customer_keys::{self, CustomerKey};
+use crate::sse::encryption;
+use crate::sse::secret::Secret;
+
+/// A copy of at most so many bytes responds when it is done, so that a failure has its own status.
+const SHORT_COPY_BYTES_MAX: u64 = 8 << 20;
+/// How long the response waits for the version id of a copy, which is a header. SDKs time out after 30 to 60 s.
+const VERSION_ID_WAIT: Duration = Duration::from_secs(20);
+
+/// The object that is copied.
+struct Source {
+    object: Object,
+    /// A client that may read it.
+    client: OzoneClient,
+    version_id: Option<String>,
+    customer: Option<CustomerKey>,
+}
+
+impl Source {
+    /// The headers of the response to a copy whose target has these properties.
+    fn headers(
+        &self,
+        target: &BTreeMap<String, String>,
+        customer: Option<&CustomerKey>,
+    ) -> HeaderMap {
+        let mut headers = encryption::headers(target);
+        headers.extend(customer.map(CustomerKey::headers).unwrap_or_default());
+        if let Some(Ok(id)) = self.version_id.as_ref().map(HeaderValue::try_from) {
+            headers.insert("x-amz-copy-source-version-id", id);
+        }
+        headers
+    }
+}
+
+/// The object that a `CopyObject` creates.
+struct Target {
+    new: NewKey,
+    tags: BTreeMap<String, String>,
+    condition: Condition,
+    secret: Option<Secret>,
+    customer: Option<CustomerKey>,
+    /// The checksum that the request asks for.
+    checksum: Option<&'static str>,
+}
+
+fn keep_alive(extensions: &Extensions, bytes: u64, delay: Duration, headers: &HeaderMap) {
+    if let Some(keep_alive) = extensions.get::<KeepAlive>().filter(|_| bytes > SHORT_COPY_BYTES_MAX)
+    {
+        keep_alive.start(delay, headers.clone());
+    }
+}
+
+/// Whether a property describes the stored data, so that it stays as long as they do.
+fn describes_data(name: &str) -> bool {
+    let is_of_encryption =
+        encryption::PROPERTIES.contains(&name) || customer_keys::PROPERTIES.contains(&name);
+    name == ETAG || name.starts_with(CHECKSUM) || is_of_encryption
+}
+
+/// The metadata that a copy takes from its source.
+fn inherited(source: &Key) -> BTreeMap<String, String> {
+    let mut metadata = source.metadata.clone();
+    gdpr::forget_secret(&mut metadata);
+    metadata.retain(|name, _| {
+        !describes_data(name) && name != OBJECT_ACL && !properties::OF_VERSION.contains(&&**name)
+    });
+    metadata
+}
+
+/// Rejects a copy onto itself that would change nothing, or lose what a writer appends.
+fn check_self_copy(input: &CopyObjectInput, source: &Key, target: &Target) -> S3Result<()> {
+    if matches!(&input.copy_source, CopySource::Bucket { version_id: Some(_), .. }) {
+        return Ok(());
+    }
+    let changes = replaces_metadata(input)
+        || input.storage_class.is_some()
+        || input.website_redirect_location.is_some()
+        || input.acl.is_some()
+        || target.secret.is_some()
+        || target.checksum.is_some();
+    let text = if !changes {
+        "an object can be copied to itself only with other properties (x-amz-metadata-directive: REPLACE)"
+    } else if source.is_hsynced() {
+        "an object that is open for writing cannot be copied to itself"
+    } else {
+        return Ok(());
+    };
+    Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text))
+}
+
+fn replaces_metadata(input: &CopyObjectInput) -> bool {
+    input.metadata_directive.as_ref().is_some_and(|how| how.as_str() == MetadataDirective::REPLACE)
+}
+
+/// Whether the stored data of an object can serve its copy onto itself.
+fn keeps_data(source: &Source, target: &Target, client: &OzoneClient) -> bool {
+    let (key, new) = (&source.object.key, &target.new);
+    source.version_id.is_none()
+        && target.condition == Condition::None
+        && key.summary.owner == Some(client.writer())
+        && key.metadata.contains_key(ETAG)
+        && !gdpr::is_on(&key.metadata)
+        && new.replication.is_none_or(|wanted| Some(wanted) == key.summary.replication)
+        && target.checksum.is_none_or(|name| key.metadata.contains_key(name))
+        && source.customer == target.customer
+        && encryption::has_same_master_key(&key.metadata, &new.metadata)
+}
+
+/// Gives an object the metadata and tags of its copy. `None` if the data have to be copied after all: the Ozone
+/// Manager is older, the bucket has versioning, or the object has changed.
+async fn replace_metadata(client: &OzoneClient, key: &Key, target: &Target) -> Option<Written> {
+    let removed = key.metadata.keys().map(|name| (name.clone(), None));
+    let set = target.new.metadata.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
+    let changes = removed.chain(set).filter(|(name, _)| !describes_data(name)).collect();
+    if let Err(error) = client.replace_properties(key, changes, target.tags.clone()).await {
+        tracing::debug!(%error, "failed to replace metadata in place; copying the data");
+        return None;
+    }
+    let [checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_sha1, checksum_sha256] =
+        checksums::NAMES.map(|name| key.metadata.get(name).cloned());
+    let checksums = Checksum {
+        checksum_crc32,
+        checksum_crc32c,
+        checksum_crc64nvme,
+        checksum_sha1,
+        checksum_sha256,
+        checksum_type: None,
+    };
+    Some((Summed { etag: key.summary.etag.clone().unwrap_or_default(), checksums }, None))
+}
+
+fn copy_response(
+    (summed, version_id): Written,
+    headers: HeaderMap,
+) -> S3Response<CopyObjectOutput> {
+    let sums = summed.checksums;
+    let result = CopyObjectResult {
+        e_tag: Some(ETag::Strong(summed.etag)),
+        last_modified: Some(Timestamp::from(SystemTime::now())),
+        checksum_crc32: sums.checksum_crc32,
+        checksum_crc32c: sums.checksum_crc32c,
+        checksum_crc64nvme: sums.checksum_crc64nvme,
+        checksum_sha1: sums.checksum_sha1,
+        checksum_sha256: sums.checksum_sha256,
+        ..CopyObjectResult::default()
+    };
+    let output = CopyObjectOutput {
+        copy_object_result: Some(result),
+        version_id,
+        ..CopyObjectOutput::default()
+    };
+    S3Response::with_headers(output, headers)
+}
+
+impl Service {
+    /// The source of a copy, if the caller may read it and the conditions hold.
+    async fn find_source<T>(
+        &self,
+        request: &S3Request<T>,
+        source: &CopySource,
+        conditions: Conditions,
+    ) -> S3Result<Source> {
+        let customer = CustomerKey::of(&request.headers, customer_keys::OF_SOURCE)?;
+        let client = self.admit_source(request, source).await?;
+        let CopySource::Bucket { bucket, key, version_id } = source else {
+            return Err(S3Error::new(S3ErrorCode::NotImplemented));
+        };
+        let found = self.find_version(&client, (bucket, key), version_id.as_deref()).await?;
+        let (version, parts) = found;
+        let version_id = versions::shown(&version, None);
+        let object = self.object(version.key, parts, customer.as_ref()).await?;
+        conditions.check(&object.key).map_err(|error| match error.code() {
+            S3ErrorCode::NotModified => S3Error::new(S3ErrorCode::PreconditionFailed),
+            _ => error,
+        })?;
+        Ok(Source { object, client, version_id, customer })
+    }
+
+    async fn copy_target(
+        &self,
+        request: &S3Request<CopyObjectInput>,
+        client: &OzoneClient,
+        source: &Object,
+    ) -> S3Result<Target> {
+        let (input, headers) = (&request.input, &request.headers);
+        let given = properties::of_request(headers)?;
+        let mut metadata = if replaces_metadata(input) { given } else { inherited(&source.key) };
+        if let Some(location) = &input.website_redirect_location {
+            metadata.insert("Website-Redirect-Location".to_owned(), location.clone());
+        }
+        self.open_object(request, &input.bucket, &mut metadata).await?;
+        self.lock_of(request, &input.bucket, &mut metadata).await?;
+        let secret = self.encrypt(request, &input.bucket, &mut metadata).await?;
+        let tags = match input.tagging_directive.as_ref().map(TaggingDirective::as_str) {
+            Some(TaggingDirective::REPLACE) => tags_of(input.tagging.as_deref())?,
+            _ => source.key.tags.clone(),
+        };
+        let replication = storage::of_request(headers, self.settings.replication)?;
+        let if_match = in_header(headers, &IF_MATCH)?;
+        let if_none_match = in_header(headers, &IF_NONE_MATCH)?;
+        let place = (&*input.bucket, &*input.key);
+        let size = secret.as_ref().map_or(source.size, |secret| secret.stored_size(source.size));
+        Ok(Target {
+            new: NewKey { size, metadata, replication, ..NewKey::default() },
+            tags,
+            secret,
+            customer: CustomerKey::of(headers, customer_keys::OWN)?,
+            checksum: Wanted::of_request(headers)?.map(|wanted| wanted.name),
+            condition: self.write_condition(client, place, if_match, if_none_match).await?,
+        })
+    }
+
+    pub(crate) async fn copy_object(
+        &self,
+        request: S3Request<CopyObjectInput>,
+    ) -> S3Result<S3Response<CopyObjectOutput>> {
+        let (client, input) = (self.client(&request)?, &request.input);
+        let conditions = Conditions {
+            if_match: input.copy_source_if_match.clone(),
+            if_none_match: input.copy_source_if_none_match.clone(),
+            if_modified_since: input.copy_source_if_modified_since.clone(),
+            if_unmodified_since: input.copy_source_if_unmodified_since.clone(),
+        };
+        let source = self.find_source(&request, &input.copy_source, conditions).await?;
+        let target = self.copy_target(&request, &client, &source.object).await?;
+        let headers = source.headers(&target.new.metadata, target.customer.as_ref());
+        let (key, size) = (&source.object.key, source.object.size);
+        // Behind a link, the source may be in another volume's bucket of the same name.
+        let KeySummary { volume, bucket, name, .. } = &key.summary;
+        if volume == self.volume() && *bucket == input.bucket && *name == input.key {
+            check_self_copy(input, key, &target)?;
+            if keeps_data(&source, &target, &client)
+                && let Some(written) = replace_metadata(&client, key, &target).await
+            {
+                return Ok(copy_response(written, headers));
+            }
+        }
+        if self.is_directory_name(&client, &input.bucket, &input.key).await? {
+            let Target { new, tags, condition, .. } = &target;
+            let place = (&*input.bucket, &*input.key);
+            let etag = Box::pin(self.put_directory(&client, place, new, tags, condition)).await?;
+            let summed = Summed { etag, checksums: Checksum::default() };
+            return Ok(copy_response((summed, None), HeaderMap::new()));
+        }
+        let checksum = target.checksum.or_else(|| part_checksums::algorithm_of(&key.metadata));
+        let sums = checksum.map_or_else(|| Sums::new(&HeaderMap::new(), None), Sums::of);
+        let _share = self.room.for_copying(&client.settings().blocks, size).await?;
+        let reader = source.object.read(&source.client, 0..size).await?;
+        let Target { new, tags, condition, secret, .. } = target;
+        let opened =
+            client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
+        let writer = ObjectWriter::new(opened.await.map_err(errors::of)?, sums, secret, 0)?;
+        let bucket = self.bucket_of_request(&request, &input.bucket).await;
+        let is_unversioned = bucket.is_ok_and(|bucket| !bucket.metadata.contains_key(VERSIONING));
+        let delay = if is_unversioned { keep_alive::INTERVAL } else { VERSION_ID_WAIT };
+        keep_alive(&request.extensions, size, delay, &headers);
+        Ok(copy_response(Box::pin(writer.copy(reader)).await?, headers))
+    }
+
+    pub(crate) async fn upload_part_copy(
+        &self,
+        request: S3Request<UploadPartCopyInput>,
+    ) -> S3Result<S3Response<UploadPartCopyOutput>> {
+        let (client, input) = (self.client(&request)?, &request.input);
+        let number = uploads::number(input.part_number)?;
+        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
+        let conditions = Conditions {
+            if_match: input.copy_source_if_match.clone(),
+            if_none_match: input.copy_source_if_none_match.clone(),
+            if_modified_since: input.copy_source_if_modified_since.clone(),
+            if_unmodified_since: input.copy_source_if_unmodified_since.clone(),
+        };
+        let source = self.find_source(&request, &input.copy_source, conditions).await?;
+        let size = source.object.size;
+        let range = match input.copy_source_range.as_deref() {
+            None => 0..size,
+            Some(text) => {
+                let range = Range::parse(text);
+                let range = range.map_err(|_| S3Error::new(S3ErrorCode::InvalidArgument))?;
+                if matches!(range, Range::Int { last: Some(last), .. } if last >= size) {
+                    return Err(S3Error::new(S3ErrorCode::InvalidRange));
+                }
+                range.check(size)?
+            }
+        };
+        let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
+        let length = range.end - range.start;
+        let _share = self.room.for_copying(&client.settings().blocks, length).await?;
+        let writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
+        let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
+        let headers = source.headers(writer.upload_properties(), customer.as_ref());
+        let sums = Wanted::of_upload(writer.upload_properties())
+            .map_or_else(|| Sums::new(&HeaderMap::new(), None), |wanted| Sums::of(wanted.name));
+        let writer = ObjectWriter::new(writer, sums, secret, number)?;
+        let reader = source.object.read(&source.client, range).await?;
+        keep_alive(&request.extensions, length, keep_alive::INTERVAL, &headers);
+        let (summed, _) = Box::pin(writer.copy(reader)).await?;
+        let sums = summed.checksums;
+        let result = CopyPartResult {
+            e_tag: Some(ETag::Strong(summed.etag)),
+            last_modified: Some(Timestamp::from(SystemTime::now())),
+            checksum_crc32: sums.checksum_crc32,
+            checksum_crc32c: sums.checksum_crc32c,
+            checksum_crc64nvme: sums.checksum_crc64nvme,
+            checksum_sha1: sums.checksum_sha1,
+            checksum_sha256: sums.checksum_sha256,
+        };
+        let output = UploadPartCopyOutput {
+            copy_part_result: Some(result),
+            ..UploadPartCopyOutput::default()
+        };
+        Ok(S3Response::with_headers(output, headers))
+    }
+}

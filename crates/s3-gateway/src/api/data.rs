@@ -1,0 +1,289 @@
+//! The data of objects: reading and writing them through encryption and checksums.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use md5::{Digest, Md5};
+use om_proto::object::{self, OF_UPLOAD};
+use om_proto::s3::NULL_VERSION;
+use ozone_client::OzoneClient;
+use ozone_client::key::{Key, KeyPart, KeyReader, KeyWriter};
+use s3s::dto::StreamingBlob;
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::api::properties::ETAG;
+use crate::api::summary;
+use crate::http::checksums::{self, Summed, Sums};
+use crate::http::errors;
+use crate::service::Service;
+use crate::sse::counter_mode::{Cipher, EtagCheck};
+use crate::sse::customer_keys::CustomerKey;
+use crate::sse::secret::{self, Encryptor, Secret};
+use crate::sse::segments::Decryptor;
+
+/// A counter-mode object of at most so many bytes is verified as a whole before any range of it is returned.
+const VERIFIED_FIRST_BYTES_MAX: u64 = object::WHOLE_BYTES_MAX;
+
+/// An object as S3 shows it, with the key that decrypts it.
+pub(crate) struct Object {
+    /// Its checksums are decrypted, and it has an ETag. Its size is the stored one.
+    pub key: Key,
+    /// Plaintext bytes.
+    pub size: u64,
+    /// With plaintext sizes; none if it was written in one piece.
+    pub parts: Vec<KeyPart>,
+    secret: Option<Secret>,
+}
+
+fn unreadable(key: &Key, cause: &str) -> S3Error {
+    let summary = &key.summary;
+    tracing::error!(bucket = summary.bucket, key = summary.name, cause, "failed to decrypt object");
+    S3Error::with_message(
+        S3ErrorCode::InternalError,
+        format!("Failed to decrypt the object: {cause}"),
+    )
+}
+
+impl Service {
+    /// The object of a key that has these stored parts.
+    ///
+    /// # Errors
+    /// Its encryption key is missing or wrong, or its stored size is impossible.
+    pub(crate) async fn object(
+        &self,
+        mut key: Key,
+        mut parts: Vec<KeyPart>,
+        customer: Option<&CustomerKey>,
+    ) -> S3Result<Object> {
+        let secret = self.secret(&key.metadata, customer).await?;
+        key.metadata.retain(|name, _| !OF_UPLOAD.contains(&name.as_str()));
+        key.summary = summary::with_etag(key.summary);
+        let mut size = key.summary.data_size;
+        if let Some(secret @ Secret::Segmented { .. }) = &secret {
+            secret::decrypt_checksums(Some(secret), &mut key.metadata);
+            let plaintext = |stored| {
+                object::plaintext_size(stored).ok_or_else(|| unreadable(&key, "it is truncated"))
+            };
+            for part in &mut parts {
+                part.size = plaintext(part.size)?;
+            }
+            size = match &parts[..] {
+                // An empty object has no segment to authenticate, but its ETag shows whether it was empty.
+                [] if size == 0 && key.summary.etag != Some(empty_etag(secret)) => {
+                    return Err(unreadable(&key, "it is truncated"));
+                }
+                [] => plaintext(size)?,
+                parts => parts.iter().map(|part| part.size).sum(),
+            };
+        }
+        Ok(Object { key, size, parts, secret })
+    }
+}
+
+fn empty_etag(secret: &Secret) -> String {
+    secret.etag(0, hex::encode(Md5::digest([])))
+}
+
+enum Decoder {
+    Plain,
+    Segmented(Box<Decryptor>),
+    CounterMode(Box<CounterMode>),
+}
+
+struct CounterMode {
+    cipher: Cipher,
+    /// Where the whole object is read.
+    check: Option<EtagCheck>,
+    /// The range to return once the whole object has been verified.
+    withheld: Option<Range<usize>>,
+}
+
+/// Reads a plaintext range of an object.
+pub(crate) struct ObjectReader {
+    /// The reader of the stored bytes.
+    pub stored: KeyReader,
+    decoder: Decoder,
+    fetched: Option<Bytes>,
+}
+
+impl Object {
+    /// A reader of a range, which must lie within the object.
+    pub async fn read(self, client: &OzoneClient, range: Range<u64>) -> S3Result<ObjectReader> {
+        let Self { key, size, parts, secret } = self;
+        let etag = key.summary.etag.as_deref().unwrap_or_default();
+        if secret.is_some() && parts.is_empty() && size > 0 && object::is_multipart_etag(etag) {
+            return Err(unreadable(&key, "the sizes of its parts were lost when it was rewritten"));
+        }
+        let (decoder, stored) = match secret {
+            None => (Decoder::Plain, range),
+            Some(Secret::Segmented { key, .. }) => {
+                let whole = [KeyPart { number: 0, size }];
+                let parts = if parts.is_empty() { &whole[..] } else { &parts };
+                let (decryptor, stored) = Decryptor::new(*key, parts, &range);
+                (Decoder::Segmented(Box::new(decryptor)), stored)
+            }
+            Some(Secret::CounterMode(secret)) => {
+                let withheld =
+                    usize::try_from(range.start).ok().zip(usize::try_from(range.end).ok());
+                let withheld = withheld.filter(|_| size <= VERIFIED_FIRST_BYTES_MAX);
+                let stored = if withheld.is_some() { 0..size } else { range };
+                let decoder = CounterMode {
+                    cipher: secret.cipher(&parts, stored.start),
+                    check: EtagCheck::new(etag, &parts, size).filter(|_| stored == (0..size)),
+                    withheld: withheld.map(|(start, end)| start..end),
+                };
+                (Decoder::CounterMode(Box::new(decoder)), stored)
+            }
+        };
+        let stored = client.read(key, stored.start, stored.end - stored.start).await;
+        Ok(ObjectReader { stored: stored.map_err(errors::of)?, decoder, fetched: None })
+    }
+}
+
+impl ObjectReader {
+    /// Reads a small object, or the beginning of an encrypted one, while a failure can still have a status.
+    pub async fn prefetched(mut self) -> S3Result<Self> {
+        if matches!(self.decoder, Decoder::Plain) {
+            self.stored = self.stored.prefetched().await.map_err(errors::of)?;
+        } else {
+            self.fetched = self.next().await?;
+        }
+        Ok(self)
+    }
+
+    /// The next piece; `None` at the end.
+    pub async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        if let Some(piece) = self.fetched.take() {
+            return Ok(Some(piece));
+        }
+        match &mut self.decoder {
+            Decoder::Plain => self.stored.next().await.map_err(errors::of),
+            Decoder::Segmented(decryptor) => next_segment(&mut self.stored, decryptor).await,
+            Decoder::CounterMode(decoder) => decoder.next(&mut self.stored).await,
+        }
+    }
+}
+
+async fn next_segment(
+    stored: &mut KeyReader,
+    decryptor: &mut Decryptor,
+) -> S3Result<Option<Bytes>> {
+    loop {
+        let piece =
+            decryptor.pull().map_err(|_| unreadable(stored.key(), "its data are corrupt"))?;
+        if piece.is_some() || decryptor.is_done() {
+            return Ok(piece);
+        }
+        let more = stored.next().await.map_err(errors::of)?;
+        decryptor.push(&more.ok_or_else(|| unreadable(stored.key(), "it is truncated"))?);
+    }
+}
+
+impl CounterMode {
+    async fn next(&mut self, stored: &mut KeyReader) -> S3Result<Option<Bytes>> {
+        let Some(range) = self.withheld.take() else { return self.decrypt(stored).await };
+        let mut whole = BytesMut::new();
+        while let Some(piece) = self.decrypt(stored).await? {
+            whole.extend_from_slice(&piece);
+        }
+        if whole.len() < range.end {
+            return Err(unreadable(stored.key(), "it is truncated"));
+        }
+        Ok(Some(whole.freeze().slice(range)).filter(|piece| !piece.is_empty()))
+    }
+
+    /// The last piece is returned only if the object has its ETag, so that no client sees a complete response.
+    async fn decrypt(&mut self, stored: &mut KeyReader) -> S3Result<Option<Bytes>> {
+        let Some(piece) = stored.next().await.map_err(errors::of)? else { return Ok(None) };
+        let piece = self.cipher.apply(piece);
+        if self.check.as_mut().is_some_and(|check| check.update(&piece).is_err()) {
+            let cause = "the master key is not the one that encrypted it, or its data are corrupt";
+            return Err(unreadable(stored.key(), cause));
+        }
+        Ok(Some(piece))
+    }
+}
+
+/// Writes an object or a part.
+pub(crate) struct ObjectWriter {
+    writer: KeyWriter,
+    sums: Sums,
+    /// 0 for an object that is written in one piece.
+    part: u32,
+    encryption: Option<(Secret, Encryptor)>,
+}
+
+/// The ETag and checksums of what was written, and its version where the bucket has versioning.
+pub(crate) type Written = (Summed, Option<String>);
+
+impl ObjectWriter {
+    pub fn new(writer: KeyWriter, sums: Sums, secret: Option<Secret>, part: u32) -> S3Result<Self> {
+        let encryptor = secret.as_ref().map(|secret| secret.encryptor(part)).transpose()?;
+        Ok(Self { writer, sums, part, encryption: secret.zip(encryptor) })
+    }
+
+    /// Writes a request body. The key is committed only if the body has the length and checksums that were sent.
+    pub async fn upload(
+        mut self,
+        body: Option<StreamingBlob>,
+        length: Option<i64>,
+    ) -> S3Result<Written> {
+        let mut written = 0;
+        if let Some(mut body) = body {
+            while let Some(piece) = body.next().await {
+                let piece = piece.map_err(|error| {
+                    S3Error::with_message(S3ErrorCode::IncompleteBody, error.to_string())
+                })?;
+                written += piece.len() as u64;
+                // Its share of the memory follows from its length.
+                if let Some(length) = length.filter(|length| length.cast_unsigned() < written) {
+                    let text =
+                        format!("the body is longer than the {length} bytes that its headers name");
+                    return Err(S3Error::with_message(S3ErrorCode::IncompleteBody, text));
+                }
+                self.write(piece).await?;
+            }
+        }
+        if length.is_some_and(|length| length.cast_unsigned() != written) {
+            return Err(S3Error::new(S3ErrorCode::IncompleteBody));
+        }
+        self.commit().await
+    }
+
+    /// Writes the data of another object.
+    pub async fn copy(mut self, mut source: ObjectReader) -> S3Result<Written> {
+        while let Some(piece) = source.next().await? {
+            self.write(piece).await?;
+        }
+        self.commit().await
+    }
+
+    async fn write(&mut self, piece: Bytes) -> S3Result<()> {
+        self.sums.update(&piece);
+        let piece = match &mut self.encryption {
+            Some((_, encryptor)) => encryptor.update(piece),
+            None => piece,
+        };
+        self.writer.write(piece).await.map_err(errors::of)
+    }
+
+    async fn commit(mut self) -> S3Result<Written> {
+        let mut summed = self.sums.finish()?;
+        let sums = checksums::NAMES.iter().zip(checksums::values(&summed.checksums));
+        let mut properties: BTreeMap<String, String> =
+            sums.filter_map(|(name, sum)| Some(((*name).to_owned(), sum?.clone()))).collect();
+        if let Some((secret, encryptor)) = self.encryption {
+            self.writer.write(encryptor.finish()).await.map_err(errors::of)?;
+            summed.etag = secret.etag(self.part, summed.etag);
+            secret.encrypt_checksums(&mut properties)?;
+        }
+        self.writer.set_property(ETAG, summed.etag.clone());
+        for (name, sum) in properties {
+            self.writer.set_property(&name, sum);
+        }
+        let version = self.writer.close_version().await.map_err(errors::of)?;
+        Ok((summed, version.filter(|id| id != NULL_VERSION)))
+    }
+}

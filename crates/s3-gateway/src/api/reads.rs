@@ -1,0 +1,231 @@
+//! `GetObject` and `HeadObject`.
+
+use std::ops;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chrono::DateTime;
+use futures_util::stream;
+use http::header::IF_RANGE;
+use http::{HeaderMap, HeaderValue};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use ozone_client::key::{Extent, KeySummary};
+use s3s::dto::*;
+use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+
+use crate::api::attributes::{self, PartOfObject};
+use crate::api::data::{Object, ObjectReader};
+use crate::api::{properties, storage, versions};
+use crate::http::checksums;
+use crate::http::conditions::Conditions;
+use crate::http::memory_budget::Share;
+use crate::http::part_checksums;
+use crate::service::{Service, time};
+use crate::sse::customer_keys::{self, CustomerKey};
+use crate::sse::encryption;
+
+/// A piece on its way to a client; the last one outlives its reader.
+struct Sent {
+    data: Bytes,
+    _share: Arc<Share>,
+}
+
+impl AsRef<[u8]> for Sent {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+/// Data that are read as fast as the client takes them.
+fn body(reader: ObjectReader, share: Share) -> StreamingBlob {
+    let state = (Box::new(reader), Arc::new(share));
+    let pieces = stream::try_unfold(state, |(mut reader, share)| async move {
+        let Some(data) = reader.next().await? else { return Ok::<_, S3Error>(None) };
+        let piece = Bytes::from_owner(Sent { data, _share: Arc::clone(&share) });
+        Ok(Some((Frame::data(piece), (reader, share))))
+    });
+    Body::http_body_unsync(StreamBody::new(pieces)).into()
+}
+
+/// Whether `Range` applies: `If-Range` is absent, or is the object's strong ETag or exact date (RFC 9110, 13.1.5).
+fn if_range_holds(headers: &HeaderMap, object: &KeySummary) -> bool {
+    let Some(value) = headers.get(IF_RANGE) else { return true };
+    let value = value.to_str().unwrap_or_default().trim();
+    match DateTime::parse_from_rfc2822(value) {
+        Ok(date) => date.timestamp() == object.modification_time / 1000,
+        Err(_) => object.etag.as_deref() == Some(value.trim_matches('"')),
+    }
+}
+
+/// What a `GetObject` will read, as far as that is known before the lookup.
+fn extent(range: Option<Range>, headers: &HeaderMap) -> Extent {
+    match range.filter(|_| !headers.contains_key(IF_RANGE)) {
+        None => Extent::Whole,
+        Some(Range::Int { first, last }) => {
+            let length = last.unwrap_or(u64::MAX).saturating_sub(first).saturating_add(1);
+            Extent::Range { offset: first, length }
+        }
+        Some(Range::Suffix { length }) => Extent::Suffix(length),
+    }
+}
+
+/// The bytes of an object that a request asks for.
+struct Selection {
+    bytes: ops::Range<u64>,
+    /// The value of `Content-Range`, if the response is partial.
+    content_range: Option<String>,
+    part: Option<PartOfObject>,
+}
+
+impl Selection {
+    fn new(
+        object: &Object,
+        headers: &HeaderMap,
+        range: Option<Range>,
+        part_number: Option<i32>,
+    ) -> S3Result<Self> {
+        if range.is_some() && part_number.is_some() {
+            let text = "Cannot specify both Range header and partNumber query parameter";
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+        }
+        let size = object.size;
+        let part = part_number.map(|number| {
+            let part = attributes::part(&object.parts, size, number);
+            part.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidPart))
+        });
+        let part = part.transpose()?;
+        let bytes = match range.filter(|_| if_range_holds(headers, &object.key.summary)) {
+            Some(range) => Some(range.check(size)?),
+            None => part.as_ref().map(|part| part.bytes.clone()),
+        };
+        let content_range = bytes.as_ref().filter(|bytes| !bytes.is_empty());
+        let content_range =
+            content_range.map(|bytes| format!("bytes {}-{}/{size}", bytes.start, bytes.end - 1));
+        Ok(Self { bytes: bytes.unwrap_or(0..size), content_range, part })
+    }
+
+    fn length(&self) -> i64 {
+        (self.bytes.end - self.bytes.start).cast_signed()
+    }
+
+    /// The headers for the object's properties. A range has no checksum, and a part has its own.
+    fn headers(
+        &self,
+        object: &Object,
+        checksum_mode: Option<&ChecksumMode>,
+        customer: Option<&CustomerKey>,
+    ) -> HeaderMap {
+        let (key, is_range) = (&object.key, self.content_range.is_some() && self.part.is_none());
+        let wants_sums =
+            !is_range && checksum_mode.is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED);
+        let mut headers = properties::headers(&key.metadata, wants_sums);
+        if let Some(part) = self.part.as_ref().filter(|part| wants_sums && part.count.is_some()) {
+            checksums::NAMES.iter().for_each(|name| drop(headers.remove(*name)));
+            if let Some((name, mut sums)) = part_checksums::of_parts(&key.metadata)
+                && let Some(Ok(sum)) = sums.nth(part.position).map(HeaderValue::try_from)
+            {
+                headers.insert(name, sum);
+            }
+        }
+        if checksums::NAMES.iter().any(|name| headers.contains_key(*name))
+            && let Ok(kind) = HeaderValue::try_from(part_checksums::kind(&key.metadata).as_str())
+        {
+            headers.insert(part_checksums::TYPE, kind);
+        }
+        if !key.tags.is_empty() {
+            headers.insert("x-amz-tagging-count", key.tags.len().into());
+        }
+        headers.extend(customer.map(CustomerKey::headers).unwrap_or_default());
+        headers
+    }
+}
+
+impl Service {
+    async fn expiration_of(&self, bucket: &str, name: &str, object: &Object) -> Option<String> {
+        let key = &object.key;
+        self.expiration(bucket, (name, object.size, &key.tags), key.summary.modification_time).await
+    }
+
+    pub(crate) async fn get_object(
+        &self,
+        request: S3Request<GetObjectInput>,
+    ) -> S3Result<S3Response<GetObjectOutput>> {
+        encryption::check_read(&request.headers)?;
+        let client =
+            self.client(&request)?.for_extent(extent(request.input.range, &request.headers));
+        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
+        let input = request.input;
+        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let (version, parts) = self.find_version(&client, place, asked).await?;
+        let version_id = versions::shown(&version, asked);
+        let object = self.object(version.key, parts, customer.as_ref()).await?;
+        let conditions = Conditions {
+            if_match: input.if_match,
+            if_none_match: input.if_none_match,
+            if_modified_since: input.if_modified_since,
+            if_unmodified_since: input.if_unmodified_since,
+        };
+        conditions.check(&object.key)?;
+        let selected = Selection::new(&object, &request.headers, input.range, input.part_number)?;
+        let headers = selected.headers(&object, input.checksum_mode.as_ref(), customer.as_ref());
+        let summary = &object.key.summary;
+        let storage_class = storage::told(summary.replication);
+        let (etag, modified) = (summary.etag.clone(), summary.modification_time);
+        let expiration = self.expiration_of(&input.bucket, &input.key, &object).await;
+        let mut reader = object.read(&client, selected.bytes.clone()).await?;
+        let share = self.room.for_reading(&client.settings().blocks, &mut reader.stored).await?;
+        let output = GetObjectOutput {
+            accept_ranges: Some("bytes".to_owned()),
+            expiration,
+            storage_class,
+            body: Some(body(reader.prefetched().await?, share)),
+            content_length: Some(selected.length()),
+            content_range: selected.content_range,
+            e_tag: etag.map(ETag::Strong),
+            last_modified: Some(time(modified)),
+            parts_count: selected.part.and_then(|part| part.count),
+            version_id,
+            ..GetObjectOutput::default()
+        };
+        Ok(S3Response::with_headers(output, headers))
+    }
+
+    pub(crate) async fn head_object(
+        &self,
+        request: S3Request<HeadObjectInput>,
+    ) -> S3Result<S3Response<HeadObjectOutput>> {
+        encryption::check_read(&request.headers)?;
+        let client = self.client(&request)?.for_extent(Extent::Nothing);
+        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
+        let input = request.input;
+        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let (version, parts) = self.find_version(&client, place, asked).await?;
+        let version_id = versions::shown(&version, asked);
+        let object = self.object(version.key, parts, customer.as_ref()).await?;
+        let conditions = Conditions {
+            if_match: input.if_match,
+            if_none_match: input.if_none_match,
+            if_modified_since: input.if_modified_since,
+            if_unmodified_since: input.if_unmodified_since,
+        };
+        conditions.check(&object.key)?;
+        let selected = Selection::new(&object, &request.headers, input.range, input.part_number)?;
+        let headers = selected.headers(&object, input.checksum_mode.as_ref(), customer.as_ref());
+        let expiration = self.expiration_of(&input.bucket, &input.key, &object).await;
+        let summary = object.key.summary;
+        let output = HeadObjectOutput {
+            accept_ranges: Some("bytes".to_owned()),
+            expiration,
+            storage_class: storage::told(summary.replication),
+            content_length: Some(selected.length()),
+            content_range: selected.content_range,
+            e_tag: summary.etag.map(ETag::Strong),
+            last_modified: Some(time(summary.modification_time)),
+            parts_count: selected.part.and_then(|part| part.count),
+            version_id,
+            ..HeadObjectOutput::default()
+        };
+        Ok(S3Response::with_headers(output, headers))
+    }
+}
