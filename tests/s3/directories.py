@@ -43,6 +43,7 @@ class Aliases(Directories):
                 self.refused("NoSuchKey", 404, self.s3.copy_object, **b, Key="copy", CopySource={**b, "Key": name})
                 self.refused("NoSuchKey", 404, self.s3.delete_object, **b, Key=name, IfMatch="*")
                 self.refused("InvalidRequest", 400, self.s3.put_object, **b, Key=name, Body=b"new")
+                self.refused("InvalidRequest", 400, self.s3.copy_object, **b, Key=name, CopySource={**b, "Key": "other"})
                 self.refused("InvalidRequest", 400, self.s3.create_multipart_upload, **b, Key=name)
                 self.s3.delete_object(**b, Key=name)
                 self.s3.delete_object(**b, Key=name, VersionId="null")
@@ -127,8 +128,8 @@ class Deletion(Directories):
 
 class DirectoryObjects(Directories):
     def test_a_directory_is_an_object_only_while_it_is_empty(self):
-        self.s3.put_object(Bucket=self.bucket, Key="t/p=a/")["ETag"]
-        self.assertEqual((self.keys(), self.get("t/p=a/")), (["t/p=a/"], b""))
+        etag = self.s3.put_object(Bucket=self.bucket, Key="t/p=a/")["ETag"]
+        self.assertEqual((self.keys(), self.get("t/p=a/", IfMatch=etag)), (["t/p=a/"], b""))
         self.put("t/p=a/f")
         self.assertEqual(self.keys(), ["t/p=a/f"])
         self.assertEqual(self.names(Prefix="t/", Delimiter="/"), ([], ["t/p=a/"]))
@@ -143,6 +144,11 @@ class DirectoryObjects(Directories):
         self.s3.put_object(**put, IfNoneMatch="*")
         self.refused("PreconditionFailed", 412, self.s3.put_object, **put, IfNoneMatch="*")
         self.refused("PreconditionFailed", 412, self.s3.put_object, **put, IfMatch='"0"')
+
+    def test_the_copy_of_an_empty_directory_is_a_directory(self):
+        self.s3.put_object(Bucket=self.bucket, Key="from/")
+        self.s3.copy_object(Bucket=self.bucket, Key="to/", CopySource={"Bucket": self.bucket, "Key": "from/"})
+        self.assertEqual(self.keys(), ["from/", "to/"])
 
 
 class Commands(Case):
