@@ -5,9 +5,11 @@
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::limits::{
-    ACL_ENTRIES_MAX, BUCKET_NAME_BYTES_MAX, KEY_NAME_BYTES_MAX, METADATA_BYTES_MAX,
-    PART_NUMBER_MAX, TAG_BYTES_MAX, USER_NAME_BYTES_MAX,
+    ACL_ENTRIES_MAX, BUCKET_CONFIGURATION_BYTES_MAX, BUCKET_NAME_BYTES_MAX, KEY_NAME_BYTES_MAX,
+    METADATA_BYTES_MAX, OBJECT_PROPERTIES_BYTES_MAX, PART_NUMBER_MAX, TAG_BYTES_MAX,
+    USER_NAME_BYTES_MAX,
 };
+use om_proto::s3::is_gateway_property;
 use om_proto::{KeyArgs, OmRequest, OzoneAclInfo, Status};
 
 use crate::error::OmError;
@@ -38,10 +40,10 @@ pub fn check(request: &OmRequest) -> Result<(), OmError> {
         check_key_name(name)?;
     }
     if let Some(body) = &r.commit_key_request {
-        check_pairs("metadata", &body.key_args.metadata, METADATA_BYTES_MAX)?;
+        check_key_metadata(&body.key_args.metadata)?;
     }
     if let Some(body) = &r.commit_multi_part_upload_request {
-        check_pairs("metadata", &body.key_args.metadata, METADATA_BYTES_MAX)?;
+        check_key_metadata(&body.key_args.metadata)?;
     }
     if let Some(body) = &r.put_object_tagging_request {
         check_pairs("tags", &body.key_args.tags, TAG_BYTES_MAX)?;
@@ -66,7 +68,7 @@ pub fn check(request: &OmRequest) -> Result<(), OmError> {
         )?;
         check_user(info.owner())?;
         check_acls(&info.acls)?;
-        check_pairs("metadata", &info.metadata, METADATA_BYTES_MAX)?;
+        check_bucket_metadata(&info.metadata)?;
     }
     if let Some(body) = &r.set_volume_property_request {
         check_user(body.owner_name())?;
@@ -74,7 +76,7 @@ pub fn check(request: &OmRequest) -> Result<(), OmError> {
     if let Some(args) = r.set_bucket_property_request.as_ref().and_then(|b| b.bucket_args.as_ref())
     {
         check_user(args.owner_name())?;
-        check_pairs("metadata", &args.metadata, METADATA_BYTES_MAX)?;
+        check_bucket_metadata(&args.metadata)?;
     }
     if let Some(body) = &r.set_acl_request {
         check_acls(&body.acl)?;
@@ -108,7 +110,7 @@ fn check_new_key(args: &KeyArgs) -> Result<(), OmError> {
     }
     check_user(args.owner_name())?;
     check_acls(&args.acls)?;
-    check_pairs("metadata", &args.metadata, METADATA_BYTES_MAX)?;
+    check_key_metadata(&args.metadata)?;
     check_pairs("tags", &args.tags, TAG_BYTES_MAX)
 }
 
@@ -147,12 +149,36 @@ pub(crate) fn check_acl_count(count: usize) -> Result<(), OmError> {
     Err(OmError::new(Status::InvalidRequest, message))
 }
 
-/// Refuses metadata or tags that are too long together.
+/// Rejects the metadata of a bucket if the user's part or its S3 configuration is too long.
 ///
 /// # Errors
 /// INVALID_REQUEST.
-pub(crate) fn check_pairs(kind: &str, pairs: &[KeyValue], max: usize) -> Result<(), OmError> {
-    let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value().len()).sum();
+pub(crate) fn check_bucket_metadata(pairs: &[KeyValue]) -> Result<(), OmError> {
+    let kind = "lifecycle rules, policy and other S3 settings of the bucket";
+    check_metadata(pairs, kind, BUCKET_CONFIGURATION_BYTES_MAX)
+}
+
+/// Rejects the metadata of a key if the user's part or its S3 properties are too long.
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub(crate) fn check_key_metadata(pairs: &[KeyValue]) -> Result<(), OmError> {
+    let kind = "ACL, checksums and other S3 properties of the object";
+    check_metadata(pairs, kind, OBJECT_PROPERTIES_BYTES_MAX)
+}
+
+fn check_metadata(pairs: &[KeyValue], s3_kind: &str, s3_max: usize) -> Result<(), OmError> {
+    let of_s3 = |pair: &&KeyValue| is_gateway_property(&pair.key);
+    check_pairs("metadata", pairs.iter().filter(|pair| !of_s3(pair)), METADATA_BYTES_MAX)?;
+    check_pairs(s3_kind, pairs.iter().filter(of_s3), s3_max)
+}
+
+fn check_pairs<'a>(
+    kind: &str,
+    pairs: impl IntoIterator<Item = &'a KeyValue>,
+    max: usize,
+) -> Result<(), OmError> {
+    let bytes: usize = pairs.into_iter().map(|pair| pair.key.len() + pair.value().len()).sum();
     if bytes <= max {
         return Ok(());
     }

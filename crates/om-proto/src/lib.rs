@@ -6,6 +6,7 @@ pub mod fsck;
 pub mod limits;
 pub mod listing;
 pub mod object;
+pub mod object_lock;
 pub mod s3;
 
 mod messages {

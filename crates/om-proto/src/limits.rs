@@ -12,6 +12,10 @@ pub const USER_NAME_BYTES_MAX: usize = 1 << 10;
 pub const ACL_ENTRIES_MAX: usize = 4 << 10;
 /// Names and values of the metadata of a bucket or key, in bytes.
 pub const METADATA_BYTES_MAX: usize = 64 << 10;
+/// The S3 configuration of a bucket (lifecycle rules, policy, CORS and so on), beside its metadata, in bytes.
+pub const BUCKET_CONFIGURATION_BYTES_MAX: usize = 4 << 20;
+/// The S3 properties of a key (ACL, checksums of its parts and so on), beside its metadata, in bytes.
+pub const OBJECT_PROPERTIES_BYTES_MAX: usize = 2 << 20;
 /// Names and values of the tags of a key, in bytes.
 pub const TAG_BYTES_MAX: usize = 64 << 10;
 /// Highest number of a part of a multipart upload.

@@ -17,8 +17,10 @@ pub const NULL_VERSION: &str = "null";
 pub const VERSION_PLACE: &str = "Version-Place";
 /// Of a mark that says when a key was deleted.
 pub const DELETE_MARKER: &str = "Delete-Marker";
+/// Of a key whose modification time was set: when it was committed, in milliseconds since 1970.
+pub const COMMIT_TIME: &str = "Commit-Time";
 
-/// Of a bucket: its versions can be locked. `Enabled`, and behind it what new versions get: a mode, a number and `Days` or `Years`.
+/// Of a bucket: its versions can be locked. See [`crate::object_lock::Configuration`].
 pub const OBJECT_LOCK: &str = "s3.object-lock";
 /// Of a version: `GOVERNANCE` or `COMPLIANCE`.
 pub const LOCK_MODE: &str = "Lock-Mode";
@@ -33,3 +35,56 @@ pub const COMPLIANCE: &str = "COMPLIANCE";
 
 /// What begins the names of checksums of objects and parts, as of the headers that tell them.
 pub const CHECKSUM: &str = "x-amz-checksum-";
+
+/// When an object was committed, which is what lifecycle rules count from. `recorded` is its [`COMMIT_TIME`].
+pub fn commit_time(recorded: Option<&str>, creation_time: u64, modification_time: u64) -> u64 {
+    recorded.and_then(|time| time.parse().ok()).unwrap_or(creation_time.max(modification_time))
+}
+
+/// What an object has beside its data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Property {
+    /// The field `ownerName` of the key.
+    Owner,
+    /// Its field `acls`.
+    OzoneAcl,
+    /// The S3 ACL, in its metadata.
+    S3Acl,
+    /// Its field `tags`.
+    Tags,
+    /// Retention and legal hold, in its metadata.
+    Lock,
+    /// ETag and checksums, in its metadata.
+    Checksums,
+    /// Sizes and checksums of the parts, in its metadata.
+    Parts,
+    /// What decryption needs, in its metadata.
+    Encryption,
+    /// Its field `creationTime`.
+    CreationTime,
+}
+
+impl Property {
+    /// The property that an entry of a key's metadata belongs to.
+    pub fn of_metadata(name: &str) -> Option<Self> {
+        let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+        match name {
+            "Canned-ACL" => Some(Self::S3Acl),
+            LOCK_MODE | LOCK_UNTIL | LEGAL_HOLD => Some(Self::Lock),
+            _ if begins(&["x-amz-checksum-parts", "x-amz-checksum-Part-"]) => Some(Self::Parts),
+            _ if name == "ETag" || name.starts_with(CHECKSUM) => Some(Self::Checksums),
+            _ if begins(&["Server-Side-Encryption", "Encryption-", "Customer-Key-"]) => {
+                Some(Self::Encryption)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Whether an entry of a bucket's or key's metadata holds state of S3, and none of the user's metadata.
+pub fn is_gateway_property(name: &str) -> bool {
+    name.starts_with("s3.")
+        || [VERSION_ID, VERSION_PLACE, DELETE_MARKER, COMMIT_TIME].contains(&name)
+        || Property::of_metadata(name).is_some()
+}

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, FixedOffset, SecondsFormat, Utc};
 use http::{HeaderMap, HeaderValue};
-use om_proto::s3::{
-    COMPLIANCE, GOVERNANCE, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK, VERSIONING, VERSIONS_ON,
-};
+use om_proto::object_lock::{Configuration, Mode, Period};
+use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK, VERSIONING, VERSIONS_ON};
 use ozone_client::key::versions::Changes;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
@@ -17,9 +16,11 @@ use crate::service::{self, Service};
 
 /// Begins the names of the headers that lock a new version.
 pub const HEADERS: &str = "x-amz-object-lock-";
-const MODES: [&str; 2] = [GOVERNANCE, COMPLIANCE];
 /// What `Enabled` is in the configuration of a bucket.
 const ENABLED: &str = "Enabled";
+/// The longest default retention, as at AWS.
+const RETENTION_DAYS_MAX: u32 = 36_500;
+const RETENTION_YEARS_MAX: u32 = 100;
 
 fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
     S3Error::with_message(code, text.into())
@@ -58,7 +59,7 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     let mut properties = BTreeMap::new();
     match (header("mode"), header("retain-until-date")) {
         (None, None) => {}
-        (Some(mode), Some(until)) if MODES.contains(&mode) => {
+        (Some(mode), Some(until)) if Mode::parse(mode).is_some() => {
             properties.insert(LOCK_MODE.to_owned(), mode.to_owned());
             properties.insert(LOCK_UNTIL.to_owned(), future(parsed(until)?)?);
         }
@@ -98,51 +99,52 @@ pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     headers
 }
 
-/// What the Ozone Manager reads: `Enabled`, and behind it mode, number and unit for new versions.
+/// The configuration as the bucket stores it.
 fn to_text(configuration: &ObjectLockConfiguration) -> S3Result<String> {
     let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
     if enabled != Some(ENABLED) {
-        return Err(malformed("ObjectLockEnabled is Enabled"));
+        return Err(malformed("ObjectLockEnabled must be Enabled"));
     }
-    let Some(rule) = &configuration.rule else { return Ok(ENABLED.to_owned()) };
-    let Some(retention) = &rule.default_retention else { return Ok(ENABLED.to_owned()) };
-    let mode = retention.mode.as_ref().map(ObjectLockRetentionMode::as_str);
-    let mode = mode.filter(|mode| MODES.contains(mode));
-    let mode = mode.ok_or_else(|| malformed("the mode of a lock is GOVERNANCE or COMPLIANCE"))?;
-    let (count, unit) = match (retention.days, retention.years) {
-        (Some(days), None) => (days, "Days"),
-        (None, Some(years)) => (years, "Years"),
-        _ => return Err(malformed("a lock lasts for days or for years")),
+    let retention = configuration.rule.as_ref().and_then(|rule| rule.default_retention.as_ref());
+    Ok(Configuration::new(retention.map(default_retention).transpose()?).to_string())
+}
+
+fn default_retention(retention: &DefaultRetention) -> S3Result<(Mode, Period)> {
+    let mode = retention.mode.as_ref().and_then(|mode| Mode::parse(mode.as_str()));
+    let mode = mode.ok_or_else(|| malformed("Mode must be GOVERNANCE or COMPLIANCE"))?;
+    let within = |name: &str, count: i32, max: u32| {
+        u32::try_from(count).ok().filter(|count| (1..=max).contains(count)).ok_or_else(|| {
+            let code = S3ErrorCode::Custom("InvalidRetentionPeriod".into());
+            let mut error = refusal(code, format!("{name} must be from 1 to {max}, got {count}"));
+            error.set_status_code(http::StatusCode::BAD_REQUEST);
+            error
+        })
     };
-    if !(1..=36_500).contains(&count) {
-        let code = S3ErrorCode::Custom("InvalidRetentionPeriod".into());
-        let mut error = refusal(code, "a lock lasts at least for a day, and at most for 36500");
-        error.set_status_code(http::StatusCode::BAD_REQUEST);
-        return Err(error);
-    }
-    Ok(format!("{ENABLED} {mode} {count} {unit}"))
+    let period = match (retention.days, retention.years) {
+        (Some(days), None) => Period::Days(within("Days", days, RETENTION_DAYS_MAX)?),
+        (None, Some(years)) => Period::Years(within("Years", years, RETENTION_YEARS_MAX)?),
+        _ => return Err(malformed("DefaultRetention must have either Days or Years")),
+    };
+    Ok((mode, period))
 }
 
 fn from_text(text: &str) -> ObjectLockConfiguration {
-    let mut words = text.split(' ').skip(1);
-    let retention = (|| {
-        let (mode, count, unit) = (words.next()?, words.next()?.parse().ok()?, words.next()?);
-        Some(DefaultRetention {
-            mode: Some(ObjectLockRetentionMode::from(mode.to_owned())),
-            days: (unit == "Days").then_some(count),
-            years: (unit == "Years").then_some(count),
-        })
-    })();
+    let retention = Configuration::parse(text).and_then(|stored| stored.default_retention);
+    let retention = retention.map(|(mode, period)| DefaultRetention {
+        mode: Some(ObjectLockRetentionMode::from_static(mode.as_str())),
+        days: if let Period::Days(days) = period { days.try_into().ok() } else { None },
+        years: if let Period::Years(years) = period { years.try_into().ok() } else { None },
+    });
     ObjectLockConfiguration {
         object_lock_enabled: Some(ObjectLockEnabled::from_static(ENABLED)),
         rule: retention.map(|retention| ObjectLockRule { default_retention: Some(retention) }),
     }
 }
 
-/// What makes a new bucket one whose objects can be locked.
+/// The properties of a new bucket with Object Lock.
 pub fn of_new_bucket() -> [(String, String); 2] {
-    [(VERSIONING, VERSIONS_ON), (OBJECT_LOCK, ENABLED)]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+    [(VERSIONING, VERSIONS_ON.to_owned()), (OBJECT_LOCK, Configuration::default().to_string())]
+        .map(|(name, value)| (name.to_owned(), value))
 }
 
 fn missing(is_found: bool, what: &str) -> S3Error {
@@ -241,7 +243,7 @@ impl Service {
         let mode = retention.mode.as_ref().map(ObjectLockRetentionMode::as_str);
         let properties = match (mode, &retention.retain_until_date) {
             (None, None) => [(LOCK_MODE, None), (LOCK_UNTIL, None)],
-            (Some(mode), Some(until)) if MODES.contains(&mode) => {
+            (Some(mode), Some(until)) if Mode::parse(mode).is_some() => {
                 let until = future(service::date(until)?)?;
                 [(LOCK_MODE, Some(mode.to_owned())), (LOCK_UNTIL, Some(until))]
             }
@@ -301,6 +303,8 @@ impl Service {
 
 #[cfg(test)]
 mod tests {
+    use om_proto::s3::{COMPLIANCE, GOVERNANCE};
+
     use super::*;
 
     #[test]

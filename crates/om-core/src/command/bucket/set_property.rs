@@ -1,7 +1,6 @@
 //! `SetBucketProperty`: owner, versioning flag, storage type, quotas, default replication,
 //! encryption key.
 
-use om_proto::limits::METADATA_BYTES_MAX;
 use om_proto::{
     BucketArgs, BucketInfo, SetBucketPropertyRequest, SetBucketPropertyResponse, Status,
 };
@@ -36,7 +35,7 @@ impl Write for SetBucketPropertyRequest {
             let mut metadata = row.unwrap_or_default().metadata;
             metadata.retain(|old| args.metadata.iter().all(|new| new.key != old.key));
             metadata.extend_from_slice(&args.metadata);
-            limits::check_pairs("metadata", &metadata, METADATA_BYTES_MAX)?;
+            limits::check_bucket_metadata(&metadata)?;
         }
         Ok(None)
     }

@@ -1,6 +1,5 @@
 //! `SetKeyProperties`, ours: properties, tags and locks of a key that is there, or of one of its older versions.
 
-use om_proto::limits::METADATA_BYTES_MAX;
 use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK};
 use om_proto::{KeyInfo, SetKeyPropertiesRequest, SetKeyPropertiesResponse, Status};
 
@@ -31,7 +30,7 @@ impl Write for SetKeyPropertiesRequest {
         let wanted = self.key_args.version_id.as_deref().unwrap_or_default();
         if let Some(mut key) = versions::find(ns, &bucket, &self.key_args.key_name, wanted)? {
             self.change(&mut key);
-            limits::check_pairs("metadata", &key.metadata, METADATA_BYTES_MAX)?;
+            limits::check_key_metadata(&key.metadata)?;
         }
         if is_replacement {
             self.key_args.version_id = Some(replacement::IN_LOG.to_owned());

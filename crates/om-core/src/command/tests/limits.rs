@@ -3,11 +3,13 @@
 use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
 use hdds_proto::hdds::KeyValue;
 use om_proto::limits::{
-    ACL_ENTRIES_MAX, BUCKET_NAME_BYTES_MAX, KEY_NAME_BYTES_MAX, METADATA_BYTES_MAX,
-    PART_NUMBER_MAX, TAG_BYTES_MAX, USER_NAME_BYTES_MAX,
+    ACL_ENTRIES_MAX, BUCKET_CONFIGURATION_BYTES_MAX, BUCKET_NAME_BYTES_MAX, KEY_NAME_BYTES_MAX,
+    METADATA_BYTES_MAX, OBJECT_PROPERTIES_BYTES_MAX, PART_NUMBER_MAX, TAG_BYTES_MAX,
+    USER_NAME_BYTES_MAX,
 };
 
 use super::multipart::{initiate, open_part};
+use super::versions::set_bucket;
 use super::*;
 
 fn pairs(bytes: usize) -> Vec<KeyValue> {
@@ -205,4 +207,38 @@ fn giant_names_are_listed_page_by_page_renamed_and_deleted() {
         om.ok(delete_key("short", false));
         om.ok(delete_key("z", false));
     }
+}
+
+#[test]
+fn the_properties_of_s3_have_limits_of_their_own_beside_the_metadata_of_the_user() {
+    let mut om = Om::with_bucket(ObjectStore);
+    om.ok(set_bucket(&[("k", &"v".repeat(METADATA_BYTES_MAX - 1))]));
+    om.ok(set_bucket(&[("s3.lifecycle", &"r".repeat(1 << 20))]));
+    om.ok(set_bucket(&[("s3.policy", &"p".repeat(20 << 10))]));
+    let too_long = set_bucket(&[("s3.cors", &"c".repeat(BUCKET_CONFIGURATION_BYTES_MAX))]);
+    let (status, message) = om.refused(too_long);
+    assert_eq!(status, Status::InvalidRequest);
+    assert!(message.contains("S3 settings of the bucket"), "{message}");
+
+    let pair = |key: &str, bytes| KeyValue { key: key.into(), value: Some("v".repeat(bytes)) };
+    let mut metadata = pairs(METADATA_BYTES_MAX);
+    // SHA-256 in base64 and a separator, for each part.
+    metadata.push(pair("x-amz-checksum-parts", 45 * PART_NUMBER_MAX as usize));
+    let open = om.ok(with(KeyArgs { metadata, ..args("k") })).create_key_response.unwrap();
+    om.ok(commit_key("k", &open, 0));
+    let set = |property| {
+        let body = SetKeyPropertiesRequest {
+            key_args: args("k"),
+            properties: vec![property],
+            ..Default::default()
+        };
+        OmRequest {
+            set_key_properties_request: Some(Box::new(body)),
+            ..kind(Type::SetKeyProperties)
+        }
+    };
+    om.ok(set(pair("Canned-ACL", 1000)));
+    assert!(om.refused(set(pair("more", 1))).1.contains("The metadata have"));
+    let (_, message) = om.refused(set(pair("Canned-ACL", OBJECT_PROPERTIES_BYTES_MAX)));
+    assert!(message.contains("S3 properties of the object"), "{message}");
 }
