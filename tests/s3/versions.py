@@ -2,7 +2,7 @@
 
 import datetime
 
-from cases import Case, ozone
+from cases import Case, client, ozone
 
 SOON = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=2)
 
@@ -81,6 +81,24 @@ class Versions(Case):
         self.refused("NoSuchKey", 404, self.s3.get_object, Bucket=self.bucket, Key="a")
         self.assertEqual(self.get("a", VersionId=id), b"1")
 
+    def test_each_version_belongs_to_its_writer(self):
+        name, eve = {"Bucket": self.bucket, "Key": "a"}, client("eve")
+        # Later small objects are opened and committed with one request.
+        for _ in range(3):
+            eve.put_object(**name, Body=b"1")
+            self.write("a", b"2")
+        upload = {**name, "UploadId": eve.create_multipart_upload(**name)["UploadId"]}
+        etag = eve.upload_part(**upload, PartNumber=1, Body=b"3")["ETag"]
+        self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+        owners = [version["Owner"]["ID"] for version in self.s3.list_object_versions(Bucket=self.bucket)["Versions"]]
+        self.assertEqual(owners, ["eve", *["alice", "eve"] * 3])
+
+    def test_a_rename_leaves_a_delete_marker(self):
+        self.write("a", b"1")
+        ozone("sh", "key", "rename", f"/s3v/{self.bucket}", "a", "b")
+        found = self.s3.list_object_versions(Bucket=self.bucket)
+        self.assertEqual([[entry["Key"] for entry in found.get(kind, [])] for kind in ("DeleteMarkers", "Versions")], [["a"], ["b"]])
+
     def test_tags_belong_to_a_version(self):
         ids = [self.write("a", b"1", Tagging="k=1"), self.write("a", b"2", Tagging="k=2")]
         name = {"Bucket": self.bucket, "Key": "a"}
@@ -100,6 +118,25 @@ class FoldersKeepNoVersions(Case):
         self.assertEqual([(v["Key"], v["VersionId"], v["IsLatest"]) for v in found], [("a/b", "null", True)])
         self.s3.delete_object(Bucket=self.bucket, Key="a/b", VersionId="null")
         self.refused("NoSuchKey", 404, self.s3.get_object, Bucket=self.bucket, Key="a/b")
+
+
+class LimitsOfS3(Case):
+    def test_a_bucket_takes_1000_lifecycle_rules_and_more_settings_beside_them(self):
+        rules = [{"ID": f"rule-{n}", "Status": "Enabled", "Filter": {"Prefix": f"tables/{n}/"}, "Expiration": {"Days": 30}} for n in range(1000)]
+        self.s3.put_bucket_lifecycle_configuration(Bucket=self.bucket, LifecycleConfiguration={"Rules": rules})
+        self.s3.put_bucket_tagging(Bucket=self.bucket, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+        self.assertEqual(self.s3.get_bucket_lifecycle_configuration(Bucket=self.bucket)["Rules"], rules)
+        self.put("tables/7/a")
+        self.s3.delete_bucket_lifecycle(Bucket=self.bucket)
+
+    def test_all_parts_of_a_long_upload_are_listed_and_can_be_named(self):
+        name = {"Bucket": self.bucket, "Key": "a"}
+        upload = {**name, "UploadId": self.s3.create_multipart_upload(**name)["UploadId"]}
+        etags = [self.s3.upload_part(**upload, PartNumber=n, Body=b"%d" % n)["ETag"] for n in range(1, 81)]
+        pages = self.s3.get_paginator("list_parts").paginate(**upload, PaginationConfig={"PageSize": 30})
+        self.assertEqual([part["ETag"] for page in pages for part in page["Parts"]], etags)
+        self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 80, "ETag": etags[-1]}]})
+        self.assertEqual(self.get("a"), b"80")
 
 
 class Locks(Case):
@@ -136,3 +173,12 @@ class Locks(Case):
         self.refused("AccessDenied", 403, self.s3.delete_object, **name, VersionId=head["VersionId"])
         self.s3.delete_object(**name, VersionId=head["VersionId"], BypassGovernanceRetention=True)
         self.refused("NoSuchKey", 404, self.s3.get_object, **name)
+
+    def test_a_copy_by_ozone_has_no_lock_and_a_rewrite_keeps_it(self):
+        self.s3.put_object(Bucket=self.bucket, Key="a", Body=b"1", ObjectLockLegalHoldStatus="ON", Tagging="t=1")
+        ozone("sh", "key", "cp", f"/s3v/{self.bucket}", "a", "copy")
+        ozone("sh", "key", "rewrite", "-t", "RATIS", "-r", "ONE", f"/s3v/{self.bucket}/a")
+        holds = [self.s3.head_object(Bucket=self.bucket, Key=key).get("ObjectLockLegalHoldStatus") for key in ("a", "copy")]
+        self.assertEqual(holds, ["ON", None])
+        versions = self.s3.list_object_versions(Bucket=self.bucket, Prefix="a")["Versions"]
+        self.assertEqual([version["Owner"]["ID"] for version in versions], ["alice", "alice"])

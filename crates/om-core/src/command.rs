@@ -30,9 +30,11 @@ use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::ReplicationConfig;
 use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, OzoneAclInfo, Status, Type};
 use ozone_db::{CodecError, DbError};
+use prost::Message;
 
 use crate::cache::Change;
 use crate::error::{Failure, OmError};
+use crate::extension::Extension;
 use crate::limits;
 use crate::namespace::{At, Namespace};
 use crate::reserved::ReservationChange;
@@ -128,12 +130,24 @@ pub struct Transaction<'a, 'n> {
     pub at: At,
     /// Who asked for it.
     pub user: &'a str,
+    /// The request came through an S3 gateway.
+    pub is_s3: bool,
+    /// The field `agreed` of the entry.
+    agreed: &'a [u8],
     /// The namespace before it, and what it edits.
     pub ns: &'a mut Namespace<'n>,
     /// What the client is told.
     pub reply: &'a mut OmResponse,
     /// What each member does beside its rows.
     pub effect: Option<Effect>,
+}
+
+impl Transaction<'_, '_> {
+    /// What the leader has added to the entry; nothing if a member may ignore it.
+    pub(crate) fn extension(&self) -> Extension {
+        let extension = self.ns.has_object_model().then(|| Extension::decode(self.agreed).ok());
+        extension.flatten().unwrap_or_default()
+    }
 }
 
 /// What an entry asks of the process that applied it, once its rows are there.
@@ -335,6 +349,9 @@ pub fn prepare(
     rights::check_links(request, ns, caller)?;
     let wanted = prepare_one(request, ns, caller)?;
     rights::check(request, ns, caller)?;
+    if request.rename_keys_request.is_some() {
+        request.agreed = Some(Extension { now: Some(caller.now), rules_digest: None }.encoded());
+    }
     Ok(wanted)
 }
 
@@ -395,12 +412,21 @@ pub fn apply(
 ) -> Result<Outcome, DbError> {
     let mut reply = reply_to(&request);
     let user = request.user_info.take().and_then(|info| info.user_name).unwrap_or_default();
-    let mut tx = Transaction { at, user: &user, ns: &mut ns, reply: &mut reply, effect: None };
+    let agreed = request.agreed.take().unwrap_or_default();
+    let mut tx = Transaction {
+        at,
+        user: &user,
+        is_s3: request.s3_authentication.is_some(),
+        agreed: &agreed,
+        ns: &mut ns,
+        reply: &mut reply,
+        effect: None,
+    };
     let applied = apply_to(&mut request, &mut tx);
     let effect = tx.effect;
     match applied {
         Ok(()) => {
-            ReservationChange::of(&request).apply(&mut ns, at);
+            ReservationChange::of(&agreed).apply(&mut ns, at);
             Ok(Outcome { reply, changes: ns.into_edits(), effect })
         }
         Err(Failure::Refused(error)) => {

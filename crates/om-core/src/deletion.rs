@@ -3,7 +3,7 @@
 //! A deleted folder is one row; its tree is taken apart level by level. Each plan is bounded, and a
 //! folder's own row goes only with the last of its children.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 
 use om_proto::{
@@ -15,6 +15,7 @@ use ozone_db::DbError;
 
 use crate::layout::folder_as_key;
 use crate::lease;
+use crate::lifecycle;
 use crate::namespace::Namespace;
 use crate::snapshots::Needed;
 use crate::tables::{self, Table};
@@ -265,7 +266,7 @@ pub struct ExpiredUploads {
 }
 
 /// Multipart uploads begun before `before` (ms since 1970) with about `parts_limit` parts; `None` when
-/// there are none.
+/// there are none. An upload that a lifecycle rule aborts is left to that rule, which may give it longer.
 ///
 /// # Errors
 /// The store failed.
@@ -277,10 +278,17 @@ pub fn expired_uploads(
 ) -> Result<Option<ExpiredUploads>, DbError> {
     let mut expired: BTreeMap<(String, String), Vec<ExpiredMultipartUploadInfo>> = BTreeMap::new();
     let (mut uploads, mut parts, mut places) = (0, 0, 0);
+    let mut rules = HashMap::new();
     each_row(ns, &tables::MULTIPART_INFO, b"/", b"", |row, upload: MultipartKeyInfo| {
         let mut names = row.splitn(4, '/').skip(1);
         if upload.creation_time <= before
             && let (Some(volume), Some(bucket)) = (names.next(), names.next())
+            && let Some((name, _)) = names.next().and_then(|rest| rest.rsplit_once('/'))
+            && rules
+                .entry((volume.to_owned(), bucket.to_owned()))
+                .or_insert_with(|| lifecycle::rules_in_force(ns, volume, bucket))
+                .upload_end(name, upload.creation_time)
+                .is_none()
         {
             let count = upload.part_key_info_list.len();
             uploads += 1;

@@ -2,17 +2,21 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
+use md5::{Digest, Md5};
 use memchr::memmem::Finder;
 use om_proto::{
     BucketInfo, DeleteVersionsRequest, ExpiredMultipartUploadInfo, ExpiredMultipartUploadsBucket,
     ExpiredVersion, KeyInfo, MultipartKeyInfo, MultipartUploadsExpiredAbortRequest,
 };
 use prost::Message;
-use s3_lifecycle::{Object, PROPERTY, Rules};
+use s3_lifecycle::{DAY, Object, PROPERTY, Rules};
 
 use crate::error::Failure;
+use crate::extension::Extension;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::object_model::commit_time;
 use crate::tables::{self, Table};
 use crate::versions::{self, Versioning};
 
@@ -53,6 +57,31 @@ pub struct Governed {
     pub rules: String,
 }
 
+impl Governed {
+    /// For the field `agreed` of a request that expires versions: it has no effect once the rules have changed.
+    pub fn condition(&self) -> Bytes {
+        Extension { now: None, rules_digest: Some(Md5::digest(&self.rules).to_vec()) }.encoded()
+    }
+}
+
+/// The rules of a bucket as it stores them.
+pub(crate) fn rules_of(info: &BucketInfo) -> Option<&str> {
+    let rules = info.metadata.iter().find(|pair| pair.key == PROPERTY);
+    rules.and_then(|pair| pair.value.as_deref()).filter(|text| !text.is_empty())
+}
+
+/// The rules that the lifecycle service applies to a bucket; none if they cannot be read.
+pub(crate) fn rules_in_force(ns: &Namespace<'_>, volume: &str, bucket: &str) -> Rules {
+    let bucket = ns.bucket(volume, bucket).ok().filter(|bucket| !bucket.layout.is_tree());
+    let rules = bucket.and_then(|bucket| Rules::read(rules_of(&bucket.info)?, DAY).ok());
+    rules.unwrap_or_default()
+}
+
+/// Whether a bucket still has the rules of a [`Governed::condition`].
+pub(crate) fn has_rules(info: &BucketInfo, digest: &[u8]) -> bool {
+    rules_of(info).is_some_and(|rules| Md5::digest(rules)[..] == *digest)
+}
+
 /// All buckets with rules.
 ///
 /// # Errors
@@ -67,8 +96,7 @@ pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<Governed>, Failure> {
         }
         // Rows that do not decode are told of by those who need them.
         let Ok(info) = BucketInfo::decode(value) else { return ControlFlow::Continue(()) };
-        let rules = info.metadata.into_iter().find(|pair| pair.key == PROPERTY);
-        if let Some(rules) = rules.and_then(|pair| pair.value).filter(|text| !text.is_empty()) {
+        if let Some(rules) = rules_of(&info).map(str::to_owned) {
             found.push(Governed { volume: info.volume_name, bucket: info.bucket_name, rules });
         }
         ControlFlow::Continue(())
@@ -105,8 +133,7 @@ fn scan<V: Message + Default>(
     let (mut rows, mut last, mut failed) = (0, None, Ok(()));
     ns.scan_prefix(table.slot, prefix, Some(from), &mut |row, value| {
         rows += 1;
-        let visited =
-            table.decode(row, bytes::Bytes::copy_from_slice(value)).map_err(Failure::from);
+        let visited = table.decode(row, Bytes::copy_from_slice(value)).map_err(Failure::from);
         match visited.and_then(|value| visit(row, value)) {
             Ok(flow) if flow.is_break() || rows == ROWS_MAX => last = Some(row.to_vec()),
             Ok(_) => return ControlFlow::Continue(()),
@@ -121,7 +148,7 @@ fn behind(row: &[u8]) -> Vec<u8> {
     [row, &[0]].concat()
 }
 
-/// The next page of a bucket.
+/// The next page of a bucket; an empty last one if its rules have changed.
 ///
 /// # Errors
 /// The bucket is gone, or the store failed.
@@ -133,8 +160,8 @@ pub fn page(
     at: Option<Next>,
 ) -> Result<Page, Failure> {
     let bucket = ns.bucket(&governed.volume, &governed.bucket)?;
-    if bucket.layout.is_tree() {
-        // The gateway takes no rules for such buckets.
+    // The gateway takes no rules for trees.
+    if bucket.layout.is_tree() || rules_of(&bucket.info) != Some(governed.rules.as_str()) {
         return Ok(Page::default());
     }
     let wanted = Wanted { ns, bucket: &bucket, rules, now };
@@ -171,7 +198,7 @@ impl Wanted<'_> {
         let more = scan(self.ns, self.bucket.layout.keys(), &prefix, from, |_, key| {
             let tags = tags(&key);
             let object = Object { name: &key.key_name, size: key.data_size, tags: &tags };
-            let end = self.rules.expiry(object, key.modification_time);
+            let end = self.rules.expiry(object, commit_time(&key));
             if is_due(end.map(|(end, _)| end), self.now) {
                 ended.push(expired(&key.key_name, &key, true));
             }
@@ -194,7 +221,7 @@ impl Wanted<'_> {
         let prefix = self.bucket.flat_row("");
         let mut failed = Ok(());
         self.ns.scan_prefix(tables::VERSION.slot, &prefix, Some(from), &mut |row, value| {
-            let version = tables::VERSION.decode(row, bytes::Bytes::copy_from_slice(value));
+            let version = tables::VERSION.decode(row, Bytes::copy_from_slice(value));
             let version = match version {
                 Ok(version) => slim(version),
                 Err(error) => {
@@ -245,21 +272,21 @@ impl Wanted<'_> {
             None => {
                 let Some(newest) = older.next() else { return Ok(()) };
                 let hides_nothing = older.len() == 0 && versions::is_marker(&newest);
-                let end = self.rules.marker_expiry(name, newest.modification_time);
+                let end = self.rules.marker_expiry(name, commit_time(&newest));
                 if hides_nothing && is_due(end, self.now) {
                     ended.push(expired(name, &newest, false));
                 }
                 newest
             }
         };
-        let mut replaced = newest.modification_time;
+        let mut replaced = commit_time(&newest);
         for (newer, version) in older.enumerate() {
             let tags = tags(&version);
             let object = Object { name, size: version.data_size, tags: &tags };
             if is_due(self.rules.version_expiry(object, replaced, newer), self.now) {
                 ended.push(expired(name, &version, false));
             }
-            replaced = version.modification_time;
+            replaced = commit_time(&version);
         }
         Ok(())
     }

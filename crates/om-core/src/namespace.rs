@@ -11,6 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::cache::{Change, Resident, TableCache};
 use crate::error::Failure;
+use crate::feature_level::FeatureLevel;
 use crate::layout::{Bucket, Layout};
 use crate::rules::Agreed;
 use crate::tables::{self, Table};
@@ -68,6 +69,11 @@ impl<'a> Namespace<'a> {
     /// The view of a leader who reads what apply will read, so that apply need not wait for the disk.
     pub(crate) fn ahead(&self) -> Self {
         Self { ahead: true, ..Self::new(self.cache, self.agreed) }
+    }
+
+    /// Whether all members apply [`FeatureLevel::OBJECT_MODEL`].
+    pub fn has_object_model(&self) -> bool {
+        self.agreed.level >= FeatureLevel::OBJECT_MODEL
     }
 
     /// Since when this member tracks reserved blocks.

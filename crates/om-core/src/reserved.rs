@@ -12,7 +12,6 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use hdds_proto::hdds::ContainerBlockId;
-use om_proto::OmRequest;
 use ozone_db::{Batch, DbError, Store};
 use prost::Message;
 
@@ -50,8 +49,9 @@ impl ReservationChange {
         self.encode_to_vec().into()
     }
 
-    pub(crate) fn of(request: &OmRequest) -> Self {
-        request.agreed.as_deref().and_then(|agreed| Self::decode(agreed).ok()).unwrap_or_default()
+    /// From the field `agreed` of an entry.
+    pub(crate) fn of(agreed: &[u8]) -> Self {
+        Self::decode(agreed).unwrap_or_default()
     }
 
     /// Reads nothing, so that members with different rows make the same changes.

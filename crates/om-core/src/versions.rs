@@ -10,30 +10,32 @@
 //!
 //! Trees keep no versions: their files have places, not names.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
 
+use om_proto::object_lock::{Configuration, Mode, Period};
 use om_proto::s3::{
-    DELETE_MARKER, GOVERNANCE, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, NULL_VERSION, OBJECT_LOCK,
+    COMMIT_TIME, DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, NULL_VERSION, OBJECT_LOCK,
     VERSION_ID, VERSION_PLACE, VERSIONING, VERSIONS_ON, VERSIONS_SUSPENDED,
 };
 use om_proto::{BucketInfo, KeyInfo, KeyVersion, Status};
 
-use crate::command::key::delete::give_up;
 use crate::deletion::each_row;
 use crate::error::{Failure, OmError};
 use crate::key;
 use crate::layout::{Bucket, Layout, Leaf};
 use crate::names;
 use crate::namespace::{At, Namespace};
-use crate::quota;
 use crate::rules::Agreed;
 use crate::tables;
 
 /// Properties of a version that only the Ozone Manager sets.
 pub const OWN_PROPERTIES: [&str; 3] = [VERSION_ID, VERSION_PLACE, DELETE_MARKER];
 
-/// Milliseconds of a day.
-const DAY: u64 = 24 * 60 * 60 * 1000;
+/// Whether clients may not set a property.
+pub fn is_reserved(name: &str) -> bool {
+    name == COMMIT_TIME || OWN_PROPERTIES.contains(&name)
+}
 
 /// What a bucket does with versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,7 +119,7 @@ fn keep(ns: &mut Namespace<'_>, bucket: &Bucket, name: &str, version: &KeyInfo) 
 ///
 /// # Errors
 /// The store failed.
-pub fn displace(
+pub(crate) fn displace(
     ns: &mut Namespace<'_>,
     bucket: &Bucket,
     name: &str,
@@ -147,7 +149,13 @@ pub fn displace(
 
 /// Says of a key that is about to become the newest version which one it is: the same as `before` if that is only its
 /// beginning. Gives it the lock that the bucket has for new versions.
-pub fn stamp(key: &mut KeyInfo, bucket: &Bucket, before: Option<&KeyInfo>, at: At) {
+pub(crate) fn stamp(
+    ns: &Namespace<'_>,
+    key: &mut KeyInfo,
+    bucket: &Bucket,
+    before: Option<&KeyInfo>,
+    (now, at): (u64, At),
+) {
     key.metadata.retain(|pair| !OWN_PROPERTIES.contains(&pair.key.as_str()));
     let versioning = bucket.versioning;
     if versioning == Versioning::Off {
@@ -162,30 +170,29 @@ pub fn stamp(key: &mut KeyInfo, bucket: &Bucket, before: Option<&KeyInfo>, at: A
     let name = if versioning == Versioning::On { VERSION_ID } else { VERSION_PLACE };
     key::set_metadata(key, name, &format!("{:016x}", at.index));
     if key::metadata(key, LOCK_MODE).is_none()
-        && let Some((mode, period)) = default_lock(&bucket.info)
+        && let Some((mode, period)) = property(&bucket.info, OBJECT_LOCK)
+            .and_then(Configuration::parse)
+            .and_then(|lock| lock.default_retention)
     {
-        let until = key.modification_time.saturating_add(period);
-        key::set_metadata(key, LOCK_MODE, mode);
-        key::set_metadata(key, LOCK_UNTIL, &until.to_string());
+        let period = match period {
+            Period::Years(years) if !ns.has_object_model() => {
+                Period::Days(years.saturating_mul(365))
+            }
+            period => period,
+        };
+        key::set_metadata(key, LOCK_MODE, mode.as_str());
+        key::set_metadata(key, LOCK_UNTIL, &period.end(now).to_string());
     }
 }
 
-/// How new versions of a bucket are locked: the mode, and for how long in milliseconds.
-fn default_lock(info: &BucketInfo) -> Option<(&str, u64)> {
-    let mut words = property(info, OBJECT_LOCK)?.split(' ').skip(1);
-    let (mode, count, unit) = (words.next()?, words.next()?, words.next()?);
-    let days = if unit == "Years" { 365 } else { 1 };
-    Some((mode, count.parse::<u64>().ok()?.saturating_mul(days).saturating_mul(DAY)))
-}
-
-/// Puts a mark where a key was. The caller has taken the row of the key away, and writes the bucket back; what is
+/// Puts a mark where a key was. The caller has taken the row of the key away, and charges the bucket; what is
 /// returned is to be given up.
 ///
 /// # Errors
 /// The store failed.
-pub fn mark_deleted(
+pub(crate) fn mark_deleted(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     deleted: Option<KeyInfo>,
     (now, at): (u64, At),
@@ -212,36 +219,20 @@ pub fn mark_deleted(
     key::set_metadata(&mut marker, name_of_number, &format!("{:016x}", at.index));
     key::set_metadata(&mut marker, DELETE_MARKER, "true");
     keep(ns, bucket, name, &marker);
-    quota::charge(bucket.info_mut(), 0, 1);
     let version = KeyVersion { key: name.to_owned(), version_id: id(&marker).to_owned() };
     Ok((given_up, Some(version)))
 }
 
-/// A key has another name now: there it is a new version, and where older ones stay it leaves a mark.
+/// Whether a name has noncurrent versions or delete markers.
 ///
 /// # Errors
-/// PERMISSION_DENIED: it is locked. The store failed.
-pub fn renamed(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    key: &mut KeyInfo,
-    from: &str,
-    when: (u64, At),
-) -> Result<(), Failure> {
-    if bucket.versioning == Versioning::Off {
-        return Ok(());
-    }
-    check_unlocked(key, false, when.0)?;
-    check_name(bucket, &key.key_name)?;
-    stamp(key, bucket, None, when.1);
-    if newest(ns, bucket, from)?.is_some() {
-        let (given_up, _) = mark_deleted(ns, bucket, from, None, when)?;
-        if let Some(version) = given_up {
-            give_up(ns, bucket, version, when.1)?;
-        }
-        ns.keep_bucket(&bucket.info);
-    }
-    Ok(())
+/// The store failed.
+pub(crate) fn has_noncurrent(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    name: &str,
+) -> Result<bool, Failure> {
+    Ok(newest(ns, bucket, name, &mut Vec::new())?.is_some())
 }
 
 /// One version of a key; the newest, be it a mark of deletion, if `id` is empty.
@@ -265,7 +256,7 @@ pub fn find(
         return Ok(None);
     }
     if wanted.is_empty() {
-        return Ok(newest(ns, bucket, name)?.map(|(_, version)| version));
+        return Ok(newest(ns, bucket, name, &mut Vec::new())?.map(|(_, version)| version));
     }
     older(ns, bucket, name, wanted)
 }
@@ -284,7 +275,8 @@ pub fn older(
     Ok(ns.get(&tables::VERSION, &row)?)
 }
 
-/// The place of a version that a listing has shown, be it gone meanwhile.
+/// The place of a version that a listing has shown, be it gone meanwhile. The place of a version `null` is lost with
+/// it: the listing then goes on with all versions that its key has left, and so may repeat some but skips none.
 ///
 /// # Errors
 /// The store failed.
@@ -297,7 +289,7 @@ pub fn place_of(
     if wanted != NULL_VERSION {
         return Ok(number_of(wanted).unwrap_or(0));
     }
-    Ok(find(ns, bucket, name, wanted)?.as_ref().map_or(0, place))
+    Ok(find(ns, bucket, name, wanted)?.as_ref().map_or(u64::MAX, place))
 }
 
 /// The row that a version of this place has, unless it is `null`.
@@ -350,15 +342,16 @@ pub(crate) fn hsynced_by(
     Ok(found)
 }
 
-/// The newest of the older versions, with its row.
+/// The newest of the older versions, with its row. No row of the key lies before `start`, which is moved on.
 fn newest(
     ns: &Namespace<'_>,
     bucket: &Bucket,
     name: &str,
+    start: &mut Vec<u8>,
 ) -> Result<Option<(Vec<u8>, KeyInfo)>, Failure> {
     let null = row_of(bucket, name, NULL_VERSION).unwrap_or_default();
     let (mut found, mut failed) = (None, Ok(()));
-    ns.scan_prefix(tables::VERSION.slot, &rows_of(bucket, name), None, &mut |row, _| {
+    ns.scan_prefix(tables::VERSION.slot, &rows_of(bucket, name), Some(start), &mut |row, _| {
         // A scan does not see what this transaction has changed.
         match ns.get(&tables::VERSION, row) {
             Ok(None) => return ControlFlow::Continue(()),
@@ -368,6 +361,7 @@ fn newest(
         ControlFlow::Break(())
     })?;
     failed?;
+    start.clone_from(found.as_ref().map_or(&null, |(row, _)| row));
     let Some((row, version)) = found else { return Ok(None) };
     if row == null {
         return Ok(Some((row, version)));
@@ -378,66 +372,62 @@ fn newest(
     }
 }
 
-/// Takes one version away for good. The one before it becomes the newest, if it was that. `None` if there is none.
-///
-/// # Errors
-/// PERMISSION_DENIED: it is locked. The store failed.
-pub fn remove(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    wanted: &KeyVersion,
+/// Removes versions within one transaction.
+pub(crate) struct Removal {
     may_bypass: bool,
     now: u64,
-) -> Result<Option<KeyInfo>, Failure> {
-    let (name, wanted) = (wanted.key.as_str(), wanted.version_id.as_str());
-    let row = bucket.flat_row(name);
-    let current = ns.get(&tables::KEY, &row)?;
-    let is_current = current.as_ref().is_some_and(|current| id(current) == wanted);
-    if let Some(current) = current {
-        if is_current {
-            check_unlocked(&current, may_bypass, now)?;
-            ns.remove(&tables::KEY, row.clone());
-            promote(ns, bucket, name, row)?;
-            return Ok(Some(current));
+    /// For each key, the row from which to look for its newest version: a scan from the top would step over all that
+    /// were removed before.
+    starts: HashMap<String, Vec<u8>>,
+}
+
+impl Removal {
+    /// `may_bypass` is the permission to bypass GOVERNANCE retention.
+    pub fn new(may_bypass: bool, now: u64) -> Self {
+        Self { may_bypass, now, starts: HashMap::new() }
+    }
+
+    /// Removes the row of a version. If it was the newest, the next one becomes current, unless that is a delete marker.
+    ///
+    /// # Errors
+    /// PERMISSION_DENIED: it is locked. The store failed.
+    pub fn remove(
+        &mut self,
+        ns: &mut Namespace<'_>,
+        bucket: &Bucket,
+        wanted: &KeyVersion,
+    ) -> Result<Option<KeyInfo>, Failure> {
+        let (name, wanted) = (wanted.key.as_str(), wanted.version_id.as_str());
+        let key_row = bucket.flat_row(name);
+        let start = self.starts.entry(name.to_owned()).or_default();
+        let (table, row, version, is_newest) = match ns.get(&tables::KEY, &key_row)? {
+            Some(current) if id(&current) == wanted => {
+                (&tables::KEY, key_row.clone(), current, true)
+            }
+            current => {
+                let Some(row) = row_of(bucket, name, wanted) else { return Ok(None) };
+                let Some(version) = ns.get(&tables::VERSION, &row)? else { return Ok(None) };
+                let is_newest = current.is_none()
+                    && newest(ns, bucket, name, start)?.is_some_and(|(newest, _)| newest == row);
+                (&tables::VERSION, row, version, is_newest)
+            }
+        };
+        check_unlocked(&version, self.may_bypass, self.now)?;
+        ns.remove(table, row);
+        if !is_newest {
+            return Ok(Some(version));
         }
-        return take(ns, bucket, name, wanted, may_bypass, now);
+        if place(&version) > 0 {
+            *start = row_at(bucket, name, place(&version));
+        }
+        if let Some((row, next)) = newest(ns, bucket, name, start)?
+            && !is_marker(&next)
+        {
+            ns.remove(&tables::VERSION, row);
+            ns.put(&tables::KEY, key_row, &next);
+        }
+        Ok(Some(version))
     }
-    let was_newest = newest(ns, bucket, name)?.is_some_and(|(_, newest)| id(&newest) == wanted);
-    let taken = take(ns, bucket, name, wanted, may_bypass, now)?;
-    if was_newest {
-        promote(ns, bucket, name, row)?;
-    }
-    Ok(taken)
-}
-
-/// Takes away one that is not the newest.
-fn take(
-    ns: &mut Namespace<'_>,
-    bucket: &Bucket,
-    name: &str,
-    wanted: &str,
-    may_bypass: bool,
-    now: u64,
-) -> Result<Option<KeyInfo>, Failure> {
-    let Some(row) = row_of(bucket, name, wanted) else { return Ok(None) };
-    let Some(version) = ns.get(&tables::VERSION, &row)? else { return Ok(None) };
-    check_unlocked(&version, may_bypass, now)?;
-    ns.remove(&tables::VERSION, row);
-    Ok(Some(version))
-}
-
-/// The newest of the older versions becomes the key that everybody sees; a mark of deletion stays where it is.
-fn promote(
-    ns: &mut Namespace<'_>,
-    bucket: &Bucket,
-    name: &str,
-    key_row: Vec<u8>,
-) -> Result<(), Failure> {
-    if let Some((row, version)) = newest(ns, bucket, name)?.filter(|(_, v)| !is_marker(v)) {
-        ns.remove(&tables::VERSION, row);
-        ns.put(&tables::KEY, key_row, &version);
-    }
-    Ok(())
 }
 
 /// The lock of a version as long as it holds: its mode, and until when.
@@ -457,7 +447,7 @@ pub fn check_unlocked(version: &KeyInfo, may_bypass: bool, now: u64) -> Result<(
         return Err(OmError::new(Status::PermissionDenied, message));
     }
     match lock(version, now) {
-        Some((mode, until)) if mode != GOVERNANCE || !may_bypass => {
+        Some((mode, until)) if Mode::parse(mode) != Some(Mode::Governance) || !may_bypass => {
             let message = format!("{name} is locked ({mode}) until {until} ms since 1970");
             Err(OmError::new(Status::PermissionDenied, message))
         }
@@ -477,7 +467,7 @@ pub fn check_lock(
 ) -> Result<(), OmError> {
     let Some((old_mode, old_until)) = lock(version, now) else { return Ok(()) };
     let is_kept = mode == Some(old_mode) && until.is_some_and(|until| until >= old_until);
-    if is_kept || (old_mode == GOVERNANCE && may_bypass) {
+    if is_kept || (Mode::parse(old_mode) == Some(Mode::Governance) && may_bypass) {
         return Ok(());
     }
     let message = format!("the lock of {} ({old_mode}) can only be made longer", version.key_name);

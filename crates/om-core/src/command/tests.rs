@@ -14,6 +14,7 @@ mod limits;
 mod model;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 mod multipart;
+mod object_model;
 mod old_rows;
 mod open_keys;
 mod references;

@@ -72,6 +72,7 @@ async fn round(service: &Arc<Service>, governed: &Governed, day: u64) -> Result<
     let rules = Rules::read(&governed.rules, day)
         .map_err(|error| Stopped::Refused(format!("the rules cannot be read: {error}")))?;
     let rules = Arc::new(rules);
+    let condition = governed.condition();
     let (mut count, mut next) = (0, None);
     loop {
         let (rules, governed) = (rules.clone(), governed.clone());
@@ -83,7 +84,8 @@ async fn round(service: &Arc<Service>, governed: &Governed, day: u64) -> Result<
         if let Some(deletes) = page.deletes {
             count += deletes.expired.len();
             for expired in deletes.expired.chunks(BATCH) {
-                service.must_write(request(&deletes, expired)).await?;
+                let agreed = Some(condition.clone());
+                service.must_write(OmRequest { agreed, ..request(&deletes, expired) }).await?;
             }
         }
         if let Some(aborts) = page.aborts {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use om_proto::s3::CHECKSUM;
-use om_proto::s3::{DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID, VERSION_PLACE};
+use om_proto::s3::{
+    COMMIT_TIME, DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID, VERSION_PLACE,
+};
 use ozone_client::key::gdpr;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
@@ -36,8 +38,8 @@ pub const ETAG: &str = "ETag";
 /// Properties of Ozone itself, beside those of encrypted keys.
 const INTERNAL: [&str; 4] = [ETAG, OBJECT_ACL, "hsyncClientId", "leaseRecovery"];
 /// Properties of one version, which a copy does not have.
-pub const OF_VERSION: [&str; 6] =
-    [VERSION_ID, VERSION_PLACE, DELETE_MARKER, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
+pub const OF_VERSION: [&str; 7] =
+    [VERSION_ID, VERSION_PLACE, DELETE_MARKER, COMMIT_TIME, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
 
 /// The properties that a request gives.
 ///

@@ -34,8 +34,7 @@ impl Write for CreateFileRequest {
         // One block is what prepare puts in where the client does not know.
         let expected = self.key_args.data_size.filter(|size| *size != tx.ns.agreed.block_bytes);
         let expected = expected.unwrap_or(0);
-        let key_info =
-            open::apply(self.key_args, expected, client, &mut bucket, walk, tx.at, tx.user, tx.ns)?;
+        let key_info = open::apply(self.key_args, expected, client, &mut bucket, walk, tx)?;
         let open_version = key_info.latest_version;
         tx.reply.create_file_response = Some(Box::new(CreateFileResponse {
             key_info: Some(key_info),

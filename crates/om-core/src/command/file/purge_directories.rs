@@ -8,6 +8,7 @@ use om_proto::{PurgeDirectoriesRequest, PurgeDirectoriesResponse};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::key;
+use crate::key_table::remove_key;
 use crate::layout::Bucket;
 use crate::names;
 use crate::namespace::{At, Namespace};
@@ -76,17 +77,14 @@ fn delete_sub_file(
     file: om_proto::KeyInfo,
     at: At,
 ) -> Result<(), Failure> {
+    if let Some(bucket) = bucket {
+        return remove_key(ns, bucket, file, (0, at)).map(drop);
+    }
+    // The bucket is gone, and its usage with it.
     let parent = file.parent_id.unwrap_or(0);
     let row = tables::path_key(volume_id, bucket_id, parent, names::leaf(&file.key_name));
-    if let Some(bucket) = &bucket {
-        key::mark_writer(ns, bucket, &row, &file, key::mark::DELETED, at)?;
-    }
     ns.remove(&tables::FILE, row);
-    let has_blocks = !key::is_empty(&file);
-    if let Some(bucket) = bucket {
-        quota::release(bucket.info_mut(), key::replicated_blocks(&file), 1, has_blocks);
-    }
-    if has_blocks {
+    if !key::is_empty(&file) {
         let name = tables::flat_key(&file.volume_name, &file.bucket_name, &file.key_name);
         let row = DeletedRow { name, bucket_id, id: file.object_id.unwrap_or(0) };
         reclaim::retire(ns, &row, vec![file], Unwanted::Deleted, at)?;

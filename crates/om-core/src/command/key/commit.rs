@@ -10,14 +10,12 @@ use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocatio
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::key::{self, block_of, location_list, mark};
+use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
-use crate::quota::{self, Amount};
-use crate::reclaim::{self, DeletedRow, Unwanted};
-use crate::replication;
+use crate::object_model::Operation;
 use crate::tables;
-use crate::versions::{self, Versioning};
 
 impl Write for CommitKeyRequest {
     fn prepare(
@@ -43,23 +41,7 @@ impl Write for CommitKeyRequest {
         let args = self.key_args;
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = bucket.walk(tx.ns, &args.key_name, false)?;
-        let in_the_way = if bucket.layout.has_markers() {
-            bucket.has_marker(tx.ns, &args.key_name)?
-        } else {
-            matches!(walk.leaf, Leaf::Folder(_) | Leaf::BelowFile(_))
-        };
-        if in_the_way {
-            let message = format!(
-                "Can not create file: {} as there is already directory in the given path",
-                args.key_name
-            );
-            return Err(Failure::new(Status::NotAFile, message));
-        }
-        if !has_folder(tx.ns, &bucket, &walk)? {
-            let message =
-                format!("Cannot create file : {} as parent directory doesn't exist", args.key_name);
-            return Err(Failure::new(Status::DirectoryNotFound, message));
-        }
+        check_path(tx.ns, &bucket, &walk, &args.key_name)?;
         let row = walk.row(&bucket, tx.at);
         let existing = match walk.leaf {
             Leaf::File(existing) => Some(existing),
@@ -87,52 +69,50 @@ impl Write for CommitKeyRequest {
             key::set_metadata(&mut open, mark::HSYNC_CLIENT, &client);
         }
         let still_open = first_hsync.then(|| open.clone());
-        let (mut committed, unused) = finish(open, args, tx.at);
-        let writer_of_existing = existing.as_ref().and_then(key::hsync_client);
-        let is_own = writer_of_existing.is_some() && writer_of_existing == Some(writer);
-        let overwritten = existing.clone().filter(|_| !is_own && !lease.is_recovery);
-        let before = existing.as_ref().filter(|_| is_own);
-        versions::stamp(&mut committed, &bucket, before, tx.at);
-        let retired = if is_own {
-            grow(tx.ns, &mut bucket, &committed, existing.as_ref())?;
-            None
-        } else {
-            let replaced = versions::displace(tx.ns, &bucket, &full_name, existing)?;
-            settle(tx.ns, &mut bucket, &committed, replaced)?
-        };
-        if bucket.versioning != Versioning::Off {
-            let version_id = Some(versions::id(&committed).to_owned());
-            tx.reply.commit_key_response =
-                Some(Box::new(CommitKeyResponse { version_id, ..Default::default() }));
+        let is_copy = Operation::is_copy(&open, tx);
+        let (mut key, unused) = finish(open, args, tx.at);
+        if is_copy {
+            Operation::Copy.strip_metadata(&mut key);
         }
-
-        if let Some(existing) = &overwritten {
-            key::mark_writer(tx.ns, &bucket, &row, existing, mark::OVERWRITTEN, tx.at)?;
-        }
-        let mut unwanted: Vec<KeyInfo> = Vec::new();
-        unwanted.extend(retired);
-        if !lease.is_hsync {
-            unwanted.extend(pseudo_key(unused, &committed));
-        }
-        if !unwanted.is_empty() {
-            let row = DeletedRow::new(&bucket, &full_name, tx.at.object_id(0));
-            reclaim::retire(tx.ns, &row, unwanted, Unwanted::SupersededBy(&committed), tx.at)?;
-        }
-        if bucket.layout.is_tree() {
-            committed.key_name = names::leaf(&full_name).to_owned();
-        }
+        let unused = if lease.is_hsync { None } else { pseudo_key(unused, &key) };
         if !lease.is_hsync {
             let gone = [mark::HSYNC_CLIENT, mark::LEASE_RECOVERY];
-            committed.metadata.retain(|pair| !gone.contains(&pair.key.as_str()));
+            key.metadata.retain(|pair| !gone.contains(&pair.key.as_str()));
             tx.ns.remove(bucket.layout.open_keys(), open_row);
         } else if let Some(mut open) = still_open {
             open.modification_time = now.unwrap_or(open.modification_time);
             tx.ns.put(bucket.layout.open_keys(), open_row, &open);
         }
-        tx.ns.put(bucket.layout.keys(), row, &committed);
-        tx.ns.keep_bucket(&bucket.info);
+        let is_own = existing.as_ref().and_then(key::hsync_client) == Some(writer);
+        let origin = if is_own { Origin::Append } else { Origin::Write };
+        let when = (key.modification_time, tx.at);
+        let new = NewKey { name: &full_name, row, key, existing, origin, unused };
+        let version_id = key_table::put_key(tx.ns, &mut bucket, new, when)?;
+        if version_id.is_some() {
+            tx.reply.commit_key_response =
+                Some(Box::new(CommitKeyResponse { version_id, ..Default::default() }));
+        }
         Ok(())
     }
+}
+
+/// Rejects a name that has become a directory, or has lost its parent, since the key was opened.
+fn check_path(ns: &Namespace<'_>, bucket: &Bucket, walk: &Walk, name: &str) -> Result<(), Failure> {
+    let in_the_way = if bucket.layout.has_markers() {
+        bucket.has_marker(ns, name)?
+    } else {
+        matches!(walk.leaf, Leaf::Folder(_) | Leaf::BelowFile(_))
+    };
+    if in_the_way {
+        let message =
+            format!("Can not create file: {name} as there is already directory in the given path");
+        return Err(Failure::new(Status::NotAFile, message));
+    }
+    if !has_folder(ns, bucket, walk)? {
+        let message = format!("Cannot create file : {name} as parent directory doesn't exist");
+        return Err(Failure::new(Status::DirectoryNotFound, message));
+    }
+    Ok(())
 }
 
 /// Whether the folder of a name is still there. Where folders are markers, only the marker counts: a
@@ -199,21 +179,6 @@ impl Lease {
     }
 }
 
-/// Accounts of a key that was visible before, by the same writer.
-fn grow(
-    ns: &Namespace<'_>,
-    bucket: &mut Bucket,
-    committed: &KeyInfo,
-    existing: Option<&KeyInfo>,
-) -> Result<(), Failure> {
-    let before = existing.map_or(0, key::replicated_size).cast_signed();
-    let space = key::replicated_size(committed).cast_signed() - before;
-    let more = Amount { bytes: space, ..Amount::default() };
-    quota::check(ns, &bucket.info, more, Amount::default())?;
-    quota::charge(bucket.info_mut(), space, 0);
-    Ok(())
-}
-
 /// The open key with its final size and blocks, and the blocks that were not used.
 /// Pipelines that the client sent with them are kept.
 pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyLocation>) {
@@ -252,41 +217,6 @@ pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyL
         unused.extend(allocated.into_iter().filter(|block| !used.contains(&block_of(block))));
     }
     (key, unused)
-}
-
-/// Checks and writes the accounts; what of the replaced version must be reclaimed.
-fn settle(
-    ns: &Namespace<'_>,
-    bucket: &mut Bucket,
-    committed: &KeyInfo,
-    replaced: Option<KeyInfo>,
-) -> Result<Option<KeyInfo>, Failure> {
-    let mut space = key::replicated_size(committed).cast_signed();
-    let Some(mut old) = replaced.filter(|_| !bucket.info.is_version_enabled) else {
-        quota::check(ns, &bucket.info, Amount { bytes: space, names: 1 }, Amount::default())?;
-        quota::charge(bucket.info_mut(), space, 1);
-        return Ok(None);
-    };
-    // Blocks that live on in the new version must not be reclaimed, nor paid twice.
-    let kept: HashSet<(i64, i64)> = key::blocks(committed).map(block_of).collect();
-    let replication = replication::of_stored(&old);
-    for list in &mut old.key_location_list {
-        list.key_locations.retain(|block| {
-            let shared = kept.contains(&block_of(block));
-            if shared {
-                space -= replication.replicated_size(block.length).cast_signed();
-            }
-            !shared
-        });
-    }
-    let freed = key::replicated_blocks(&old);
-    let given_back = Amount { bytes: freed.cast_signed(), names: 1 };
-    quota::check(ns, &bucket.info, Amount { bytes: space, names: 1 }, given_back)?;
-    let reclaim = !key::is_empty(&old);
-    let info = bucket.info_mut();
-    quota::release(info, freed, 1, reclaim);
-    quota::charge(info, space, 1);
-    Ok(reclaim.then_some(old))
 }
 
 /// Blocks without a key, to be reclaimed.

@@ -61,8 +61,7 @@ impl Write for CreateKeyRequest {
             }
             _ => Vec::new(),
         };
-        let key_info =
-            open::apply(args, expected, client, &mut bucket, walk, tx.at, tx.user, tx.ns)?;
+        let key_info = open::apply(args, expected, client, &mut bucket, walk, tx)?;
         let open_version = key_info.latest_version;
         tx.reply.create_key_response = Some(Box::new(CreateKeyResponse {
             key_info: Some(key_info),

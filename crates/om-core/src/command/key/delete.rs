@@ -7,14 +7,13 @@ use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, KeyVersion, Status}
 use crate::command::file::status;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key::{self, mark};
+use crate::key_table::{put_marker, remove_key};
 use crate::layout::{Bucket, Leaf};
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota;
-use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
-use crate::versions::{self, Versioning};
+use crate::versions::Versioning;
 
 /// Tables in which children of a folder of a tree are.
 const CHILDREN: [usize; 2] = [tables::FILE.slot, tables::DIRECTORY.slot];
@@ -65,7 +64,7 @@ impl Write for DeleteKeyRequest {
         };
         super::check_etag(args.delete_if_etag.as_deref(), existing)?;
         let marker = match leaf {
-            Leaf::File(key) => delete_file(tx.ns, &mut bucket, key, when)?,
+            Leaf::File(key) => remove_key(tx.ns, &mut bucket, key, when)?,
             Leaf::Folder(folder) => {
                 if !args.recursive.unwrap_or(false) && has_children(tx.ns, &bucket, &folder)? {
                     let message = format!("Directory is not empty. Key:{}", args.key_name);
@@ -74,7 +73,7 @@ impl Write for DeleteKeyRequest {
                 delete_folder(tx.ns, &mut bucket, folder, when)?
             }
             Leaf::Free if leaves_marker(&bucket, args.leave_marker) => {
-                leave_marker(tx.ns, &mut bucket, &args.key_name, when)?
+                put_marker(tx.ns, &mut bucket, &args.key_name, when)?
             }
             Leaf::Free | Leaf::BelowFile(_) => {
                 let message = if bucket.layout.is_tree() {
@@ -92,69 +91,9 @@ impl Write for DeleteKeyRequest {
     }
 }
 
-/// Removes a key; its blocks go to the deleted table, unless it stays as a version, behind the mark that is returned.
-/// The caller writes the bucket back.
-///
-/// # Errors
-/// The store failed.
-pub(crate) fn delete_file(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    file: KeyInfo,
-    when: (u64, At),
-) -> Result<Option<KeyVersion>, Failure> {
-    let row = bucket.row_of(&file);
-    key::mark_writer(ns, bucket, &row, &file, mark::DELETED, when.1)?;
-    ns.remove(bucket.layout.keys(), row);
-    let name = file.key_name.clone();
-    let (given_up, marker) = versions::mark_deleted(ns, bucket, &name, Some(file), when)?;
-    if let Some(file) = given_up {
-        give_up(ns, bucket, file, when.1)?;
-    }
-    Ok(marker)
-}
-
 /// Whether what is deleted leaves a mark though nothing is there, as S3 has it.
 pub(crate) fn leaves_marker(bucket: &Bucket, asked: Option<bool>) -> bool {
     bucket.versioning != Versioning::Off && asked.unwrap_or(false)
-}
-
-/// Leaves a mark where no key is. The caller writes the bucket back.
-///
-/// # Errors
-/// The store failed.
-pub(crate) fn leave_marker(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    name: &str,
-    when: (u64, At),
-) -> Result<Option<KeyVersion>, Failure> {
-    versions::check_name(bucket, name)?;
-    let (given_up, marker) = versions::mark_deleted(ns, bucket, name, None, when)?;
-    if let Some(version) = given_up {
-        give_up(ns, bucket, version, when.1)?;
-    }
-    Ok(marker)
-}
-
-/// Takes a key that is in no table any more off the bucket's account, and hands its blocks to the key deleting service.
-/// The caller writes the bucket back.
-///
-/// # Errors
-/// The store failed.
-pub(crate) fn give_up(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    file: KeyInfo,
-    at: At,
-) -> Result<(), Failure> {
-    let has_blocks = !key::is_empty(&file);
-    quota::release(bucket.info_mut(), key::replicated_blocks(&file), 1, has_blocks);
-    if has_blocks {
-        let row = DeletedRow::new(bucket, &file.key_name, file.object_id.unwrap_or(0));
-        reclaim::retire(ns, &row, vec![file], Unwanted::Deleted, at)?;
-    }
-    Ok(())
 }
 
 /// Takes a folder out of the tree, with all below it, for the directory deleting service. The caller
@@ -169,7 +108,7 @@ pub(crate) fn delete_folder(
     when: (u64, At),
 ) -> Result<Option<KeyVersion>, Failure> {
     if !bucket.layout.is_tree() {
-        return delete_file(ns, bucket, folder, when);
+        return remove_key(ns, bucket, folder, when);
     }
     quota::release(bucket.info_mut(), 0, 1, true);
     let row = bucket.row_of(&folder);

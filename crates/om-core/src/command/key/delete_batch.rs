@@ -6,9 +6,10 @@ use std::collections::HashSet;
 
 use om_proto::{DeleteKeyArgs, DeleteKeyError, DeleteKeysRequest, DeleteKeysResponse, Status};
 
-use super::delete::{delete_file, delete_folder, leave_marker, leaves_marker};
+use super::delete::{delete_folder, leaves_marker};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::key_table::{put_marker, remove_key};
 use crate::layout::Leaf;
 use crate::namespace::Namespace;
 use crate::rights;
@@ -58,12 +59,12 @@ impl Write for DeleteKeysRequest {
                 Leaf::File(_) | Leaf::Folder(_) if denied.contains(&name) => {
                     left.push((place, name, "ACCESS_DENIED", "ACL check failed"));
                 }
-                Leaf::File(key) => markers.extend(delete_file(tx.ns, &mut bucket, key, when)?),
+                Leaf::File(key) => markers.extend(remove_key(tx.ns, &mut bucket, key, when)?),
                 Leaf::Folder(folder) => {
                     markers.extend(delete_folder(tx.ns, &mut bucket, folder, when)?);
                 }
                 Leaf::Free if leaves_marker(&bucket, self.leave_markers) => {
-                    markers.extend(leave_marker(tx.ns, &mut bucket, &name, when)?);
+                    markers.extend(put_marker(tx.ns, &mut bucket, &name, when)?);
                 }
                 Leaf::Free | Leaf::BelowFile(_) => {
                     left.push((place, name, "KEY_NOT_FOUND", "Key does not exist"));

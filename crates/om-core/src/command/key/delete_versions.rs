@@ -6,14 +6,14 @@ use om_proto::{
     Status,
 };
 
-use super::delete::{delete_file, give_up};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key::{self, mark};
+use crate::key_table::{remove_key, remove_version};
 use crate::layout::{Bucket, Leaf};
+use crate::lifecycle;
 use crate::namespace::Namespace;
 use crate::rights;
-use crate::versions::{self, Versioning};
+use crate::versions::{self, Removal, Versioning};
 
 /// As S3 has it; the Ozone Manager carries out the whole request in one go.
 const VERSIONS_MAX: usize = 1000;
@@ -50,6 +50,7 @@ impl Write for DeleteVersionsRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let mut bucket = tx.ns.bucket(&self.volume_name, &self.bucket_name)?;
         let (now, may_bypass) = (self.now.unwrap_or(0), self.bypass_governance.unwrap_or(false));
+        let mut removal = Removal::new(may_bypass, now);
         let mut deleted = Vec::with_capacity(self.versions.len());
         for (position, version) in (0..).zip(&self.versions) {
             let outcome = if self.denied.contains(&position) {
@@ -57,7 +58,7 @@ impl Write for DeleteVersionsRequest {
             } else if bucket.versioning == Versioning::Off {
                 delete_only(tx, &mut bucket, version, now)
             } else {
-                delete(tx, &mut bucket, version, may_bypass, now)
+                remove_version(tx.ns, &mut bucket, version, &mut removal, tx.at)
             };
             deleted.push(match outcome {
                 Ok(is_marker) => {
@@ -71,8 +72,13 @@ impl Write for DeleteVersionsRequest {
                 Err(failure) => return Err(failure),
             });
         }
-        for version in self.expired {
-            match expire(tx, &mut bucket, version, now) {
+        let are_rules_current = tx
+            .extension()
+            .rules_digest
+            .is_none_or(|digest| lifecycle::has_rules(&bucket.info, &digest));
+        let mut removal = Removal::new(false, now);
+        for version in self.expired.into_iter().filter(|_| are_rules_current) {
+            match expire(tx, &mut bucket, version, &mut removal, now) {
                 // It is locked.
                 Ok(()) | Err(Failure::Refused(_)) => {}
                 Err(failure) => return Err(failure),
@@ -84,29 +90,12 @@ impl Write for DeleteVersionsRequest {
     }
 }
 
-/// Whether it was a mark of deletion. One that is not there is no error.
-fn delete(
-    tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
-    version: &KeyVersion,
-    may_bypass: bool,
-    now: u64,
-) -> Result<bool, Failure> {
-    let Some(gone) = versions::remove(tx.ns, bucket, version, may_bypass, now)? else {
-        return Ok(false);
-    };
-    let row = bucket.flat_row(&version.key);
-    key::mark_writer(tx.ns, bucket, &row, &gone, mark::DELETED, tx.at)?;
-    let is_marker = versions::is_marker(&gone);
-    give_up(tx.ns, bucket, gone, tx.at)?;
-    Ok(is_marker)
-}
-
 /// Ends what a lifecycle rule wants to end, unless somebody wrote it meanwhile.
 fn expire(
     tx: &mut Transaction<'_, '_>,
     bucket: &mut Bucket,
     expired: ExpiredVersion,
+    removal: &mut Removal,
     now: u64,
 ) -> Result<(), Failure> {
     let ExpiredVersion { key: name, version_id, update_id, is_newest } = expired;
@@ -114,16 +103,21 @@ fn expire(
     if found.update_id != Some(update_id) {
         return Ok(());
     }
-    if is_newest != Some(true) {
-        return delete(tx, bucket, &KeyVersion { key: name, version_id }, false, now).map(drop);
+    let current = match bucket.walk(tx.ns, &name, false)?.leaf {
+        Leaf::File(key) => Some(key),
+        Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
+    };
+    if is_newest == Some(true) {
+        return match current.filter(|key| key.update_id == Some(update_id)) {
+            Some(key) => remove_key(tx.ns, bucket, key, (now, tx.at)).map(drop),
+            None => Ok(()),
+        };
     }
-    // Whether it is still the newest.
-    match bucket.walk(tx.ns, &name, false)?.leaf {
-        Leaf::File(key) if key.update_id == Some(update_id) => {
-            delete_file(tx.ns, bucket, key, (now, tx.at)).map(drop)
-        }
-        _ => Ok(()),
+    // Deleting the versions above it has made it current, with the same update id.
+    if tx.ns.has_object_model() && current.is_some_and(|key| versions::id(&key) == version_id) {
+        return Ok(());
     }
+    remove_version(tx.ns, bucket, &KeyVersion { key: name, version_id }, removal, tx.at).map(drop)
 }
 
 /// Where no versions are kept, each key has one.
@@ -136,7 +130,7 @@ fn delete_only(
     if version.version_id == om_proto::s3::NULL_VERSION
         && let Leaf::File(key) = bucket.walk(tx.ns, &bucket.key_name(&version.key), false)?.leaf
     {
-        delete_file(tx.ns, bucket, key, (now, tx.at))?;
+        remove_key(tx.ns, bucket, key, (now, tx.at))?;
     }
     Ok(false)
 }

@@ -1,16 +1,18 @@
 //! Opening a key or file for writing: what `CreateKey` and `CreateFile` have in common.
 
 use hdds_types::ReplicationConfig;
+use om_proto::s3::Property;
 use om_proto::{BucketInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 
 use crate::acl;
-use crate::command::{BlocksWanted, Caller, multipart};
+use crate::command::{BlocksWanted, Caller, Transaction, multipart};
 use crate::encryption;
 use crate::error::{Failure, OmError};
 use crate::key::{self, location_list};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
+use crate::object_model::{self, Operation, Writer};
 use crate::quota::{self, Amount};
 use crate::replication;
 use crate::rules::Rules;
@@ -105,9 +107,7 @@ pub(crate) fn apply(
     client: u64,
     bucket: &mut Bucket,
     walk: Walk,
-    at: At,
-    user: &str,
-    ns: &mut Namespace<'_>,
+    tx: &mut Transaction<'_, '_>,
 ) -> Result<KeyInfo, Failure> {
     walk.check_depth()?;
     let existing = match &walk.leaf {
@@ -115,6 +115,9 @@ pub(crate) fn apply(
         Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
     };
     check_expectations(&args, existing)?;
+    let operation = existing.map(|existing| Operation::replacing(existing, &args, bucket, tx));
+    let is_new_version = object_model::is_new_version(bucket, tx);
+    let (at, user, ns) = (tx.at, tx.user, &mut *tx.ns);
     // An expected ETag becomes an expected generation.
     if args.expected_e_tag.take().is_some() && args.expected_data_generation.is_none() {
         args.expected_data_generation = existing.and_then(|existing| existing.update_id);
@@ -144,14 +147,19 @@ pub(crate) fn apply(
     }
     let row = tables::with_id(&walk.row(bucket, at), client);
     let (object_id, parent_id) = (walk.object_id(bucket, at), walk.parent_id(at));
-    let acls = match existing {
-        Some(_) if !is_part => Vec::new(),
+    // A part has nothing of the key that its upload will replace.
+    let operation = operation.filter(|_| !is_part);
+    let acls = match operation {
+        Some(operation) if operation.keeps(Property::OzoneAcl) => Vec::new(),
         _ => acl::of_key_in(ns, bucket, &walk, user, &args)?,
     };
-    let (mut key, blocks) = match walk.leaf {
-        // A part has nothing of the key that its upload will replace.
-        Leaf::File(existing) if !is_part => overwriting(existing, args, bucket, at),
-        Leaf::File(_) | Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => {
+    let (mut key, blocks) = match (walk.leaf, operation) {
+        (Leaf::File(existing), Some(operation)) => {
+            let object_id = is_new_version.then_some(object_id);
+            let writer = Writer { owner: args.owner_name.take(), acls, object_id };
+            overwriting(existing, args, (operation, writer), bucket, at)
+        }
+        _ => {
             let (mut key, blocks) = new_key(args, acls, at);
             key.object_id = Some(object_id);
             key.parent_id = Some(parent_id);
@@ -194,10 +202,11 @@ fn new_key(
     (key, args.key_locations)
 }
 
-/// The existing key with a new version: identity, owner and ACLs stay.
+/// The key that replaces an existing one, with what the operation keeps of it.
 fn overwriting(
     existing: KeyInfo,
     args: KeyArgs,
+    (operation, writer): (Operation, Writer),
     bucket: &Bucket,
     at: At,
 ) -> (KeyInfo, Vec<KeyLocation>) {
@@ -210,18 +219,21 @@ fn overwriting(
         version = versions.last().map_or(0, |last| last.version.unwrap_or(0) + 1);
     }
     versions.push(location_list(version, Vec::new()));
-    let key = KeyInfo {
+    // The client of Java Ozone rewrites a key without its tags.
+    let keeps_tags = operation.keeps(Property::Tags) && args.tags.is_empty();
+    let mut key = KeyInfo {
         data_size,
         key_location_list: versions,
         latest_version: Some(version),
         modification_time: args.modification_time.unwrap_or(0),
         metadata: args.metadata,
         update_id: Some(at.index),
-        tags: args.tags,
+        tags: if keeps_tags { existing.tags } else { args.tags },
         file_encryption_info: args.file_encryption_info,
         expected_data_generation: args.expected_data_generation,
         ..existing
     };
+    operation.renew(&mut key, writer);
     (key, args.key_locations)
 }
 

@@ -5,12 +5,12 @@ use om_proto::{KeyArgs, KeyInfo, RenameKeyRequest, RenameKeyResponse, Status};
 use crate::command::file::status;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
+use crate::key_table::move_key;
 use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::lease;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::tables;
-use crate::versions;
 
 impl Write for RenameKeyRequest {
     fn prepare(
@@ -75,14 +75,9 @@ fn flat(
         return Err(Failure::new(Status::KeyNotFound, message));
     };
 
-    ns.note_old_row(&key, &from_row)?;
-    to.clone_into(&mut key.key_name);
-    key.update_id = Some(at.index);
     key.modification_time = args.modification_time.unwrap_or(key.modification_time);
-    ns.remove(&tables::KEY, from_row);
-    versions::renamed(ns, bucket, &mut key, from, (args.modification_time.unwrap_or(0), at))?;
-    ns.put(&tables::KEY, to_row, &key);
-    Ok(())
+    let when = (key.modification_time, at);
+    move_key(ns, bucket, key, (from, to), when)
 }
 
 /// A key or folder, and which of the two.

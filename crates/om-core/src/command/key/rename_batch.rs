@@ -4,11 +4,11 @@ use om_proto::{RenameKeysMap, RenameKeysRequest, RenameKeysResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::key_table::move_key;
 use crate::lease;
 use crate::namespace::Namespace;
 use crate::rights;
 use crate::tables;
-use crate::versions;
 
 impl Write for RenameKeysRequest {
     fn prepare(
@@ -37,6 +37,7 @@ impl Write for RenameKeysRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.rename_keys_args;
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let now = tx.extension().now;
         let mut un_renamed_keys: Vec<RenameKeysMap> = Vec::new();
         for (at_pair, pair) in (0..).zip(args.rename_keys_map) {
             let (from, to) = (&pair.from_key_name, &pair.to_key_name);
@@ -45,17 +46,12 @@ impl Write for RenameKeysRequest {
                 && !to.is_empty()
                 && !self.denied.contains(&at_pair)
                 && !tx.ns.has(&tables::KEY, &to_row)?;
-            let Some(mut key) = tx.ns.get(&tables::KEY, &from_row)?.filter(|_| movable) else {
+            let Some(key) = tx.ns.get(&tables::KEY, &from_row)?.filter(|_| movable) else {
                 un_renamed_keys.push(pair);
                 continue;
             };
-            tx.ns.note_old_row(&key, &from_row)?;
-            to.clone_into(&mut key.key_name);
-            key.update_id = Some(tx.at.index);
-            tx.ns.remove(&tables::KEY, from_row);
-            let when = (key.modification_time, tx.at);
-            versions::renamed(tx.ns, &mut bucket, &mut key, from, when)?;
-            tx.ns.put(&tables::KEY, to_row, &key);
+            let when = (now.unwrap_or(key.modification_time), tx.at);
+            move_key(tx.ns, &mut bucket, key, (from, to), when)?;
         }
         let complete = un_renamed_keys.is_empty();
         if !complete {

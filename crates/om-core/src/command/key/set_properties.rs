@@ -22,8 +22,7 @@ impl Write for SetKeyPropertiesRequest {
         let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         self.bypass_governance = Some(may_bypass(self.bypass_governance, &bucket, caller));
         let is_replacement = replacement::take_mark(self)?;
-        let own = |name: &String| versions::OWN_PROPERTIES.contains(&name.as_str());
-        if let Some(pair) = self.properties.iter().find(|pair| own(&pair.key)) {
+        if let Some(pair) = self.properties.iter().find(|pair| versions::is_reserved(&pair.key)) {
             let message = format!("{} is set by the Ozone Manager alone", pair.key);
             return Err(Failure::new(Status::InvalidRequest, message));
         }

@@ -7,7 +7,9 @@ use crate::error::{Failure, OmError};
 use crate::layout::{Leaf, key_as_folder};
 use crate::names;
 use crate::namespace::Namespace;
+use crate::object_model::record_commit_time;
 use crate::tables;
+use crate::versions::{self, Versioning};
 
 /// Leaves a time as it is.
 const KEEP: i64 = -1;
@@ -18,7 +20,13 @@ impl Write for SetTimesRequest {
         ns: &Namespace<'_>,
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
+        let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
+        if self.mtime.cast_signed() != KEEP
+            && bucket.versioning != Versioning::Off
+            && let Leaf::File(key) = bucket.walk(ns, &self.key_args.key_name, false)?.leaf
+        {
+            versions::check_unlocked(&key, false, caller.now)?;
+        }
         Ok(None)
     }
 
@@ -37,6 +45,12 @@ impl Write for SetTimesRequest {
             Leaf::File(mut key) => {
                 let row = bucket.row_of(&key);
                 if mtime != KEEP {
+                    if tx.ns.has_object_model() {
+                        if bucket.versioning != Versioning::Off {
+                            versions::check_unlocked(&key, false, args.modification_time())?;
+                        }
+                        record_commit_time(&mut key, &bucket);
+                    }
                     key.modification_time = self.mtime;
                 }
                 key.update_id = Some(tx.at.index);

@@ -13,13 +13,13 @@ use crate::command::key::{check_etag, open};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::key::{self, location_list};
+use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
-use crate::names;
 use crate::namespace::{At, Namespace};
+use crate::object_model::{self, Operation, Writer};
 use crate::quota::{self, Amount};
-use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
-use crate::versions::{self, Versioning};
+use crate::versions::Versioning;
 
 /// Smallest part but the last, in bytes (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
 const PART_BYTES_MIN: u64 = 5 << 20;
@@ -66,40 +66,58 @@ impl Write for MultipartUploadCompleteRequest {
         let hash = hash(&self.parts_list, &upload.part_key_info_list);
         args.data_size = Some(size);
         let last = upload.part_key_info_list.last().map(|part| &part.part_key_info);
+        let operation = replacing(existing.as_ref(), &open, &mut args, &bucket, tx);
+        let writer = Writer {
+            owner: Some(args.owner_name().to_owned()),
+            acls: open.acls.clone(),
+            object_id: open.object_id.filter(|_| object_model::is_new_version(&bucket, tx)),
+        };
         let previous = existing.clone().map(|key| with_new_list(key, &bucket));
         let mut done = completed(previous, open, &args, last, blocks, tx.at);
+        if let Some(operation) = operation {
+            operation.renew(&mut done, writer);
+        }
         key::set_metadata(&mut done, super::ETAG, &hash);
         for pair in args.metadata.iter().filter(|pair| pair.key.starts_with(CHECKSUM)) {
             key::set_metadata(&mut done, &pair.key, pair.value.as_deref().unwrap_or_default());
         }
         done.parent_id = Some(walk.parent_id(tx.at));
-        versions::stamp(&mut done, &bucket, None, tx.at);
-        let row = walk.row(&bucket, tx.at);
-        if let Some(existing) = &existing {
-            key::mark_writer(tx.ns, &bucket, &row, existing, key::mark::OVERWRITTEN, tx.at)?;
-        }
-        let replaced = versions::displace(tx.ns, &bucket, &args.key_name, existing)?;
-        let new = (args.key_name.as_str(), &done);
-        settle(tx.ns, &mut bucket, &self.parts_list, &mut upload, replaced, new, tx.at)?;
-
-        if bucket.layout.is_tree() {
-            done.key_name = names::leaf(&args.key_name).to_owned();
-        }
+        let name = args.key_name.as_str();
+        discard_unnamed(tx.ns, &mut bucket, name, &self.parts_list, &mut upload, tx.at)?;
         tx.ns.remove(bucket.layout.open_keys(), open_row);
         tx.ns.remove(&tables::MULTIPART_INFO, upload_row);
-        tx.ns.put(bucket.layout.keys(), row, &done);
-        tx.ns.put_bucket(&bucket.info);
+        let (row, origin) = (walk.row(&bucket, tx.at), Origin::Upload(&upload.upload_id));
+        let when = (done.modification_time, tx.at);
+        let new = NewKey { name, row, key: done, existing, origin, unused: None };
+        let version_id = key_table::put_key(tx.ns, &mut bucket, new, when)?;
         tx.reply.complete_multi_part_upload_response =
             Some(Box::new(MultipartUploadCompleteResponse {
                 volume: Some(args.volume_name),
                 bucket: Some(args.bucket_name),
                 key: Some(args.key_name),
                 hash: Some(hash),
-                version_id: (bucket.versioning != Versioning::Off)
-                    .then(|| versions::id(&done).to_owned()),
+                version_id,
             }));
         Ok(())
     }
+}
+
+/// What the upload does to the key that has its name. Sets the owner: who initiated the upload, except where a new key
+/// gets the one that Ozone's API names at the completion.
+fn replacing(
+    existing: Option<&KeyInfo>,
+    open: &KeyInfo,
+    args: &mut KeyArgs,
+    bucket: &Bucket,
+    tx: &Transaction<'_, '_>,
+) -> Option<Operation> {
+    let is_of_initiator = tx.is_s3 || (existing.is_some() && args.owner_name().is_empty());
+    if tx.ns.has_object_model() && is_of_initiator && !open.owner_name().is_empty() {
+        args.owner_name.clone_from(&open.owner_name);
+    }
+    // Its condition is checked, and makes no rewrite of it.
+    args.expected_data_generation = None;
+    existing.map(|existing| Operation::replacing(existing, args, bucket, tx))
 }
 
 fn walk(ns: &Namespace<'_>, bucket: &Bucket, args: &KeyArgs) -> Result<Walk, Failure> {
@@ -211,14 +229,13 @@ fn completed(
     }
 }
 
-/// Gives up the parts that were not named and the key that is replaced.
-fn settle(
+/// Discards the parts that the completion does not name.
+fn discard_unnamed(
     ns: &mut Namespace<'_>,
     bucket: &mut Bucket,
+    name: &str,
     named: &[Part],
     upload: &mut MultipartKeyInfo,
-    existing: Option<KeyInfo>,
-    (name, done): (&str, &KeyInfo),
     at: At,
 ) -> Result<(), Failure> {
     let named: HashSet<u32> = named.iter().map(|part| part.part_number).collect();
@@ -230,16 +247,6 @@ fn settle(
             super::give_up(ns, bucket, name, &upload.upload_id, part.part_key_info, at)?;
         }
     }
-    if let Some(old) = existing.filter(|_| !bucket.info.is_version_enabled) {
-        let has_blocks = !key::is_empty(&old);
-        quota::release(bucket.info_mut(), key::replicated_blocks(&old), 1, has_blocks);
-        if has_blocks {
-            let name = format!("{name}/{}", upload.upload_id);
-            let row = DeletedRow::new(bucket, &name, old.object_id.unwrap_or(0));
-            reclaim::retire(ns, &row, vec![old], Unwanted::SupersededBy(done), at)?;
-        }
-    }
-    quota::charge(bucket.info_mut(), 0, 1);
     Ok(())
 }
 

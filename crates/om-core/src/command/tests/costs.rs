@@ -42,8 +42,8 @@ impl Store for Counting {
         range: Range<'_>,
         visitor: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) -> Result<(), DbError> {
-        let tables = self.tables.lock();
-        let Some(rows) = tables.get(table) else { return Ok(()) };
+        // A copy: the visitor may look up rows.
+        let Some(rows) = self.tables.lock().get(table).cloned() else { return Ok(()) };
         if let (Bound::Included(from), Bound::Excluded(to)) = (range.from, range.to)
             && from >= to
         {
@@ -249,5 +249,24 @@ fn apply_finds_the_keys_of_a_batch_in_memory_as_they_are_by_then() {
         let retired = om.rows(&tables::DELETED);
         assert_eq!(retired.len(), 1, "{retired:?}");
         assert_eq!(om.bucket().used_bytes, Some(0));
+    }
+}
+
+#[test]
+fn deleting_the_versions_of_a_key_newest_first_costs_the_same_for_each() {
+    use super::versions::{mark, put, remove, set_bucket};
+    for has_markers in [false, true] {
+        let (store, mut om) = om(BucketLayoutProto::ObjectStore);
+        om.ok(set_bucket(&[(om_proto::s3::VERSIONING, om_proto::s3::VERSIONS_ON)]));
+        let write =
+            |n| if has_markers && n % 2 == 1 { mark(&mut om, "a") } else { put(&mut om, "a", 5) };
+        let ids: Vec<String> = (0..KEYS).map(write).collect();
+        let versions: Vec<_> = ids.iter().rev().map(|id| ("a", id.as_str())).collect();
+        for page in versions.chunks(KEYS / 2) {
+            settle(&om);
+            let ((stepped, looked_up), _) = applying(&store, &mut om, remove(page, false));
+            assert!(stepped + looked_up < 10 * page.len(), "{stepped} + {looked_up}");
+        }
+        assert!(om.rows(&tables::VERSION).is_empty());
     }
 }

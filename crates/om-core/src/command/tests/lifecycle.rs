@@ -2,6 +2,7 @@ use om_proto::s3::*;
 use s3_lifecycle::{DAY, PROPERTY, Rule, Rules};
 
 use super::model::Random;
+use super::object_model::{rename_batch, set_times};
 use super::versions::{all, mark, put, removed, set_bucket, with_versions};
 use super::*;
 use crate::lifecycle::{self, Page};
@@ -14,9 +15,10 @@ fn govern(om: &mut Om, rules: Vec<Rule>) {
     om.ok(set_bucket(&[(PROPERTY, &Rules { rules, day: DAY }.to_text())]));
 }
 
-fn requests(page: Page) -> Vec<OmRequest> {
+fn requests(page: Page, governed: &lifecycle::Governed) -> Vec<OmRequest> {
     let deletes = page.deletes.map(|body| OmRequest {
         delete_versions_request: Some(Box::new(body)),
+        agreed: Some(governed.condition()),
         ..kind(Type::DeleteVersions)
     });
     let aborts = page.aborts.map(|body| OmRequest {
@@ -34,7 +36,7 @@ fn plan(om: &Om) -> Vec<OmRequest> {
         loop {
             let mut page = lifecycle::page(&om.ns(), &governed, &rules, om.now, at).unwrap();
             at = page.next.take();
-            wanted.extend(requests(page));
+            wanted.extend(requests(page, &governed));
             if at.is_none() {
                 break;
             }
@@ -244,4 +246,89 @@ fn nobody_but_the_ozone_manager_expires_keys() {
         OmRequest { delete_versions_request: Some(Box::new(body)), ..kind(Type::DeleteVersions) };
     om.ok(request);
     assert_eq!(om.list("", "", 9).0, ["a"]);
+}
+
+#[test]
+fn rules_count_from_the_commit_whatever_the_modification_time_is_set_to() {
+    for has_rules_first in [false, true] {
+        let mut om = Om::with_bucket(BucketLayoutProto::Legacy);
+        om.put("overwritten", 1);
+        om.now = 100 * DAY;
+        if has_rules_first {
+            govern(&mut om, vec![after(3)]);
+            om.put("future", 1);
+            om.ok(set_times("future", 1000 * DAY));
+        }
+        for name in ["new", "overwritten"] {
+            om.put(name, 1);
+            om.ok(set_times(name, 5));
+            om.ok(set_times(name, 6));
+        }
+        govern(&mut om, vec![after(3)]);
+        live(&mut om, 2);
+        assert_eq!(om.rows(&tables::KEY).len(), 2 + usize::from(has_rules_first));
+        live(&mut om, 1);
+        assert_eq!(om.list("", "", 9).0, [""; 0]);
+    }
+}
+
+#[test]
+fn noncurrent_days_count_from_when_the_version_was_replaced() {
+    let mut om = with_versions();
+    let replaced = ["touched", "moved"].map(|name| put(&mut om, name, 1));
+    om.now = 100 * DAY;
+    put(&mut om, "touched", 2);
+    om.ok(set_times("touched", 5));
+    om.now = DAY;
+    put(&mut om, "moved", 2);
+    om.now = 100 * DAY;
+    om.ok(rename_batch("moved", "elsewhere"));
+    govern(&mut om, vec![Rule { versions_expire_after_days: Some(3), ..Rule::default() }]);
+    live(&mut om, 2);
+    let left = |om: &Om| all(om, 9).iter().filter(|seen| replaced.contains(&seen.1)).count();
+    assert_eq!(left(&om), 2);
+    live(&mut om, 1);
+    assert_eq!(left(&om), 0);
+}
+
+#[test]
+fn a_noncurrent_version_that_becomes_current_while_it_expires_stays() {
+    let mut om = with_versions();
+    let ids = [1, 2].map(|size| put(&mut om, "a", size));
+    govern(&mut om, vec![Rule { versions_expire_after_days: Some(1), ..Rule::default() }]);
+    om.now += 3 * DAY;
+    let wanted = plan(&om);
+    assert_eq!(wanted.len(), 1);
+    removed(&mut om, &[("a", &ids[1])], false);
+    wanted.into_iter().for_each(|request| om.write_own(request));
+    assert_eq!(om.list("", "", 9).0, ["a"]);
+}
+
+#[test]
+fn a_rule_that_is_deleted_in_the_middle_of_a_round_expires_nothing_more() {
+    let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
+    om.put("a", 1);
+    govern(&mut om, vec![after(1)]);
+    om.now += 3 * DAY;
+    let governed = lifecycle::buckets(&om.ns()).unwrap().remove(0);
+    let wanted = plan(&om);
+    assert_eq!(wanted.len(), 1);
+    om.ok(set_bucket(&[(PROPERTY, "")]));
+    wanted.into_iter().for_each(|request| om.write_own(request));
+    assert_eq!(om.list("", "", 9).0, ["a"]);
+    let rules = Rules::read(&governed.rules, DAY).unwrap();
+    let page = lifecycle::page(&om.ns(), &governed, &rules, om.now, None).unwrap();
+    assert!(page.deletes.is_none() && page.next.is_none());
+}
+
+#[test]
+fn a_rule_for_uploads_goes_before_the_expiry_of_the_ozone_manager() {
+    let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
+    super::multipart::initiate(&mut om, "slow/a");
+    let id = super::multipart::initiate(&mut om, "other");
+    let prefix = "slow/".into();
+    govern(&mut om, vec![Rule { prefix, uploads_end_after_days: Some(90), ..Rule::default() }]);
+    let plan = crate::deletion::expired_uploads(&om.ns(), 30 * DAY, 10).unwrap().unwrap();
+    let uploads = &plan.request.expired_multipart_uploads_per_bucket[0].multipart_uploads;
+    assert_eq!(uploads, &[ExpiredMultipartUploadInfo { name: format!("/vol/buck/other/{id}") }]);
 }

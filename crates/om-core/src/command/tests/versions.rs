@@ -42,7 +42,7 @@ pub(super) fn mark(om: &mut Om, key: &str) -> String {
     om.ok(request).delete_key_response.unwrap().marker.unwrap().version_id
 }
 
-fn remove(versions: &[(&str, &str)], bypass: bool) -> OmRequest {
+pub(super) fn remove(versions: &[(&str, &str)], bypass: bool) -> OmRequest {
     let version = |(key, id): &(&str, &str)| KeyVersion {
         key: (*key).to_owned(),
         version_id: (*id).to_owned(),
@@ -286,4 +286,18 @@ fn versions_are_those_of_a_list_that_only_grows_at_its_top() {
             assert_eq!(bucket.used_namespace, Some(versions.len() as u64));
         }
     }
+}
+
+#[test]
+fn a_listing_that_deletes_each_page_skips_nothing_behind_the_version_null() {
+    let mut om = with_versions();
+    for size in 1..4 {
+        put(&mut om, "a", size);
+    }
+    om.ok(set_bucket(&[(VERSIONING, VERSIONS_SUSPENDED)]));
+    put(&mut om, "a", 4);
+    assert_eq!(crate::versions::id(&page(&om, ("", ""), 1).0[0]), NULL_VERSION);
+    removed(&mut om, &[("a", NULL_VERSION)], false);
+    let rest = page(&om, ("a", NULL_VERSION), 9).0;
+    assert_eq!(rest.iter().map(|version| version.data_size).collect::<Vec<_>>(), [3, 2, 1]);
 }

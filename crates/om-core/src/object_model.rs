@@ -1,0 +1,177 @@
+//! The object model: which properties of an object each operation keeps.
+//!
+//! [`Operation::keeps`] is the table; a test holds `docs/s3-versions.md` to it. Below
+//! [`crate::FeatureLevel::OBJECT_MODEL`] every overwrite is an [`Operation::OverwriteOwn`], as in Java Ozone.
+
+use om_proto::s3::{COMMIT_TIME, Property, VERSION_ID, VERSION_PLACE};
+use om_proto::{KeyArgs, KeyInfo, OzoneAclInfo};
+
+use crate::command::Transaction;
+use crate::key;
+use crate::layout::Bucket;
+use crate::versions::Versioning;
+
+const ETAG: &str = "ETag";
+/// A key that was committed within this time of its creation needs no [`COMMIT_TIME`] until a lifecycle rule exists.
+const COMMIT_TIME_SLACK_MS: u64 = 60 * 60 * 1000;
+
+/// An operation that makes an object out of an existing one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Operation {
+    /// New data replace an object, or become its next version.
+    Overwrite,
+    /// The same by its owner, through Ozone's API, in a bucket without versioning.
+    OverwriteOwn,
+    /// A client of Ozone's API writes the data and metadata of an object under another name.
+    Copy,
+    /// A client of Ozone's API writes the same data again, on condition that the object has not changed.
+    Rewrite,
+    /// Rename, move to the trash and set-times: the row itself is moved or edited.
+    InPlace,
+}
+
+impl Operation {
+    /// Whether the result has this property of the existing object.
+    pub fn keeps(self, property: Property) -> bool {
+        use Property::{Checksums, CreationTime, Encryption, Owner, OzoneAcl, Parts, Tags};
+        match self {
+            Self::Overwrite => false,
+            Self::OverwriteOwn => matches!(property, Owner | OzoneAcl | CreationTime),
+            Self::Copy => matches!(property, Tags | Checksums | Parts | Encryption),
+            Self::Rewrite | Self::InPlace => true,
+        }
+    }
+
+    /// What a write with these arguments does to the key that has its name.
+    pub fn replacing(
+        existing: &KeyInfo,
+        args: &KeyArgs,
+        bucket: &Bucket,
+        tx: &Transaction<'_, '_>,
+    ) -> Self {
+        if !tx.ns.has_object_model() {
+            return Self::OverwriteOwn;
+        }
+        if tx.is_s3 {
+            return Self::Overwrite;
+        }
+        let etag = args.metadata.iter().find(|pair| pair.key == ETAG);
+        let is_same_data =
+            etag.and_then(|pair| pair.value.as_deref()) == key::metadata(existing, ETAG);
+        if is_same_data && is_conditional(args.expected_data_generation) {
+            return Self::Rewrite;
+        }
+        if bucket.versioning == Versioning::Off && is_own(existing, args.owner_name(), tx.user) {
+            Self::OverwriteOwn
+        } else {
+            Self::Overwrite
+        }
+    }
+
+    /// Whether an open key is a [`Self::Copy`]: it was opened with metadata that only a committed object has.
+    pub fn is_copy(open: &KeyInfo, tx: &Transaction<'_, '_>) -> bool {
+        let is_of_object = |name: &str| [ETAG, VERSION_ID, VERSION_PLACE].contains(&name);
+        tx.ns.has_object_model()
+            && !tx.is_s3
+            && !is_conditional(open.expected_data_generation)
+            && open.metadata.iter().any(|pair| is_of_object(&pair.key))
+    }
+
+    /// Removes the metadata that the result does not keep.
+    pub fn strip_metadata(self, key: &mut KeyInfo) {
+        let is_kept = |name: &str| Property::of_metadata(name).is_none_or(|of| self.keeps(of));
+        key.metadata.retain(|pair| is_kept(&pair.key));
+    }
+
+    /// Gives a key that was built from the existing one the fields of its writer, unless the operation keeps them.
+    pub fn renew(self, key: &mut KeyInfo, writer: Writer) {
+        if !self.keeps(Property::Owner) {
+            key.owner_name = writer.owner;
+        }
+        if !self.keeps(Property::OzoneAcl) {
+            key.acls = writer.acls;
+        }
+        if !self.keeps(Property::CreationTime) {
+            key.creation_time = key.modification_time;
+            key.file_checksum = None;
+        }
+        // Versions exist side by side, and so do their rows in the deleted table.
+        key.object_id = writer.object_id.or(key.object_id);
+    }
+}
+
+/// What a key would get from its writer if its name were free.
+pub(crate) struct Writer {
+    pub owner: Option<String>,
+    pub acls: Vec<OzoneAclInfo>,
+    /// Only for a new version: an overwritten key keeps its id, by which snapshots know it.
+    pub object_id: Option<u64>,
+}
+
+/// Whether the key that a write replaces stays as a version, and the new one gets an object id of its own.
+pub(crate) fn is_new_version(bucket: &Bucket, tx: &Transaction<'_, '_>) -> bool {
+    tx.ns.has_object_model() && bucket.versioning != Versioning::Off
+}
+
+/// Whether a write expects a certain generation; 0 means that the key must not exist.
+fn is_conditional(generation: Option<u64>) -> bool {
+    generation.is_some_and(|generation| generation != 0)
+}
+
+/// Whether `user`, who names `owner` for the new key, overwrites their own. Where the request or the key names no owner,
+/// the key's creator counts, whose ACL entry is the first.
+fn is_own(key: &KeyInfo, owner: &str, user: &str) -> bool {
+    let is_creator = |name: &str| key.acls.first().is_none_or(|creator| creator.name == name);
+    match (owner, key.owner_name()) {
+        ("", stored) => stored == user || is_creator(user),
+        (named, "") => is_creator(named),
+        (named, stored) => named == stored,
+    }
+}
+
+/// When a key was committed, whatever its modification time was set to.
+pub(crate) fn commit_time(key: &KeyInfo) -> u64 {
+    let recorded = key::metadata(key, COMMIT_TIME);
+    om_proto::s3::commit_time(recorded, key.creation_time, key.modification_time)
+}
+
+/// Records the commit time of a key before its modification time is set. Where the creation time tells it and no rule
+/// is known to need it, the row stays as Java Ozone writes it.
+pub(crate) fn record_commit_time(key: &mut KeyInfo, bucket: &Bucket) {
+    let time = commit_time(key);
+    let is_needed = bucket.versioning != Versioning::Off
+        || crate::lifecycle::rules_of(&bucket.info).is_some()
+        || time.saturating_sub(key.creation_time) > COMMIT_TIME_SLACK_MS;
+    // Trees have no lifecycle rules.
+    if is_needed && !bucket.layout.is_tree() {
+        key::set_metadata(key, COMMIT_TIME, &time.to_string());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Operation::{Copy, InPlace, Overwrite, OverwriteOwn, Rewrite};
+
+    use super::*;
+
+    #[test]
+    fn the_manual_has_the_same_table() {
+        let manual = include_str!("../../../docs/s3-versions.md");
+        for (name, property) in [
+            ("owner", Property::Owner),
+            ("Ozone ACL", Property::OzoneAcl),
+            ("S3 ACL", Property::S3Acl),
+            ("tags", Property::Tags),
+            ("retention, legal hold", Property::Lock),
+            ("ETag, checksums", Property::Checksums),
+            ("parts", Property::Parts),
+            ("server-side encryption", Property::Encryption),
+            ("creation time", Property::CreationTime),
+        ] {
+            let cells = [Overwrite, OverwriteOwn, Copy, Rewrite, InPlace]
+                .map(|operation| if operation.keeps(property) { "kept" } else { "new" });
+            let row = format!("| {name} | {} |", cells.join(" | "));
+            assert!(manual.contains(&row), "{row}");
+        }
+    }
+}
