@@ -17,6 +17,7 @@ use crate::layout::folder_as_key;
 use crate::lease;
 use crate::lifecycle;
 use crate::namespace::Namespace;
+use crate::parts;
 use crate::snapshots::Needed;
 use crate::tables::{self, Table};
 
@@ -290,7 +291,9 @@ pub fn expired_uploads(
                 .upload_end(name, upload.creation_time)
                 .is_none()
         {
-            let count = upload.part_key_info_list.len();
+            // Rows that cannot be read fail the request, which reads them again.
+            let separate = parts::separate(ns, row.as_bytes(), &upload, 0, usize::MAX);
+            let count = upload.part_key_info_list.len() + separate.map_or(0, |parts| parts.len());
             uploads += 1;
             parts += count;
             // An upload without parts takes a place, too.

@@ -29,6 +29,8 @@ pub mod limits;
 pub mod names;
 pub mod namespace;
 mod object_model;
+#[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
+pub mod parts;
 pub mod quota;
 mod reclaim;
 pub mod references;

@@ -24,7 +24,7 @@ use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::tables::{self, Table};
-use crate::{TableCache, key, snapshots, versions};
+use crate::{TableCache, key, parts, snapshots, versions};
 
 /// Subdirectories of one directory that wait in memory at most.
 const DIRECTORIES_PER_STEP_MAX: usize = 256;
@@ -285,6 +285,13 @@ impl Scan<'_> {
             if let Some(path) = path(row, 0) {
                 let id = versions::id(&version).to_owned();
                 scan.named(ReferrerKind::Version, path, id, &version);
+            }
+        })?;
+        self.rows(ns, &tables::PART, prefix, |scan, row, part| {
+            let row = parts::upload_row(row);
+            if let Some(path) = path(row, b'/') {
+                let detail = format!("{}/{}", lossy(leaf_of(row)), part.part_number);
+                scan.named(ReferrerKind::Part, path, detail, &part.part_key_info);
             }
         })?;
         self.rows(ns, &tables::MULTIPART_INFO, prefix, |scan, row, upload| {

@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use om_proto::storage::PersistedUserVolumeInfo;
 use om_proto::{
-    BucketInfo, DirectoryInfo, ExtendedUserAccessIdInfo, KeyInfo, MultipartKeyInfo, PrefixInfo,
-    RepeatedKeyInfo, S3Secret, SnapshotInfo, TenantState, TenantUserPrincipalInfo, UserPolicies,
-    VolumeInfo,
+    BucketInfo, DirectoryInfo, ExtendedUserAccessIdInfo, KeyInfo, MultipartKeyInfo, PartKeyInfo,
+    PrefixInfo, RepeatedKeyInfo, S3Secret, SnapshotInfo, TenantState, TenantUserPrincipalInfo,
+    UserPolicies, VolumeInfo,
 };
 use ozone_db::{DbError, TableDef, codec};
 use prost::Message;
@@ -41,7 +41,7 @@ impl<V: Message + Default> Table<V> {
 }
 
 /// Every column family: those that a Java OM creates, and ours.
-pub const ALL: [&str; 26] = [
+pub const ALL: [&str; 27] = [
     "userTable",
     "volumeTable",
     "bucketTable",
@@ -68,6 +68,7 @@ pub const ALL: [&str; 26] = [
     "s3VersionTable",
     "s3UserPolicyTable",
     "reservedBlockTable",
+    "s3PartTable",
 ];
 
 /// `<user>`: the volumes of an owner.
@@ -141,6 +142,9 @@ pub const GROUP_PREFIX: &str = "\0group/";
 
 /// `/<local id>`: blocks that clients hold for small keys, see [`crate::reserved`]. Ours, too.
 pub static RESERVED_BLOCK: Table<Reservation> = Table::new(25);
+
+/// `<row of the upload> 00 <part number>`: parts that the row of their upload has no room for, see [`crate::parts`]. Ours.
+pub static PART: Table<PartKeyInfo> = Table::new(26);
 
 /// Tables in which new names are looked for before they are made.
 pub(crate) fn is_often_absent(slot: usize) -> bool {

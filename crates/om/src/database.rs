@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use om_core::{TableCache, tables};
+use om_core::{TableCache, parts, tables};
 use ozone_daemon::archive::Copy;
 use ozone_daemon::exchange;
 use ozone_db::DbError;
@@ -37,5 +37,6 @@ pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
         ..RocksSettings::default()
     };
     let store = RocksStore::open(&path(directory), &tables::ALL, &settings)?;
+    parts::import(&store)?;
     Ok(TableCache::new(Arc::new(store)))
 }

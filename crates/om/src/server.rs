@@ -17,7 +17,7 @@ use hdds_client::security::{SecuritySettings, Service as Daemon};
 use hdds_client::{BlockSettings, Datanodes};
 use hdds_types::network::{DEFAULT_RACK, Schema};
 use multiraft::{GroupId, Leadership, MultiRaft, PeerId, RaftSettings, Role, TermIndex};
-use om_core::{TableCache, command, tables};
+use om_core::{TableCache, command, parts, tables};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::{ClientRacks, Racks};
@@ -350,8 +350,9 @@ impl Om {
             let _ = task.await;
         }
         self.service.raft.shutdown().await;
-        let buffer = self.service.buffer.clone();
-        tokio::task::spawn_blocking(move || buffer.stop()).await??;
+        let (buffer, tables) = (self.service.buffer.clone(), self.service.tables.get());
+        let stop = move || buffer.stop().and_then(|()| parts::export(&**tables.store()));
+        tokio::task::spawn_blocking(stop).await??;
         Ok(())
     }
 }

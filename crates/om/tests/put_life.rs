@@ -559,3 +559,57 @@ async fn a_file_without_reachable_replicas_stays_open_beyond_the_hard_limit() {
     assert!(om_core::key::hsync_client(&file).is_some());
     om.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
+async fn a_stopped_manager_leaves_all_parts_of_an_upload_where_java_finds_them() {
+    use om_core::tables;
+    use ozone_db::Store;
+    use ozone_db_rocks::{RocksSettings, RocksStore};
+
+    let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
+    let (om, client) = start(directory.path(), &scm).await;
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
+    let body = Some(Box::new(MultipartInfoInitiateRequest { key_args: args("key") }));
+    let initiate = OmRequest {
+        initiate_multi_part_upload_request: body,
+        ..kind(Type::InitiateMultiPartUpload)
+    };
+    let begun = client.ok(initiate).await.initiate_multi_part_upload_response.unwrap();
+    let id = begun.multipart_upload_id;
+    om.shutdown().await.unwrap();
+
+    // The second run replaces some parts of the first.
+    for (numbers, count) in [(1..=70, 70), (60..=80, 80)] {
+        let (om, client) = start(directory.path(), &scm).await;
+        for number in numbers {
+            let key_args = KeyArgs {
+                is_multipart_key: Some(true),
+                multipart_upload_id: Some(id.clone()),
+                multipart_number: Some(number),
+                data_size: Some(count),
+                ..args("key")
+            };
+            let body = CreateKeyRequest { key_args: key_args.clone(), client_id: None };
+            let create =
+                OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) };
+            let client_id = client.ok(create).await.create_key_response.unwrap().id();
+            let body = Some(Box::new(MultipartCommitUploadPartRequest { key_args, client_id }));
+            let commit = OmRequest {
+                commit_multi_part_upload_request: body,
+                ..kind(Type::CommitMultiPartUpload)
+            };
+            client.ok(commit).await;
+        }
+        om.shutdown().await.unwrap();
+
+        let path = directory.path().join("om.db");
+        let store = RocksStore::open_read_only(&path, &tables::ALL, &RocksSettings::default());
+        let row = format!("/vol/buck/key/{id}");
+        let upload = store.unwrap().get("multipartInfoTable", row.as_bytes()).unwrap().unwrap();
+        let parts = MultipartKeyInfo::decode(upload).unwrap().part_key_info_list;
+        assert!(parts.iter().map(|part| u64::from(part.part_number)).eq(1..=count));
+        assert!(parts[59..].iter().all(|part| part.part_key_info.data_size == count));
+    }
+}

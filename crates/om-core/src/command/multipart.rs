@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  initiate   openKeyTable …/<upload id> (what the key will be)   multipartInfoTable (its parts)
-//!  part       CreateKey with the upload's id, then commit: open key ─► a part in multipartInfoTable
+//!  part       CreateKey with the upload's id, then commit: open key ─► a part (see `crate::parts`)
 //!  complete   named parts ─► key; unnamed parts and the replaced key ─► deletedTable
 //!  abort      all parts ─► deletedTable
 //! ```
@@ -25,6 +25,7 @@ use crate::key;
 use crate::layout::Bucket;
 use crate::names;
 use crate::namespace::{At, Namespace};
+use crate::parts;
 use crate::quota;
 use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
@@ -89,9 +90,18 @@ pub(crate) fn open_upload(
 }
 
 /// Bytes on all disks of the part that another of its number replaces.
-pub(crate) fn replaced_size(upload: &MultipartKeyInfo, number: u32) -> i64 {
-    let part = upload.part_key_info_list.iter().find(|part| part.part_number == number);
-    part.map_or(0, |part| key::replicated_size(&part.part_key_info)).cast_signed()
+///
+/// # Errors
+/// The store failed.
+pub(crate) fn replaced_size(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    args: &KeyArgs,
+    upload: &MultipartKeyInfo,
+) -> Result<i64, Failure> {
+    let row = row_of(bucket, &args.key_name, &upload.upload_id);
+    let part = parts::find(ns, &row, upload, args.multipart_number.unwrap_or(0))?;
+    Ok(part.map_or(0, |part| key::replicated_size(&part.part_key_info)).cast_signed())
 }
 
 fn no_such_upload(upload_id: &str) -> OmError {
@@ -127,12 +137,11 @@ fn abort_upload(
     ns: &mut Namespace<'_>,
     bucket: &mut Bucket,
     name: &str,
-    upload: MultipartKeyInfo,
+    mut upload: MultipartKeyInfo,
     at: At,
 ) -> Result<(), Failure> {
     ns.remove(bucket.layout.open_keys(), open_row(bucket, name, &upload));
-    ns.remove(&tables::MULTIPART_INFO, row_of(bucket, name, &upload.upload_id));
-    for part in upload.part_key_info_list {
+    for part in parts::remove_upload(ns, row_of(bucket, name, &upload.upload_id), &mut upload)? {
         let size = key::replicated_size(&part.part_key_info).cast_signed();
         quota::charge(bucket.info_mut(), -size, 0);
         give_up(ns, bucket, name, &upload.upload_id, part.part_key_info, at)?;

@@ -17,6 +17,8 @@ mod multipart;
 mod object_model;
 mod old_rows;
 mod open_keys;
+#[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
+mod parts;
 mod references;
 mod replacement;
 mod reserved;

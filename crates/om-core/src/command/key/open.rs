@@ -128,7 +128,7 @@ pub(crate) fn apply(
         let upload_id = args.multipart_upload_id.as_deref().unwrap_or("");
         let (open, upload) = multipart::open_upload(ns, bucket, &args.key_name, upload_id)?;
         // The key is replaced when all parts are there, not before.
-        freed.bytes = multipart::replaced_size(&upload, args.multipart_number.unwrap_or(0));
+        freed.bytes = multipart::replaced_size(ns, bucket, &args, &upload)?;
         replication::of_stored(&open)
     } else {
         replication::of_key(&args, &bucket.info, ns.agreed)?

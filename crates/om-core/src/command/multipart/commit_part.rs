@@ -10,6 +10,7 @@ use crate::command::{self, BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::key;
 use crate::namespace::Namespace;
+use crate::parts;
 use crate::quota::{self, Amount};
 use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
@@ -47,7 +48,7 @@ impl Write for MultipartCommitUploadPartRequest {
             list.is_multipart_key = Some(true);
         }
         let row = super::row_of(&bucket, &name, &upload_id);
-        let Some(mut upload) = tx.ns.get(&tables::MULTIPART_INFO, &row)? else {
+        let Some(upload) = tx.ns.get(&tables::MULTIPART_INFO, &row)? else {
             // The upload was aborted or completed meanwhile: its blocks would stay for ever.
             tx.ns.remove(bucket.layout.open_keys(), open_row);
             if !key::is_empty(&part) {
@@ -56,9 +57,7 @@ impl Write for MultipartCommitUploadPartRequest {
             command::refuse(tx.reply, super::no_such_upload(&upload_id));
             return Ok(());
         };
-        let parts = &mut upload.part_key_info_list;
-        let place = parts.binary_search_by_key(&number, |part| part.part_number);
-        let replaced = place.ok().map(|at| parts.remove(at).part_key_info);
+        let replaced = parts::find(tx.ns, &row, &upload, number)?.map(|part| part.part_key_info);
         let freed = replaced.as_ref().map_or(0, key::replicated_size).cast_signed();
         let space = key::replicated_size(&part).cast_signed() - freed;
         let more = Amount { bytes: space, ..Amount::default() };
@@ -79,12 +78,9 @@ impl Write for MultipartCommitUploadPartRequest {
             part_number: number,
             part_key_info: KeyInfo { expected_data_generation: None, ..part },
         };
-        let (Ok(place) | Err(place)) = place;
-        upload.part_key_info_list.insert(place, part);
-        upload.update_id = Some(tx.at.index);
-        tx.ns.put(&tables::MULTIPART_INFO, row, &upload);
+        parts::put(tx.ns, row, upload, part, tx.at)?;
         tx.ns.remove(bucket.layout.open_keys(), open_row);
-        tx.ns.put_bucket(&bucket.info);
+        tx.ns.keep_bucket(&bucket.info);
         tx.reply.commit_multi_part_upload_response =
             Some(Box::new(MultipartCommitUploadPartResponse { part_name: Some(part_name), e_tag }));
         Ok(())

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use md5::{Digest, Md5};
 use om_proto::s3::CHECKSUM;
 use om_proto::{
-    KeyArgs, KeyInfo, KeyLocation, MultipartKeyInfo, MultipartUploadCompleteRequest,
-    MultipartUploadCompleteResponse, Part, PartKeyInfo, Status,
+    KeyArgs, KeyInfo, KeyLocation, MultipartUploadCompleteRequest, MultipartUploadCompleteResponse,
+    Part, PartKeyInfo, Status,
 };
 
 use crate::command::key::{check_etag, open};
@@ -17,6 +17,7 @@ use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::namespace::{At, Namespace};
 use crate::object_model::{self, Operation, Writer};
+use crate::parts;
 use crate::quota::{self, Amount};
 use crate::tables;
 use crate::versions::Versioning;
@@ -50,7 +51,9 @@ impl Write for MultipartUploadCompleteRequest {
         };
         open::check_generation(&args, existing.as_ref())?;
         check_etag(args.expected_e_tag.as_deref(), existing.as_ref())?;
-        let (size, blocks) = failure.check_parts(&self.parts_list, &upload.part_key_info_list)?;
+        // A rejection below discards this edit.
+        let parts = parts::remove_upload(tx.ns, upload_row, &mut upload)?;
+        let (size, blocks) = failure.check_parts(&self.parts_list, &parts)?;
         let open_row = super::open_row(&bucket, &args.key_name, &upload);
         let Some(open) = tx.ns.get(bucket.layout.open_keys(), &open_row)? else {
             return Err(failure.of(Status::NoSuchMultipartUploadError, "").into());
@@ -63,9 +66,9 @@ impl Write for MultipartUploadCompleteRequest {
         }
 
         put_folders(tx.ns, &mut bucket, &walk, tx.user, &args, tx.at);
-        let hash = hash(&self.parts_list, &upload.part_key_info_list);
+        let hash = hash(&self.parts_list, &parts);
         args.data_size = Some(size);
-        let last = upload.part_key_info_list.last().map(|part| &part.part_key_info);
+        let last = parts.last().map(|part| &part.part_key_info);
         let operation = replacing(existing.as_ref(), &open, &mut args, &bucket, tx);
         let writer = Writer {
             owner: Some(args.owner_name().to_owned()),
@@ -83,9 +86,8 @@ impl Write for MultipartUploadCompleteRequest {
         }
         done.parent_id = Some(walk.parent_id(tx.at));
         let name = args.key_name.as_str();
-        discard_unnamed(tx.ns, &mut bucket, name, &self.parts_list, &mut upload, tx.at)?;
+        discard_unnamed(tx.ns, &mut bucket, (name, &upload_id), &self.parts_list, parts, tx.at)?;
         tx.ns.remove(bucket.layout.open_keys(), open_row);
-        tx.ns.remove(&tables::MULTIPART_INFO, upload_row);
         let (row, origin) = (walk.row(&bucket, tx.at), Origin::Upload(&upload.upload_id));
         let when = (done.modification_time, tx.at);
         let new = NewKey { name, row, key: done, existing, origin, unused: None };
@@ -233,18 +235,17 @@ fn completed(
 fn discard_unnamed(
     ns: &mut Namespace<'_>,
     bucket: &mut Bucket,
-    name: &str,
+    (name, upload_id): (&str, &str),
     named: &[Part],
-    upload: &mut MultipartKeyInfo,
+    parts: Vec<PartKeyInfo>,
     at: At,
 ) -> Result<(), Failure> {
     let named: HashSet<u32> = named.iter().map(|part| part.part_number).collect();
-    let parts = std::mem::take(&mut upload.part_key_info_list);
     for part in parts.into_iter().filter(|part| !named.contains(&part.part_number)) {
         let size = key::replicated_size(&part.part_key_info).cast_signed();
         quota::charge(bucket.info_mut(), -size, 0);
         if !key::is_empty(&part.part_key_info) {
-            super::give_up(ns, bucket, name, &upload.upload_id, part.part_key_info, at)?;
+            super::give_up(ns, bucket, name, upload_id, part.part_key_info, at)?;
         }
     }
     Ok(())
@@ -255,8 +256,7 @@ fn discard_unnamed(
 fn hash(named: &[Part], known: &[PartKeyInfo]) -> String {
     let mut digest = Md5::new();
     for part in named {
-        let known = known.iter().find(|known| known.part_number == part.part_number);
-        let Some(known) = known else { continue };
+        let Some(known) = parts::in_list(known, part.part_number) else { continue };
         let etag = super::etag(&known.part_key_info).unwrap_or(&known.part_name);
         match md5_of(etag) {
             Some(md5) => digest.update(md5),
@@ -339,7 +339,7 @@ impl Refusal<'_> {
         known: &'a [PartKeyInfo],
         by_etag: bool,
     ) -> Result<&'a KeyInfo, OmError> {
-        let found = known.iter().find(|known| known.part_number == part.part_number);
+        let found = parts::in_list(known, part.part_number);
         let (asked, stored) = if by_etag {
             let asked = part.e_tag.as_deref().unwrap_or_default();
             (asked, found.and_then(|found| super::etag(&found.part_key_info)))

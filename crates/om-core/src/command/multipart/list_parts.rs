@@ -9,6 +9,7 @@ use crate::command::Read;
 use crate::error::Failure;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
+use crate::parts;
 use crate::tables;
 use om_proto::s3::CHECKSUM;
 
@@ -28,8 +29,10 @@ pub(crate) fn read(
     };
     let marker = request.part_numbermarker.unwrap_or(0);
     let max = request.max_parts.unwrap_or(0) as usize;
-    let later: Vec<&PartKeyInfo> =
-        upload.part_key_info_list.iter().filter(|part| part.part_number > marker).collect();
+    let separate = parts::separate(ns, &row, &upload, marker, max.saturating_add(2))?;
+    let all = upload.part_key_info_list.iter().chain(&separate);
+    let mut later: Vec<&PartKeyInfo> = all.filter(|part| part.part_number > marker).collect();
+    later.sort_by_key(|part| part.part_number);
     let mut bytes = 0;
     let fitting = later.iter().take_while(|part| {
         bytes += part.part_name.len() + super::etag(&part.part_key_info).map_or(0, str::len);

@@ -114,6 +114,7 @@ pub fn plan(ns: &Namespace<'_>, buckets: &[String]) -> Result<QuotaRepairRequest
     accounts.count(ns, &tables::MULTIPART_INFO, 0, |upload| {
         upload.part_key_info_list.iter().map(|part| key::replicated_size(&part.part_key_info)).sum()
     })?;
+    accounts.count(ns, &tables::PART, 0, |part| key::replicated_size(&part.part_key_info))?;
     let mut request = QuotaRepairRequest {
         bucket_count: Vec::new(),
         support_volume_old_quota: buckets.is_empty(),

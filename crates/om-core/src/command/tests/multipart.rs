@@ -34,7 +34,7 @@ pub(super) fn open_part(key: &str, id: &str, number: u32, size: u64) -> OmReques
 }
 
 /// Opens a part and gives it a block; the request that commits it.
-fn written(om: &mut Om, key: &str, id: &str, number: u32, size: u64) -> OmRequest {
+pub(super) fn written(om: &mut Om, key: &str, id: &str, number: u32, size: u64) -> OmRequest {
     let open = om.ok(open_part(key, id, number, size)).create_key_response.unwrap();
     assert!(open.key_info.as_ref().unwrap().key_location_list[0].key_locations.is_empty());
     let allocate = OmRequest {
@@ -87,7 +87,7 @@ pub(super) fn complete(key: &str, id: &str, parts: &[(u32, &str)]) -> OmRequest 
     }
 }
 
-fn abort(key: &str, id: &str) -> OmRequest {
+pub(super) fn abort(key: &str, id: &str) -> OmRequest {
     OmRequest {
         abort_multi_part_upload_request: Some(Box::new(MultipartUploadAbortRequest {
             key_args: KeyArgs { multipart_upload_id: Some(id.into()), ..args(key) },
@@ -96,7 +96,7 @@ fn abort(key: &str, id: &str) -> OmRequest {
     }
 }
 
-fn list_parts(om: &Om, key: &str, id: &str, marker: u32, max: u32) -> OmResponse {
+pub(super) fn list_parts(om: &Om, key: &str, id: &str, marker: u32, max: u32) -> OmResponse {
     om.read(OmRequest {
         list_multipart_upload_parts_request: Some(Box::new(MultipartUploadListPartsRequest {
             volume: "vol".into(),
