@@ -37,6 +37,7 @@ use crate::error::{Failure, OmError};
 use crate::extension::Extension;
 use crate::limits;
 use crate::namespace::{At, Namespace};
+use crate::request_type::{self, Route};
 use crate::reserved::ReservationChange;
 use crate::rights;
 use crate::rules::Rules;
@@ -261,57 +262,10 @@ pub fn is_read(request: &OmRequest) -> bool {
         Ok(Type::EchoRpc) => {
             request.echo_rpc_request.as_ref().is_none_or(|echo| echo.read_only.unwrap_or(true))
         }
-        Ok(kind) => READS.contains(&kind),
+        Ok(kind) => matches!(request_type::of(kind).route, Route::Read | Route::Administration),
         Err(_) => false,
     }
 }
-
-/// Requests that are answered here without the log.
-const READS: [Type; 42] = [
-    Type::RefetchSecretKey,
-    Type::CheckVolumeAccess,
-    Type::InfoVolume,
-    Type::ListVolume,
-    Type::InfoBucket,
-    Type::ListBuckets,
-    Type::LookupKey,
-    Type::GetKeyInfo,
-    Type::ListKeys,
-    Type::ListKeysLight,
-    Type::ListVersions,
-    Type::SignForS3,
-    Type::ListS3Users,
-    Type::GetFileStatus,
-    Type::LookupFile,
-    Type::ListStatus,
-    Type::ListStatusLight,
-    Type::ServiceList,
-    Type::GetS3VolumeContext,
-    Type::PrepareStatus,
-    Type::FinalizeUpgradeProgress,
-    Type::GetAcl,
-    Type::GetObjectTagging,
-    Type::ListMultipartUploads,
-    Type::ListMultiPartUploadParts,
-    Type::ListOpenFiles,
-    Type::GetQuotaRepairStatus,
-    Type::StartQuotaRepair,
-    Type::ListTenant,
-    Type::TenantGetUserInfo,
-    Type::TenantListUser,
-    Type::ListTrash,
-    Type::DbUpdates,
-    Type::ListSnapshot,
-    Type::GetSnapshotInfo,
-    // What has no effect on an installation as this one is answered without the log, too.
-    Type::GetDelegationToken,
-    Type::RenewDelegationToken,
-    Type::CancelDelegationToken,
-    Type::TransferLeadership,
-    Type::RangerBgSync,
-    Type::SetRangerServiceVersion,
-    Type::SetSafeMode,
-];
 
 /// A reply that says OK so far.
 pub fn reply_to(request: &OmRequest) -> Box<OmResponse> {
@@ -471,20 +425,13 @@ fn body<T>(body: Option<T>, kind: &str) -> Result<T, OmError> {
 }
 
 fn unsupported(kind: Option<Type>, number: i32) -> OmError {
-    match kind {
-        Some(Type::UnknownCommand | Type::RecoverTrash | Type::PurgePaths) | None => {
-            let name =
-                kind.map_or_else(|| number.to_string(), |kind| kind.as_str_name().to_owned());
-            OmError::new(
-                Status::InvalidRequest,
-                format!("Unrecognized write command type request {name}"),
-            )
-        }
-        Some(kind) => OmError::new(
-            Status::NotSupportedOperation,
-            format!("{} is not supported by this Ozone Manager", kind.as_str_name()),
-        ),
+    let name = kind.map_or_else(|| number.to_string(), |kind| kind.as_str_name().to_owned());
+    if kind.is_none_or(|kind| request_type::of(kind).route == Route::Unknown) {
+        let message = format!("Unrecognized write command type request {name}");
+        return OmError::new(Status::InvalidRequest, message);
     }
+    let message = format!("{name} is not supported by this Ozone Manager");
+    OmError::new(Status::NotSupportedOperation, message)
 }
 
 /// Answers a query; a refusal is an answer too. [`Type::ServiceList`] and others that need the
@@ -646,10 +593,6 @@ fn read_one(
             reply.message = Some(format!("Unrecognized Command Type: {name}"));
             Ok(Read::Reply)
         }
-        Type::TransferLeadership => Err(Failure::new(
-            Status::InternalError,
-            "Cannot find a new leader to transfer leadership.",
-        )),
         other => Err(unsupported(Some(other), request.cmd_type).into()),
     }
 }

@@ -35,6 +35,7 @@ pub mod quota;
 mod reclaim;
 pub mod references;
 pub mod replication;
+pub mod request_type;
 pub mod reserved;
 pub mod rights;
 pub mod rules;

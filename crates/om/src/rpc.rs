@@ -13,6 +13,7 @@ use hdds_proto::convert;
 use om_core::command::server::{delegation_token, s3_signature};
 use om_core::command::snapshot::inside;
 use om_core::command::{self, Answer, Unlocated};
+use om_core::request_type::{self, Route};
 use om_core::{Namespace, OmError, TableCache};
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
@@ -156,24 +157,8 @@ fn operation(kind: i32) -> &'static str {
 fn takes_long(request: &[u8]) -> bool {
     let Some((8, mut rest)) = request.split_first() else { return false };
     let kind = prost::encoding::decode_varint(&mut rest).ok().and_then(|n| i32::try_from(n).ok());
-    matches!(
-        kind.and_then(|kind| Type::try_from(kind).ok()),
-        Some(
-            Type::ListKeys
-                | Type::ListKeysLight
-                | Type::ListVersions
-                | Type::DeleteVersions
-                | Type::ListStatus
-                | Type::ListStatusLight
-                | Type::ListBuckets
-                | Type::ListVolume
-                | Type::ListMultipartUploads
-                | Type::ListOpenFiles
-                | Type::DeleteBucket
-                | Type::DeleteKeys
-                | Type::RenameKeys
-        )
-    )
+    let kind = kind.and_then(|kind| Type::try_from(kind).ok());
+    kind.is_some_and(|kind| request_type::of(kind).is_slow)
 }
 
 /// Java refuses a message without its required fields, and an enum number that it does not know.
@@ -213,7 +198,7 @@ impl Service {
             Ok(()) if self.raft.can_read_locally(self.group) => {}
             led => Box::pin(self.catch_up(request, led)).await?,
         }
-        if ADMINISTRATION.contains(&request.cmd_type()) {
+        if is_administration(request) {
             let reply = Box::pin(self.administrate(context, request)).await;
             return Ok(encode(&reply));
         }
@@ -244,7 +229,7 @@ impl Service {
         let allowed = hint.is_some_and(|hint| {
             hint.read_consistency() == ReadConsistencyProto::LinearizableAllowFollower
         });
-        if !allowed || ADMINISTRATION.contains(&request.cmd_type()) {
+        if !allowed || is_administration(request) {
             return Err(elsewhere);
         }
         self.raft.read_barrier_anywhere(self.group).await.map(drop).map_err(|_| elsewhere)
@@ -361,18 +346,12 @@ fn encode_stored(
 }
 
 /// What concerns the server and not the namespace.
-const ADMINISTRATION: [Type; 7] = [
-    Type::RefetchSecretKey,
-    Type::TransferLeadership,
-    Type::SetSafeMode,
-    Type::GetQuotaRepairStatus,
-    Type::StartQuotaRepair,
-    Type::FinalizeUpgradeProgress,
-    Type::DbUpdates,
-];
+fn is_administration(request: &OmRequest) -> bool {
+    request_type::of(request.cmd_type()).route == Route::Administration
+}
 
 impl Service {
-    /// The answer to one of [`ADMINISTRATION`]: safe mode, repair of quotas, an upgrade.
+    /// The answer to a request of [`Route::Administration`]: safe mode, repair of quotas, an upgrade.
     async fn administrate(
         self: &Arc<Self>,
         context: &CallContext,

@@ -6,6 +6,8 @@
 
 use om_proto::{OmRequest, Type};
 
+use crate::request_type::{self, Route};
+
 /// What it is, if `request` is such an entry.
 pub fn unserved(request: &OmRequest) -> Option<String> {
     let Ok(kind) = Type::try_from(request.cmd_type) else {
@@ -25,14 +27,5 @@ pub fn unserved(request: &OmRequest) -> Option<String> {
     if let Some(snapshot) = of_snapshot {
         return Some(format!("{name} in the snapshot {snapshot}"));
     }
-    let is_unserved = matches!(
-        kind,
-        Type::CreateSnapshot
-            | Type::DeleteSnapshot
-            | Type::RenameSnapshot
-            | Type::SnapshotMoveDeletedKeys
-            | Type::SnapshotMoveTableKeys
-            | Type::SnapshotPurge
-    );
-    is_unserved.then(|| name.to_owned())
+    (request_type::of(kind).route == Route::JavaOnly).then(|| name.to_owned())
 }

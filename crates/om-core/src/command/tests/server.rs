@@ -77,23 +77,17 @@ fn documented() -> BTreeMap<String, String> {
 
 #[test]
 fn the_table_of_requests_is_that_of_the_code() {
-    /// Answered by the shell, from the server's own state.
-    const SHELL: [Type; 8] = [
-        Type::RefetchSecretKey,
-        Type::ServiceList,
-        Type::PrepareStatus,
-        Type::FinalizeUpgradeProgress,
-        Type::SetSafeMode,
-        Type::DbUpdates,
-        Type::StartQuotaRepair,
-        Type::GetQuotaRepairStatus,
-    ];
     let mut documented = documented();
     let mut om = Om::new();
     for kind_of in (0..=1100).filter_map(|number| Type::try_from(number).ok()) {
         let name = kind_of.as_str_name();
         let here = documented.remove(name).unwrap_or_else(|| panic!("{name} is missing"));
-        if SHELL.contains(&kind_of) {
+        let route = request_type::of(kind_of).route;
+        let is_rejected = matches!(route, Route::JavaOnly | Route::Unsupported | Route::Unknown);
+        // The server answers these from its own state.
+        if route == Route::Administration
+            || matches!(kind_of, Type::ServiceList | Type::PrepareStatus)
+        {
             assert_eq!(here, "served", "{name}");
             continue;
         }
@@ -103,6 +97,7 @@ fn the_table_of_requests_is_that_of_the_code() {
         let unknown = message.starts_with("Unrecognized write command");
         let refused = unknown || message.ends_with("is not supported by this Ozone Manager");
         assert_eq!(here == "refused", refused, "{name}: {message}");
+        assert_eq!(is_rejected || kind_of == Type::CheckVolumeAccess, refused, "{name}");
     }
     assert!(documented.is_empty(), "no such types: {documented:?}");
 }
