@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -28,6 +28,8 @@ const PATH: &str = "/featureLevel";
 /// The last reports as JSON, beside `om.db`.
 const FILE: &str = "om.feature-levels";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for the other members to start before they are named in the log.
+const WARNING_DELAY: Duration = Duration::from_secs(60);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 64;
 
@@ -121,6 +123,19 @@ impl FeatureLevels {
         }
     }
 
+    fn warn_if_behind(&self) {
+        let members = self.members.lock();
+        let is_behind = |node: &&String| members.level_of(node) < FeatureLevel::CURRENT;
+        let nodes: Vec<&String> = members.others.iter().filter(is_behind).collect();
+        if !nodes.is_empty() {
+            tracing::warn!(
+                level = %members.level(),
+                ?nodes,
+                "OM feature level is below that of this release: these members are older, or their HTTP port is unreachable"
+            );
+        }
+    }
+
     async fn save(&self, reports: &BTreeMap<String, u32>) -> anyhow::Result<()> {
         let (file, text) = (self.file.clone(), serde_json::to_vec(reports)?);
         Ok(tokio::task::spawn_blocking(move || durable::replace(&file, &text)).await??)
@@ -141,7 +156,11 @@ pub(crate) fn route() -> Router {
 /// Polls the other members until stopped.
 pub(crate) async fn watch(service: Arc<Service>, stop: CancellationToken) {
     let mut saved = service.levels.members.lock().reports.clone();
+    let mut warning = Some(Instant::now() + WARNING_DELAY);
     while stop.run_until_cancelled(poll(&service)).await.is_some() {
+        if warning.take_if(|due| *due <= Instant::now()).is_some() {
+            service.levels.warn_if_behind();
+        }
         let reports = service.levels.members.lock().reports.clone();
         if reports != saved {
             if let Err(error) = service.levels.save(&reports).await {
