@@ -197,7 +197,8 @@ impl Wanted<'_> {
         let prefix = self.bucket.flat_row("");
         let more = scan(self.ns, self.bucket.layout.keys(), &prefix, from, |_, key| {
             let tags = tags(&key);
-            let object = Object { name: &key.key_name, size: key.data_size, tags: &tags };
+            let object =
+                Object { name: &key.key_name, size: om_proto::object::size(&key), tags: &tags };
             let end = self.rules.expiry(object, commit_time(&key));
             if is_due(end.map(|(end, _)| end), self.now) {
                 ended.push(expired(&key.key_name, &key, true));
@@ -282,7 +283,7 @@ impl Wanted<'_> {
         let mut replaced = commit_time(&newest);
         for (newer, version) in older.enumerate() {
             let tags = tags(&version);
-            let object = Object { name, size: version.data_size, tags: &tags };
+            let object = Object { name, size: om_proto::object::size(&version), tags: &tags };
             if is_due(self.rules.version_expiry(object, replaced, newer), self.now) {
                 ended.push(expired(name, &version, false));
             }

@@ -135,7 +135,7 @@ pub(crate) fn commit_time(key: &KeyInfo) -> u64 {
     om_proto::s3::commit_time(recorded, key.creation_time, key.modification_time)
 }
 
-/// Records the commit time of a key before its modification time is set. Where the creation time tells it and no rule
+/// Records the commit time of a key before its modification time is set. Where the creation time is close to it and no rule
 /// is known to need it, the row stays as Java Ozone writes it.
 pub(crate) fn record_commit_time(key: &mut KeyInfo, bucket: &Bucket) {
     let time = commit_time(key);

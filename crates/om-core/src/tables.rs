@@ -143,7 +143,7 @@ pub const GROUP_PREFIX: &str = "\0group/";
 /// `/<local id>`: blocks that clients hold for small keys, see [`crate::reserved`]. Ours, too.
 pub static RESERVED_BLOCK: Table<Reservation> = Table::new(25);
 
-/// `<row of the upload> 00 <part number>`: parts that the row of their upload has no room for, see [`crate::parts`]. Ours.
+/// `<row of the upload> 00 <part number>`: parts beyond those in the row of their upload, see [`crate::parts`]. Ours.
 pub static PART: Table<PartKeyInfo> = Table::new(26);
 
 /// Tables in which new names are looked for before they are made.

@@ -16,7 +16,7 @@ const ENABLED: &str = "Enabled";
 pub enum Mode {
     /// A user with permission can bypass the retention.
     Governance,
-    /// Nobody can.
+    /// No user can.
     Compliance,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hdds_proto::hdds::KeyValue;
-use om_proto::s3::VERSION_ID;
+use om_proto::s3::{COMMIT_TIME, VERSION_ID};
 use om_proto::{KeyArgs, OmRequest, SetKeyPropertiesRequest, Type};
 
 use super::{Key, key_args};
@@ -25,7 +25,7 @@ impl OzoneClient {
     ) -> Result<(), ClientError> {
         // Marks the request. Older Ozone Managers reject this property, and so cannot ignore the generation.
         changes.insert(VERSION_ID.to_owned(), None);
-        changes.remove("Commit-Time");
+        changes.remove(COMMIT_TIME);
         let summary = &key.summary;
         let replace = SetKeyPropertiesRequest {
             key_args: KeyArgs {

@@ -144,7 +144,12 @@ impl Selection {
 impl Service {
     async fn expiration_of(&self, bucket: &str, name: &str, object: &Object) -> Option<String> {
         let key = &object.key;
-        self.expiration(bucket, (name, object.size, &key.tags), key.summary.modification_time).await
+        let committed = om_proto::s3::commit_time(
+            key.metadata.get(om_proto::s3::COMMIT_TIME).map(String::as_str),
+            key.summary.creation_time.cast_unsigned(),
+            key.summary.modification_time.cast_unsigned(),
+        );
+        self.expiration(bucket, (name, object.size, &key.tags), committed.cast_signed()).await
     }
 
     pub(crate) async fn get_object(

@@ -3,7 +3,7 @@
 //! The client names the generation that it expects and removes `Version-Id`, which a leader of an earlier version
 //! rejects. The log entry names a version that cannot exist, so a follower of an earlier version changes nothing.
 
-use om_proto::s3::VERSION_ID;
+use om_proto::s3::{COMMIT_TIME, VERSION_ID};
 use om_proto::{KeyArgs, KeyInfo, SetKeyPropertiesRequest, Status};
 
 use crate::FeatureLevel;
@@ -56,6 +56,6 @@ pub(super) fn renew(
     }
     let now = args.modification_time.unwrap_or(key.modification_time);
     (key.creation_time, key.modification_time) = (now, now);
-    key.metadata.retain(|pair| pair.key != "Commit-Time");
+    key.metadata.retain(|pair| pair.key != COMMIT_TIME);
     Ok(())
 }
