@@ -127,6 +127,7 @@ class Encryption(Case):
             for name in (key, f"{key}-copy"):
                 self.assertTrue(self.get(name, **each) == parts[2] + parts[7], name)
                 self.assertEqual(self.get(name, PartNumber=7, **each), parts[7])
+                self.refused("InvalidPart", 400, self.s3.get_object, Bucket=self.bucket, Key=name, PartNumber=3)
 
     def test_sizes_and_ranges_are_those_of_the_plaintext(self):
         data = random.Random(SEED).randbytes(3 * SEGMENT + 1)

@@ -10,7 +10,7 @@ use http::header::IF_RANGE;
 use http::{HeaderMap, HeaderValue};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use ozone_client::key::{Extent, KeySummary};
+use ozone_client::key::{Extent, KeyPart, KeySummary};
 use s3s::dto::*;
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
@@ -68,6 +68,14 @@ fn extent(range: Option<Range>, headers: &HeaderMap) -> Extent {
         }
         Some(Range::Suffix { length }) => Extent::Suffix(length),
     }
+}
+
+/// A part that does not exist is reported before a missing encryption key.
+fn check_part_number(parts: &[KeyPart], number: Option<i32>) -> S3Result<()> {
+    if number.is_some_and(|number| attributes::part(parts, 0, number).is_none()) {
+        return Err(S3Error::new(S3ErrorCode::InvalidPart));
+    }
+    Ok(())
 }
 
 /// The bytes of an object that a request asks for.
@@ -164,6 +172,7 @@ impl Service {
         let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
         let (version, parts) = self.find_version(&client, place, asked).await?;
         let version_id = versions::shown(&version, asked);
+        check_part_number(&parts, input.part_number)?;
         let object = self.object(version.key, parts, customer.as_ref()).await?;
         let conditions = Conditions {
             if_match: input.if_match,
@@ -207,6 +216,7 @@ impl Service {
         let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
         let (version, parts) = self.find_version(&client, place, asked).await?;
         let version_id = versions::shown(&version, asked);
+        check_part_number(&parts, input.part_number)?;
         let object = self.object(version.key, parts, customer.as_ref()).await?;
         let conditions = Conditions {
             if_match: input.if_match,
