@@ -22,6 +22,7 @@ use ozone_db::{Batch, DbError, Range, Store};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 
+use crate::command::volume;
 use crate::reserved::Tracking;
 use crate::tables;
 
@@ -342,7 +343,9 @@ impl TableCache {
             let mut digests = self.digests.lock();
             digests.begin(at.index);
             for change in &changes {
-                digests.add(tables::ALL[change.slot], &change.key, change.value.as_deref());
+                let replicated = volume::without_local_times(change);
+                let value = replicated.as_deref().or(change.value.as_deref());
+                digests.add(tables::ALL[change.slot], &change.key, value);
             }
         }
         let (mut added, mut grown) = (0_isize, 0_isize);

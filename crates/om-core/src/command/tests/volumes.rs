@@ -34,6 +34,28 @@ fn list(om: &Om, scope: i32, user: Option<&str>, after: &str) -> Vec<String> {
     volumes.into_iter().map(|volume| volume.volume).collect()
 }
 
+/// The digests of a member that first started at `started`, once the S3 volume has this quota and another owner.
+fn digests_after_changing_the_s3_volume(started: u64, quota: i64) -> String {
+    let mut om = Om::new();
+    let rows = volume::s3_volume_rows(&om.cache, &om.rules, USER, Some(USER), started).unwrap();
+    let mut batch = ozone_db::Batch::default();
+    for row in rows {
+        batch.put(tables::ALL[row.slot], row.key, row.value.unwrap());
+    }
+    om.cache.store().write(batch, Durability::Synced).unwrap();
+    om.cache = TableCache::new(om.cache.store().clone());
+    om.ok(set_property("s3v", None, Some(quota)));
+    om.ok(set_property("s3v", Some("alice"), None));
+    om.cache.digests().to_text()
+}
+
+#[test]
+fn members_that_created_the_s3_volume_at_different_times_have_the_same_digests() {
+    let digests = digests_after_changing_the_s3_volume;
+    assert_eq!(digests(100, 1 << 30), digests(101, 1 << 30));
+    assert_ne!(digests(100, 1 << 30), digests(100, 2 << 30));
+}
+
 #[test]
 fn a_volume_is_made_once_and_shows_who_owns_it() {
     let mut om = Om::new();
