@@ -4,20 +4,16 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
+use ozone_host::{Host, parent};
+
 /// Writes a file and makes it survive a crash of the machine: afterwards either the old or the new one
 /// is there. Its directory is made.
 ///
 /// # Errors
 /// The directory cannot be made or written.
 pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let parent = parent(path);
-    create_directory(parent)?;
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(contents)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    File::open(parent)?.sync_all()
+    create_directory(parent(path))?;
+    Host::default().replace(path, &path.with_extension("tmp"), contents)
 }
 
 /// Writes a new file that only its owner may read: after a power cut it is complete or absent.
@@ -41,10 +37,8 @@ pub fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
 /// # Errors
 /// A directory cannot be created or synced.
 pub fn create_directory(path: &Path) -> io::Result<()> {
-    let missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
-    let created: Vec<&Path> = path.ancestors().take_while(missing).collect();
-    fs::create_dir_all(path)?;
-    created.into_iter().try_for_each(|path| File::open(parent(path))?.sync_all())
+    // An empty path is the working directory.
+    Host::default().create_missing_dir_durably(&Path::new(".").join(path))
 }
 
 /// Renames a file or directory, and syncs the directories of both names.
@@ -67,10 +61,6 @@ pub fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
     }
-}
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

@@ -110,7 +110,10 @@ impl RocksStore {
         tables: &[&'static str],
         settings: &RocksSettings,
     ) -> Result<Self, DbError> {
-        create_directory(path).map_err(|e| error(path, e.to_string()))?;
+        // RocksDB syncs the directory of a database, but none above it: a power cut could take a new one away.
+        ozone_host::Host::default()
+            .create_missing_dir_durably(path)
+            .map_err(|e| error(path, e.to_string()))?;
         let db = open(path, tables, settings)?;
         Ok(Self::new(Opened::new(db), path, tables, settings))
     }
@@ -421,15 +424,6 @@ pub fn write_rows(
             std::fs::File::create(file).map(drop).map_err(|e| error(file, e.to_string()))
         }
     }
-}
-
-/// RocksDB syncs the directory of a database, but none above it: a power cut could take a new one away.
-fn create_directory(path: &Path) -> std::io::Result<()> {
-    let path = std::path::absolute(path)?;
-    let created = path.ancestors().take_while(|path| !path.exists()).count();
-    std::fs::create_dir_all(&path)?;
-    let mut parents = path.ancestors().skip(1).take(created);
-    parents.try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
 }
 
 /// Opens a database for reading and writing, with `tables` and all others that it has.

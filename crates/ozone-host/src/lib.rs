@@ -202,10 +202,15 @@ impl Host {
         self.create_dirs(dir, false)
     }
 
-    /// Creates a directory and its missing ancestors durably. The name of `dir` is synced even if it exists: whoever
-    /// created it may have been interrupted.
+    /// Creates a directory and its missing ancestors durably. The name of `dir` is synced even if it exists: the process
+    /// that created it may have been interrupted.
     pub fn create_dir_durably(&self, dir: &Path) -> io::Result<()> {
         self.create_dirs(dir, true)
+    }
+
+    /// As [`Self::create_dir_durably`], but an existing directory costs no sync.
+    pub fn create_missing_dir_durably(&self, dir: &Path) -> io::Result<()> {
+        if self.is_dir(dir) { Ok(()) } else { self.create_dir_durably(dir) }
     }
 
     fn create_dirs(&self, dir: &Path, sync: bool) -> io::Result<()> {

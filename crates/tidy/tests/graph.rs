@@ -15,7 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("torture", &["ozone-client", "hdds-client", "om-proto", "ozone-config"]),
     // frame
     ("ozone-config", &[]),
-    ("ozone-daemon", &["ozone-config", "ozone-metrics"]),
+    ("ozone-daemon", &["ozone-config", "ozone-host", "ozone-metrics"]),
     ("ozone-metrics", &[]),
     (
         "ozone-http",
@@ -33,7 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("ozone-host", &[]),
     // engines
     ("ozone-db", &[]),
-    ("ozone-db-rocks", &["ozone-db"]),
+    ("ozone-db-rocks", &["ozone-db", "ozone-host"]),
     ("hadoop-kms", &["ozone-config"]),
     ("hadoop-auth", &["ozone-config"]),
     ("ozone-transport", &[]),
