@@ -148,8 +148,7 @@ impl ContainerStore {
 
     /// A process that was killed leaves data and names in the page cache, and no record of which.
     fn sync_open_containers(&self) {
-        let mut open = self.containers();
-        open.retain(|container| container.state().takes_writes());
+        let open = self.writable_containers();
         open.iter().for_each(|container| container.write_unsynced(|| ()));
         // A failure has made the replica UNHEALTHY.
         open.iter().for_each(|container| drop(self.sync_data(container)));
@@ -261,6 +260,12 @@ impl ContainerStore {
     pub fn storage_reports(&self) -> Vec<StorageReportProto> {
         let usable = self.volumes.iter().map(|volume| volume.report());
         usable.chain(self.unusable.iter().map(failed_report)).collect()
+    }
+
+    /// The containers that are OPEN, CLOSING or RECOVERING.
+    pub fn writable_containers(&self) -> Vec<Arc<Container>> {
+        let containers = self.containers.read();
+        containers.values().filter(|container| container.state().takes_writes()).cloned().collect()
     }
 
     /// The full container report.

@@ -171,9 +171,7 @@ impl ContainerStore {
     /// # Errors
     /// I/O failed.
     pub fn flush(&self) -> Result<(), StoreError> {
-        let mut open = self.containers();
-        open.retain(|container| container.state().takes_writes());
-        open.iter().try_for_each(|container| self.sync_data(container))?;
+        self.writable_containers().iter().try_for_each(|container| self.sync_data(container))?;
         self.witness.flush()?;
         self.databases.flush()?;
         let mut usable = self.volumes().iter().filter(|volume| !volume.is_failed());

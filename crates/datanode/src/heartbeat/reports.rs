@@ -101,7 +101,9 @@ pub fn container_report(services: &Services) -> ContainerReportsProto {
 
 /// The open containers, if there are any. SCM closes one whose bytes are mostly deleted, and cannot wait for a full report to know.
 pub fn open_containers(services: &Services) -> Option<IncrementalContainerReportProto> {
-    let mut report = services.store.container_reports();
+    let writable = services.store.writable_containers();
+    let here = writable.iter().filter(|container| container.is_on_disk());
+    let mut report: Vec<_> = here.filter_map(|it| container_store::report::replica(it)).collect();
     report.retain(|replica| replica.state() == container_replica_proto::State::Open);
     (!report.is_empty()).then_some(IncrementalContainerReportProto { report })
 }
