@@ -68,7 +68,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     });
 }
 
-/// Sends a node report as soon as a disk fills up or has room again.
+/// Sends a node report as soon as a disk fills up or has free space again.
 fn report_capacity_changes(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = &node.settings;
     let thresholds = Thresholds {

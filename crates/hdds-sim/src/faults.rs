@@ -58,7 +58,7 @@ impl World {
         self.after(pause, Event::Fault);
     }
 
-    /// Shorter than SCM's patience, or long enough for it to give up pipelines and containers.
+    /// Shorter than SCM's stale interval, or long enough for it to remove pipelines and close containers.
     fn draw_outage(&mut self) -> Millis {
         let longest = *self.random.pick(&[3, 15, 40, 90]) * SECOND;
         self.random.within(longest / 4..=longest)

@@ -106,21 +106,19 @@ pub fn reconcile(
 ) -> anyhow::Result<()> {
     // Fails for a replica that takes writes.
     store.tree(container)?;
-    let mut reached = None;
+    let mut reached = 0;
     for peer in peers {
         match (Repair { store, container, peer: &peer }).run() {
-            Ok(bcsid) => reached = reached.max(Some(bcsid)),
+            Ok(bcsid) => reached = reached.max(bcsid),
             Err(error) => {
                 let (container, peer) = (container.id(), peer.name());
                 tracing::warn!(%container, peer, "failed to reconcile with a peer: {error:#}");
             }
         }
     }
-    // The tree first: whoever reconciles with this replica takes its BCSID to vouch for the tree.
-    if scan()
-        && let Some(bcsid) = reached
-    {
-        store.finish_repair(container, bcsid)?;
+    // The tree first: a peer that reconciles with this replica takes its BCSID to vouch for the tree.
+    if scan() {
+        store.finish_repair(container, reached)?;
     }
     Ok(())
 }

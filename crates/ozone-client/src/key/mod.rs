@@ -184,7 +184,7 @@ pub(crate) fn key_args(volume: &str, bucket: &str, key: &str) -> KeyArgs {
 }
 
 impl OzoneClient {
-    /// A key with the places of its data. `refresh` makes the server ask SCM anew where they are. The size of a
+    /// A key with the places of its data. `refresh` makes the server ask SCM again where they are. The size of a
     /// file that is open after an hsync includes all that was synced, for which datanodes are asked.
     ///
     /// # Errors

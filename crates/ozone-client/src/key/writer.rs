@@ -5,7 +5,7 @@
 //!                                              └─ failed ─► exclude, next block, send again what
 //!                                                           is not acknowledged
 //! ```
-//! Until [`KeyWriter::close`] nobody sees the key; a writer that is dropped, or whose commit is
+//! Until [`KeyWriter::close`] no reader sees the key; a writer that is dropped, or whose commit is
 //! rejected, aborts it in the background: see [`OzoneClient::clean_up`].
 
 use std::collections::{BTreeMap, VecDeque};

@@ -126,7 +126,7 @@ impl Core {
         }
     }
 
-    /// The container gets no more blocks: if it was never written, it needs no room.
+    /// The container gets no more blocks: if it was never written, it needs no space.
     pub(crate) fn release_reservation(&mut self, id: ContainerId) {
         let pipeline = self.ledger.container(id).and_then(|container| container.pipeline);
         let Some(record) = pipeline.and_then(|id| self.ledger.pipeline(id)) else { return };

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 
 use hdds_types::{ContainerEvent, ContainerId, ContainerState, PipelineId, ReplicationConfig};
 
-use crate::ledger::ReplicaState;
 use crate::node::{Command, NodeIndex};
 use crate::{Call, Core, Millis};
 
@@ -123,9 +122,7 @@ impl Core {
         let members = match self.ledger.pipeline(pipeline) {
             Some(pipeline) => pipeline.members.clone(),
             None => {
-                let holders = container.replicas.iter().filter(|replica| {
-                    matches!(replica.state, ReplicaState::Open | ReplicaState::Closing)
-                });
+                let holders = container.replicas.iter().filter(|replica| replica.is_open());
                 holders.filter_map(|replica| self.nodes.id(replica.node)).collect()
             }
         };

@@ -297,7 +297,7 @@ impl Core {
             .map(|node| (node.id, node.operational))
             .collect();
         if self.safe_mode.is_active() {
-            // Their pipelines do not count towards the end of safe mode, and may leave no room for ones that do.
+            // Their pipelines do not count towards the end of safe mode, and may use up the pipeline limit.
             for (id, _) in absent {
                 self.close_pipelines_of(id, now);
                 self.remove_closed_pipelines_of(id, now);

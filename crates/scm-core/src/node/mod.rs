@@ -151,7 +151,7 @@ impl Node {
         data && metadata
     }
 
-    /// Its disks allow another pipeline: they have room, and are not too slow.
+    /// Its disks allow another pipeline: they have free space, and are not too slow.
     pub fn has_disks_for_pipeline(&self, rules: &Rules) -> bool {
         self.has_space(rules.container_bytes, rules.metadata_free_bytes_min)
             && self.log_delay() < rules.log_delay_max_ms

@@ -6,6 +6,11 @@
 use crate::ledger::{Container, Replica, ReplicaState};
 
 impl Replica {
+    /// It is OPEN or CLOSING.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.state, ReplicaState::Open | ReplicaState::Closing)
+    }
+
     /// It takes no more writes, so its report is final.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_sound() || self.state == ReplicaState::Unhealthy

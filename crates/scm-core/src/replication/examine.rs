@@ -183,10 +183,8 @@ impl Core {
         copies: &Copies<'_>,
         now: Millis,
     ) -> Option<PipelineId> {
-        let is_open = |copy: &Held<'_>| {
-            matches!(copy.replica.state, ReplicaState::Open | ReplicaState::Closing)
-                && copy.node.health == NodeHealth::Healthy
-        };
+        let is_open =
+            |copy: &Held<'_>| copy.replica.is_open() && copy.node.health == NodeHealth::Healthy;
         if container.state == ContainerState::Open || !copies.iter().any(is_open) {
             return None;
         }
@@ -325,7 +323,7 @@ impl Core {
     pub(crate) fn awaits_close(&self, container: &Container, node: NodeIndex, now: Millis) -> bool {
         let copies = self.copies_of(container, now);
         let is_open = |copy: &Held<'_>| {
-            matches!(copy.replica.state, ReplicaState::Open | ReplicaState::Closing)
+            copy.replica.is_open()
                 && (copy.good || copy.replica.node == node)
                 && copy.node.is_alive()
         };

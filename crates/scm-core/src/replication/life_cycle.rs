@@ -56,11 +56,9 @@ impl Core {
         copies: &Copies<'_>,
         plan: &mut Plan,
     ) {
-        let is_open =
-            |replica: &Replica| matches!(replica.state, ReplicaState::Open | ReplicaState::Closing);
         let reason = |replica: &Replica| DeleteReason::ContainerDeleted(replica.node);
         let is_unwanted = |it: &Replica| self.check_deletion(container, copies, reason(it)).is_ok();
-        let is_wanted = |replica: &&Replica| match is_open(replica) {
+        let is_wanted = |replica: &&Replica| match replica.is_open() {
             // Its report is not final: it is judged again once it is closed.
             true => replica.keys > 0 && !holds_only_deleted_blocks(container, replica),
             false => replica.is_settled() && !is_unwanted(replica),
@@ -80,7 +78,7 @@ impl Core {
         for replica in replicas() {
             if is_unwanted(replica) {
                 plan.add_at_once(Step::Delete(reason(replica)), "the container is deleted");
-            } else if is_open(replica) && !is_coded {
+            } else if replica.is_open() && !is_coded {
                 let step = Step::Close { node: replica.node, force: false };
                 plan.add_at_once(step, "it was left open");
             }
