@@ -193,6 +193,9 @@ impl Member {
             Packet::Reply(stream, _, Reply::Append(reply)) if is_current(stream) => {
                 self.core.append_reply(now, &from, &reply);
             }
+            Packet::Reply(_, _, Reply::Snapshot(reply)) => {
+                self.core.snapshot_reply(now, &from, &reply);
+            }
             Packet::Reply(_, _, Reply::StartElection(reply)) => {
                 self.core.start_election_reply(now, &from, &reply);
             }
@@ -215,8 +218,9 @@ impl Member {
             Message::Vote(request) => self.core.vote_request(now, to, vote.insert(request).clone()),
             Message::Append { request, .. } => self.core.append_request(now, to, request),
             Message::StartElection(request) => self.core.start_election_request(now, to, &request),
-            // Pipelines install no snapshots and serve no reads.
-            Message::Snapshot(_) | Message::ReadIndex(_) => return,
+            Message::Snapshot(request) => self.core.snapshot_request(now, to, request),
+            // Pipelines serve no reads.
+            Message::ReadIndex(_) => return,
         }
         self.owed.insert(to.0, (from, stream, vote));
     }
@@ -360,7 +364,11 @@ impl Member {
                 self.state.leadership_changed(&multiraft::Leadership { group, term, role, leader });
             }
             Effect::Slow(peer) => self.state.peer_is_slow(peer.as_ref()),
-            Effect::Removed | Effect::ResetLog(_) | Effect::InstallSnapshot { .. } => {
+            Effect::InstallSnapshot { leader, first_available } => {
+                let installed = self.state.install_snapshot(leader, first_available).now_or_never();
+                self.core.snapshot_installed(now, installed.and_then(Result::ok));
+            }
+            Effect::Removed | Effect::ResetLog(_) => {
                 self.break_down("the member cannot follow");
             }
             Effect::Progress | Effect::Read(..) | Effect::Finished(..) => {}

@@ -502,6 +502,19 @@ impl StateMachine for ContainerStateMachine {
         self.outbox.report_pipelines_now();
     }
 
+    /// Pipelines transfer no snapshots, so this member would never catch up, and the others would wait for it to delete blocks.
+    fn install_snapshot(
+        &self,
+        leader: PeerId,
+        first_available: TermIndex,
+    ) -> BoxFuture<'static, Result<TermIndex, StateMachineError>> {
+        let message = format!(
+            "the log of leader {leader} starts at {first_available}, after the end of this member's"
+        );
+        self.outbox.close_pipeline(PipelineId(self.group), Reason::PipelineFailed, message.clone());
+        ready(Err(StateMachineError { class: "java.io.IOException".to_owned(), message })).boxed()
+    }
+
     fn peer_is_slow(&self, peer: Option<&PeerId>) {
         let message = match peer {
             Some(peer) => format!("follower {peer} has not answered for the slowness timeout"),
