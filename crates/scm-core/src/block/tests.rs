@@ -265,6 +265,22 @@ fn a_confirmation_does_not_count_for_a_later_replica_on_that_datanode() {
 }
 
 #[test]
+fn a_datanode_that_restarts_confirms_a_pending_transaction_again() {
+    let mut world = World::ready(3);
+    let (id, commands) = pending_deletion(&mut world);
+    acknowledge(&mut world, 1, &commands);
+    world.register_with(
+        1,
+        crate::test_world::details(1),
+        vec![replica(id.0, State::Closed, 9, 100)],
+    );
+    (2..=3).for_each(|number| acknowledge(&mut world, number, &commands));
+    assert_eq!(world.core.ledger.deleted.len(), 1);
+    acknowledge(&mut world, 1, &commands);
+    assert!(world.core.ledger.deleted.is_empty());
+}
+
+#[test]
 fn a_deletion_without_an_answer_is_sent_again() {
     let mut world = World::ready(3);
     let id = world.container();

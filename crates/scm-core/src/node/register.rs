@@ -90,6 +90,10 @@ impl Core {
         let known = self.nodes.get(id).map(|node| node.index);
         // It brings a full report, which says what it has.
         self.burials.retain(|(node, _)| Some(*node) != known);
+        // After a restart it may have found other replicas on its disks than those that confirmed deletions.
+        for container in self.nodes.get(id).into_iter().flat_map(|node| &node.containers) {
+            self.deletion.forget_replica(*container, id);
+        }
         let (reported, expiry) = reported_operational_state(&details);
         let rack = self.nodes.rack(details.network_location.as_deref().unwrap_or(DEFAULT_RACK));
         if let Some(node) = self.nodes.get_mut(id) {
