@@ -112,8 +112,12 @@ impl ContainerStore {
         rows.put_counter(&mut batch, tables::PENDING_DELETE_BYTES, pending_bytes);
         rows.database.write(batch, Durability::Logged)?;
         counters.delete_transaction.fetch_max(tx, Ordering::AcqRel);
-        counters.pending_deletes.store(pending, Ordering::Release);
+        let was_idle = counters.pending_deletes.swap(pending, Ordering::AcqRel) == 0;
         counters.pending_delete_bytes.store(pending_bytes, Ordering::Release);
+        if was_idle && takes_deletions(&container) {
+            // SCM must not take the blocks that wait here for a difference between replicas.
+            self.changed(&container);
+        }
         Ok(DeleteOutcome::Accepted)
     }
 
@@ -154,12 +158,6 @@ impl ContainerStore {
             let left = self.settings.deletions_per_round_max.saturating_sub(round.files);
             if left == 0 {
                 break;
-            }
-            // The tree records what is deleted, for replicas that are away. A full disk must not prevent the deletion.
-            if container.data_checksum().is_none()
-                && let Err(error) = self.plant_tree(&container)
-            {
-                tracing::warn!(container = %container.id(), %error, "failed to write the checksum tree");
             }
             match self.delete_blocks_of(&container, left) {
                 Ok(done) => {
@@ -209,7 +207,8 @@ impl ContainerStore {
         if round.files > 0 && container.host().is_dir(&container.chunks_dir()) {
             container.sync_chunks_dir()?;
         }
-        if !buried.is_empty() && container.data_checksum().is_some() {
+        // Without that record, a replica that was away would bring the blocks back. On a full disk, the files have made space for it.
+        if !buried.is_empty() {
             self.bury(container, &buried.into_iter().collect::<Vec<_>>())?;
         }
         container.repack_due.store(true, Ordering::Release);

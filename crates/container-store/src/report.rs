@@ -40,6 +40,8 @@ fn line(container: &Container, state: State) -> ContainerReplicaProto {
         delete_transaction_id: Some(counters.delete_transaction.load(Ordering::Relaxed)),
         block_commit_sequence_id: Some(container.committed_bcsid()),
         tail_sequence_id: container.tail_bcsid(),
+        has_pending_deletions: (counters.pending_deletes.load(Ordering::Relaxed) > 0)
+            .then_some(true),
         last_log_term: container
             .last_log_term()
             .filter(|_| matches!(state, State::QuasiClosed | State::Unhealthy)),

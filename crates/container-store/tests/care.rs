@@ -98,6 +98,29 @@ fn removed_blocks_do_not_make_replicas_differ() {
 }
 
 #[test]
+fn a_deletion_stays_pending_until_the_tree_records_it() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let container = filled(&store, ID);
+    let transaction = DeletedBlocksTransaction {
+        tx_id: 9,
+        container_id: ID.0.cast_signed(),
+        local_id: vec![1],
+        ..DeletedBlocksTransaction::default()
+    };
+    store.accept_deletion(&transaction).unwrap();
+    let obstacle = container.dir().join(format!("metadata/{ID}.tree.tmp"));
+    fs::create_dir(&obstacle).unwrap();
+    assert_eq!(store.delete_blocks(&|_| true).blocks, 0);
+
+    fs::remove_dir(&obstacle).unwrap();
+    assert_eq!(store.delete_blocks(&|_| true).blocks, 1);
+    let blocks = store.tree(&container).unwrap().block_merkle_tree;
+    let deleted: Vec<_> = blocks.iter().filter(|it| it.deleted()).map(|it| it.block_id()).collect();
+    assert_eq!((deleted, blocks.len()), (vec![1], BLOCKS as usize));
+}
+
+#[test]
 fn a_descriptor_that_was_damaged_on_the_disk_is_written_anew() {
     let node = Node::new();
     let store = node.start("dn-1");

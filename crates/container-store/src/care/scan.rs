@@ -36,6 +36,18 @@ struct Finds {
     faults: Vec<String>,
 }
 
+/// The checksums as the rows have them; no data are read.
+fn tree_of_rows(container: &Container) -> Result<Tree, StoreError> {
+    let mut tree = Tree::default();
+    container.rows()?.visit_blocks(None, |local_id, block| {
+        if let Ok(block) = block {
+            tree.put(local_id, tree::stored(&block));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(tree)
+}
+
 impl ContainerStore {
     /// Reads every block of a container and holds it against its checksums. `pace` is told of the bytes to come, may
     /// wait, and says whether to go on. A damaged container becomes UNHEALTHY. Blocks on the disk.
@@ -165,14 +177,7 @@ impl ContainerStore {
         &self,
         container: &Arc<Container>,
     ) -> Result<ContainerMerkleTree, StoreError> {
-        let mut tree = Tree::default();
-        container.rows()?.visit_blocks(None, |local_id, block| {
-            if let Ok(block) = block {
-                tree.put(local_id, tree::stored(&block));
-            }
-            ControlFlow::Continue(())
-        })?;
-        let tree = self.replace_tree(container, tree)?;
+        let tree = self.replace_tree(container, tree_of_rows(container)?)?;
         self.changed(container);
         Ok(tree)
     }
@@ -221,8 +226,14 @@ impl ContainerStore {
         blocks: &[(i64, i64)],
     ) -> Result<(), StoreError> {
         let _update = container.tree_update.lock();
-        let Some(before) = tree::read(container) else { return Ok(()) };
-        let mut tree = Tree::of(&before);
+        let mut tree = match tree::read(container) {
+            Some(before) if container.data_checksum().is_some() => Tree::of(&before),
+            before => {
+                let mut tree = tree_of_rows(container)?;
+                before.inspect(|before| tree.keep_buried(before));
+                tree
+            }
+        };
         for (local_id, sum) in blocks {
             // What a scan found in it counts, not what its row said.
             let sum = tree.sum_of(*local_id).unwrap_or(*sum);

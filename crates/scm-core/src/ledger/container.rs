@@ -112,6 +112,8 @@ pub struct Replica {
     pub delete_transaction: i64,
     /// It reported more blocks than another replica with its sequence id had reported before. Late reports do not explain that.
     pub has_extra_blocks: bool,
+    /// It has accepted deletions that it has not executed yet, which explains extra blocks.
+    pub has_pending_deletions: bool,
     /// Bytes in use.
     pub used_bytes: u64,
     /// Blocks.
@@ -127,7 +129,7 @@ impl Replica {
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
         let facts = |it: &Self| {
             let content = (it.sequence, it.tail, it.log_term, it.checksum, it.has_extra_blocks);
-            (it.state, it.index, it.empty, content)
+            (it.state, it.index, it.empty, content, it.has_extra_blocks && it.has_pending_deletions)
         };
         facts(self) != facts(other)
     }

@@ -59,6 +59,7 @@ impl Core {
         let has_more = |one: &Held<'_>, other: &Held<'_>| {
             is_twin(one, other)
                 && one.replica.has_extra_blocks
+                && !one.replica.has_pending_deletions
                 && one.replica.keys > other.replica.keys
         };
         let is_unique = |copy: &Held<'_>| {

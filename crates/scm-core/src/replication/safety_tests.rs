@@ -327,6 +327,15 @@ fn replicas_that_report_their_deletions_one_after_the_other_are_not_reconciled()
 }
 
 #[test]
+fn a_replica_that_is_still_executing_deletions_is_reconciled_only_if_extra_blocks_remain() {
+    let mut world = world(3, LifeCycleState::Closed, 9);
+    let busy = ContainerReplicaProto { has_pending_deletions: Some(true), ..with(12, 1) };
+    let told = report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, busy)]);
+    assert_eq!(reconciling(&told), NOBODY);
+    assert!(reconciling(&report(&mut world, &[(3, with(5, 1))])).contains(&3));
+}
+
+#[test]
 fn a_deleted_container_is_restored_unless_the_replica_only_missed_deletions() {
     let cases = [
         (State::Closed, 9, 0, ContainerState::Deleted),
