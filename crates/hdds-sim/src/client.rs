@@ -149,6 +149,9 @@ impl World {
         let block = (allocated.container, allocated.local);
         let unsent = plan(block, &data, &mut self.random);
         self.oracle.block_is_allocated(block, data);
+        for member in &allocated.pipeline.members {
+            self.missed.replica_is_written(block.0, node_number(member.uuid()));
+        }
         Some(Writing { block, group, leader, unsent, sent: Vec::new(), patience: 8 })
     }
 

@@ -142,7 +142,9 @@ impl World {
         tracing::info!(container = %container.id(), ?reason, "deleting a replica");
         if log_failure(dispatcher.store.check_deletion(&container, reason)).is_some() {
             self.oracle.replica_is_deleted(node, container.id());
-            log_failure(dispatcher.delete_replica(&container, reason));
+            if log_failure(dispatcher.delete_replica(&container, reason)).is_some() {
+                self.missed.replica_is_deleted(container.id(), node);
+            }
             // It may still be there.
             self.process(node).changed.lock().insert(container.id());
         }
@@ -181,7 +183,9 @@ impl World {
         if self.scms.core().rules.push_copies && imported.as_ref().is_err_and(is_corruption) {
             self.tell(source, 1, NodeEvent::Scan(id));
         }
-        log_failure(imported);
+        if log_failure(imported).is_some() {
+            self.missed.replica_is_imported(id, node);
+        }
     }
 
     fn reconcile(&mut self, node: usize, command: &ReconcileContainerCommandProto) {

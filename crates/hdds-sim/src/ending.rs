@@ -60,6 +60,7 @@ impl World {
             self.run(LOOK_MS);
             if look >= LOOKS_UNTIL_OPERATOR {
                 self.operate();
+                self.reclaim();
             }
             pending = check(self);
             if pending.is_ok() || self.oracle.violation.is_some() {

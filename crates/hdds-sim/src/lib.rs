@@ -27,6 +27,7 @@ mod member;
 mod oracle;
 mod process;
 mod random;
+mod reclaim;
 mod scm;
 mod trace;
 mod world;
@@ -45,6 +46,8 @@ pub struct Summary {
     pub events: u64,
     /// Blocks that were acknowledged.
     pub acknowledged: u64,
+    /// Only `fsck --reclaim` could free a deleted block.
+    pub needed_reclaim: bool,
 }
 
 /// Runs one seed.
@@ -69,6 +72,10 @@ pub fn run(seed: u64) -> Result<Summary, String> {
             phase(&mut world);
         }
     }
-    let summary = Summary { events: world.steps, acknowledged: world.oracle.acknowledged };
+    let summary = Summary {
+        events: world.steps,
+        acknowledged: world.oracle.acknowledged,
+        needed_reclaim: world.missed.was_reclaimed,
+    };
     world.oracle.violation.take().map_or(Ok(summary), Err)
 }

@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     if options.runs == 1 {
         hdds_sim::print_trace();
     }
-    let [started, runs, blocks, violations] = [0; 4].map(AtomicU64::new);
+    let [started, runs, blocks, reclaims, violations] = [0; 5].map(AtomicU64::new);
     let work = || {
         #[cfg(feature = "planted-bugs")]
         options.bug.into_iter().for_each(hdds_sim::bugs::Bug::plant);
@@ -47,7 +47,10 @@ fn main() -> ExitCode {
             let seed = options.seed + number;
             match catch_unwind(|| hdds_sim::run(seed)).unwrap_or_else(|_| Err("a panic".to_owned()))
             {
-                Ok(summary) => drop(blocks.fetch_add(summary.acknowledged, Ordering::Relaxed)),
+                Ok(summary) => {
+                    blocks.fetch_add(summary.acknowledged, Ordering::Relaxed);
+                    reclaims.fetch_add(summary.needed_reclaim.into(), Ordering::Relaxed);
+                }
                 Err(violation) => {
                     println!("seed {seed}: {violation}");
                     violations.fetch_add(1, Ordering::Relaxed);
@@ -57,8 +60,11 @@ fn main() -> ExitCode {
         }
     };
     std::thread::scope(|scope| (0..options.threads).for_each(|_| drop(scope.spawn(work))));
-    let [runs, blocks, violations] = [runs, blocks, violations].map(AtomicU64::into_inner);
+    let [runs, blocks, reclaims, violations] =
+        [runs, blocks, reclaims, violations].map(AtomicU64::into_inner);
     let seconds = began.elapsed().as_secs();
-    println!("{runs} seeds, {blocks} acknowledged blocks, {violations} violations, {seconds} s");
+    println!(
+        "{runs} seeds, {blocks} acknowledged blocks, {reclaims} needed fsck --reclaim, {violations} violations, {seconds} s"
+    );
     if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -13,6 +13,7 @@ use scm_core::{Call, Core, Identity, Ledger, Millis, Rules};
 
 use crate::process::{CLUSTER, CONTAINER_BYTES};
 use crate::random::Random;
+use crate::reclaim::Retired;
 
 /// Ozone's rules with times of seconds instead of minutes.
 pub fn rules(random: &mut Random) -> Rules {
@@ -46,6 +47,8 @@ pub struct Scms {
     pub leader: usize,
     /// Errors that they have logged: checks that failed.
     pub errors: Vec<String>,
+    /// Delete transactions that they have retired.
+    pub retired: Vec<Retired>,
     tables: MemoryStore,
     /// Calls that are proposed and not committed.
     log: VecDeque<Call>,
@@ -57,8 +60,9 @@ pub struct Scms {
 impl Scms {
     /// A new cluster.
     pub fn new(count: usize, rules: Rules, random: &mut Random, now: Millis) -> Self {
-        let (cores, errors, tables, log) = Default::default();
-        let mut scms = Self { cores, leader: 0, errors, tables, log, rules, term: 0, seconds: 0 };
+        let (cores, errors, retired, tables, log) = Default::default();
+        let mut scms =
+            Self { cores, leader: 0, errors, retired, tables, log, rules, term: 0, seconds: 0 };
         scms.cores = (0..count).map(|_| scms.load(random, now)).collect();
         scms.elect(0, now);
         scms
@@ -133,6 +137,10 @@ impl Scms {
     fn apply(&mut self, call: &Call, now: Millis) -> bool {
         tracing::info!("SCM: {call}");
         let call = Call::decode(&call.encode()).expect("a call is decoded as it was encoded");
+        if let Call::RemoveTransactions { ids, .. } = &call {
+            let core = &self.cores[self.leader];
+            self.retired.extend(ids.iter().filter_map(|id| Retired::of(core, *id)));
+        }
         let mut applied = false;
         for (scm, core) in self.cores.iter_mut().enumerate() {
             let mut batch = Batch::default();

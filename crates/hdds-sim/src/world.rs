@@ -16,6 +16,7 @@ use crate::member::{Output, Packet};
 use crate::oracle::Oracle;
 use crate::process::{Process, Settings};
 use crate::random::Random;
+use crate::reclaim::MissedDeletions;
 use crate::scm::{self, Scms};
 
 /// When a run begins, in milliseconds since 1970.
@@ -116,6 +117,8 @@ pub struct World {
     pub writers: Vec<Writer>,
     /// What must be true.
     pub oracle: Oracle,
+    /// The deletions that a replica has missed for good.
+    pub missed: MissedDeletions,
     /// Clients write and faults occur.
     pub is_turbulent: bool,
     /// Events so far.
@@ -146,6 +149,7 @@ impl World {
             nodes: Vec::new(),
             writers: Vec::new(),
             oracle: Oracle::default(),
+            missed: MissedDeletions::default(),
             is_turbulent: true,
             steps: 0,
             clock: Arc::new(AtomicU64::new(START)),
@@ -213,6 +217,7 @@ impl World {
                 let delay = self.latency();
                 self.after(delay, Event::ScmCommit);
             }
+            self.scms.retired.drain(..).for_each(|retired| self.missed.note(&retired));
             if let Some(error) = self.scms.errors.pop() {
                 self.oracle.object(format!("SCM logged an error: {error}"));
             }

@@ -4,7 +4,10 @@ use hdds_sim::TEST_SEEDS as SEEDS;
 
 fn assert_clean(seeds: impl Iterator<Item = u64>) {
     let run = |seed| hdds_sim::run(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-    let acknowledged: u64 = seeds.map(|seed| run(seed).acknowledged).sum();
+    let summaries: Vec<_> = seeds.map(run).collect();
+    let reclaims = summaries.iter().filter(|summary| summary.needed_reclaim).count();
+    assert!(reclaims <= 2, "{reclaims} runs needed fsck --reclaim");
+    let acknowledged: u64 = summaries.iter().map(|summary| summary.acknowledged).sum();
     assert!(acknowledged > 10 * SEEDS, "only {acknowledged} blocks were acknowledged");
 }
 
