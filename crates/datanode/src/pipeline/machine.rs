@@ -391,19 +391,19 @@ impl StateMachine for ContainerStateMachine {
             }))
         };
         let (outbox, group) = (self.outbox.clone(), self.group);
-        match task() {
-            Ok(pending) => async move {
-                pending.wait().await.map_err(|error| {
-                    tracing::error!(pipeline = %group, %at, %error, "a slow follower cannot get this chunk from here");
-                    // It would wait for ever; what is committed is safe on the others.
-                    let reason = Reason::StatemachineTransactionFailed;
-                    outbox.close_pipeline(PipelineId(group), reason, error.message.clone());
-                    refused(&error)
-                })
-            }
-            .boxed(),
-            Err(error) => ready(Err(refused(&error))).boxed(),
+        let pending = task();
+        async move {
+            // The replica itself may be gone: SCM deletes a surplus one without regard to the pipeline.
+            let read = async { pending?.wait().await };
+            read.await.map_err(|error| {
+                tracing::error!(pipeline = %group, %at, %error, "failed to read a chunk for a slow follower; closing the pipeline");
+                // It would wait for ever; what is committed is safe on the others.
+                let reason = Reason::StatemachineTransactionFailed;
+                outbox.close_pipeline(PipelineId(group), reason, error.message.clone());
+                refused(&error)
+            })
         }
+        .boxed()
     }
 
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>> {

@@ -66,6 +66,26 @@ async fn a_deleted_replica_does_not_come_back_from_the_log() {
 }
 
 #[tokio::test]
+async fn a_leader_that_has_deleted_what_a_slow_follower_needs_closes_the_pipeline() {
+    let (disks, mut log) = (Disks::new(), Vec::new());
+    let dn = disks.start();
+    let machine = open(&disks, &dn);
+    run(&machine, &mut log, large_block(1)).await;
+    run(&machine, &mut log, close()).await;
+    delete(&dn).await;
+    assert!(machine.read_bulk(at(0), &entry(&log[0])).await.is_err());
+    assert_eq!(disks.mail().pipeline_actions.len(), 1);
+}
+
+#[tokio::test]
+async fn a_member_that_would_need_a_snapshot_closes_the_pipeline() {
+    let disks = Disks::new();
+    let machine = open(&disks, &disks.start());
+    assert!(machine.install_snapshot("leader".into(), at(7)).await.is_err());
+    assert_eq!(disks.mail().pipeline_actions.len(), 1);
+}
+
+#[tokio::test]
 async fn a_late_writer_does_not_make_a_deleted_replica_anew_on_the_leader() {
     let (disks, mut log) = (Disks::new(), Vec::new());
     let dn = disks.start();
