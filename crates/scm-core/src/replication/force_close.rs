@@ -83,10 +83,13 @@ impl Core {
         let wins = |copy: &&Held<'_>| {
             let replica = copy.replica;
             let is_enough = has_all || was_closed && !replica.is_in_doubt();
+            // Waiting for an empty replica saves no block, however far its log went.
+            let is_covered = |other: &Replica| {
+                replica.covers(other) || are_lost && other.empty && !other.is_sound()
+            };
             is_candidate(container, replica)
                 && copy.can_send()
-                && (is_enough && settled().all(|other| replica.covers(other))
-                    || leads_majority(replica))
+                && (is_enough && settled().all(is_covered) || leads_majority(replica))
         };
         copies.iter().filter(wins).map(|copy| copy.replica.node).collect()
     }

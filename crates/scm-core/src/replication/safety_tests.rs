@@ -256,6 +256,23 @@ fn an_operator_declares_the_missing_origins_lost() {
 }
 
 #[test]
+fn a_more_recent_corrupt_replica_prevents_that_only_while_it_has_blocks() {
+    let mut world = world(3, LifeCycleState::QuasiClosed, 0);
+    let corrupt = of(2, State::Unhealthy, 12);
+    report(&mut world, &[(1, quasi(1, 9)), (2, corrupt.clone())]);
+    assert!(world.core.declare_origins_lost(ID, world.now).is_err());
+    let empty = ContainerReplicaProto {
+        key_count: Some(0),
+        used: Some(0),
+        is_empty: Some(true),
+        ..corrupt
+    };
+    report(&mut world, &[(2, empty)]);
+    world.core.declare_origins_lost(ID, world.now).unwrap();
+    assert_eq!(forced(&turn(&mut world)), [1]);
+}
+
+#[test]
 fn replicas_on_leaving_datanodes_make_no_corrupt_replica_spare() {
     let mut world = world(4, LifeCycleState::Closed, 9);
     assert!(world.core.dismiss(&[host(4)], Task::Decommission, true, world.now).is_empty());
