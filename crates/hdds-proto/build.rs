@@ -37,6 +37,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ("ContainerInfoProto", "reported"),
             ("ContainerReplicaProto", "lastLogTerm"),
             ("ContainerReplicaProto", "tailSequenceId"),
+            ("ContainerReplicaProto", "hasPendingDeletions"),
+            ("ContainerReplicaProto", "deletedBlocksChecksum"),
             ("DeleteContainerCommandProto", "keptSequenceId"),
             ("SCMCloseContainerRequestProto", "originsLost"),
         ],

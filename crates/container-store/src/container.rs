@@ -47,6 +47,8 @@ pub struct Counters {
     pub write_bytes: AtomicU64,
     /// One more than the checksum over all blocks; 0 while that is not known.
     data_checksum: AtomicI64,
+    /// The checksum over the ids of the deleted blocks; 0 while that is not known.
+    pub deleted_checksum: AtomicI64,
 }
 
 /// Whether the container's directory is there.

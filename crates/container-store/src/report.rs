@@ -52,6 +52,9 @@ fn line(container: &Container, state: State) -> ContainerReplicaProto {
             closed && blocks == 0 && container.bytes_used() == 0 && container.doubt().is_none(),
         ),
         data_checksum: container.data_checksum(),
+        deleted_blocks_checksum: u32::try_from(counters.deleted_checksum.load(Ordering::Relaxed))
+            .ok()
+            .filter(|sum| *sum != 0),
         ..ContainerReplicaProto::default()
     }
 }

@@ -226,6 +226,8 @@ fn load_counters(container: &Container, rows: &Rows<'_>) -> Result<(), StoreErro
     if let Some(sum) = rows.counter(tables::DATA_CHECKSUM)? {
         container.set_data_checksum(sum);
     }
+    let deleted = rows.counter(tables::DELETED_CHECKSUM)?.unwrap_or(0);
+    counters.deleted_checksum.store(deleted, Ordering::Release);
     let packed = rows.counter(tables::PACKED_BYTES)?.unwrap_or(0);
     counters.packed_bytes.store(packed, Ordering::Release);
     let transaction = rows.counter(tables::DELETE_TRANSACTION)?.unwrap_or(0);

@@ -51,6 +51,8 @@ pub const COMMITTED_BCSID: &str = "#COMMITTEDBCSID";
 pub const LAST_LOG_TERM: &str = "#LASTLOGTERM";
 /// Checksum over all blocks.
 pub const DATA_CHECKSUM: &str = "#DATACHECKSUM";
+/// Ours: checksum over the ids of the deleted blocks.
+pub const DELETED_CHECKSUM: &str = "#DELETEDCHECKSUM";
 
 /// Rows of `witnessed_container.db`: containers ever created here.
 pub const CONTAINER_CREATE_INFO: TableDef<u64, ContainerCreateInfo> =

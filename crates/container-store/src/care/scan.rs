@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chunk_checksum::Algorithm;
@@ -203,7 +204,7 @@ impl ContainerStore {
         container: &Container,
         tree: ContainerMerkleTree,
     ) -> Result<(), StoreError> {
-        let sum = tree.data_checksum.unwrap_or(0);
+        let (sum, deleted) = (tree.data_checksum.unwrap_or(0), tree::deleted_checksum(&tree));
         let failed = |error: io::Error| {
             StoreError::io(
                 format!("the tree of container {} is not written", container.id()),
@@ -214,8 +215,10 @@ impl ContainerStore {
         let rows = container.rows()?;
         let mut batch = Batch::default();
         rows.put_counter(&mut batch, tables::DATA_CHECKSUM, sum);
+        rows.put_counter(&mut batch, tables::DELETED_CHECKSUM, deleted);
         rows.database.write(batch, Durability::Logged)?;
         container.set_data_checksum(sum);
+        container.counters.deleted_checksum.store(deleted, Ordering::Release);
         Ok(())
     }
 

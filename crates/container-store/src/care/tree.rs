@@ -115,6 +115,12 @@ fn sum(bytes: &[u8]) -> i64 {
     sum.map_or(0, |sum| i64::from(u32::from_be_bytes(*sum)))
 }
 
+/// Differs between replicas of which one has missed a deletion; never 0.
+pub(crate) fn deleted_checksum(tree: &ContainerMerkleTree) -> i64 {
+    let deleted = tree.block_merkle_tree.iter().filter(|block| block.deleted());
+    sum_of_numbers(deleted.map(BlockMerkleTree::block_id)).max(1)
+}
+
 fn path(container: &Container) -> PathBuf {
     container.dir().join(format!("metadata/{}.tree", container.id()))
 }

@@ -166,6 +166,7 @@ impl Core {
             delete_transaction: report.delete_transaction_id(),
             has_extra_blocks: false,
             has_pending_deletions: report.has_pending_deletions(),
+            deleted_checksum: report.deleted_blocks_checksum(),
             sequence: report.block_commit_sequence_id.unwrap_or(0).cast_signed(),
             used_bytes: report.used.unwrap_or(0).max(0).cast_unsigned(),
             keys: report.key_count.unwrap_or(0).max(0).cast_unsigned(),

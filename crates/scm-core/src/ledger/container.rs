@@ -114,6 +114,8 @@ pub struct Replica {
     pub has_extra_blocks: bool,
     /// It has accepted deletions that it has not executed yet, which explains extra blocks.
     pub has_pending_deletions: bool,
+    /// Checksum over the ids of its deleted blocks; 0 if it is not reported.
+    pub deleted_checksum: u32,
     /// Bytes in use.
     pub used_bytes: u64,
     /// Blocks.

@@ -44,6 +44,15 @@ impl Replica {
         self.checksum != 0 && other.checksum != 0 && self.checksum != other.checksum
     }
 
+    /// Both were written alike and have executed all deletions that reached them, but not the same ones.
+    pub(super) fn has_other_deletions_than(&self, other: &Self) -> bool {
+        let is_final = |it: &Self| it.deleted_checksum != 0 && !it.has_pending_deletions;
+        self.has_checksum_of(other)
+            && is_final(self)
+            && is_final(other)
+            && self.deleted_checksum != other.deleted_checksum
+    }
+
     /// It has applied every committed entry that `other` has applied.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let (own, theirs) = (self.last_sequence(), other.last_sequence());

@@ -87,6 +87,12 @@ impl Core {
                 has_more(one, other) && !one.replica.has_checksum_of(other.replica)
             });
             ("replicas with the same sequence id have different numbers of blocks", may_lack)
+        } else if !is_deleting
+            && any_pair(&|one, other| {
+                is_twin(one, other) && one.replica.has_other_deletions_than(other.replica)
+            })
+        {
+            ("a replica has missed deletions", false)
         } else {
             return;
         };

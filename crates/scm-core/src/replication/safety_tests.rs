@@ -353,6 +353,14 @@ fn a_replica_that_is_still_executing_deletions_is_reconciled_only_if_extra_block
 }
 
 #[test]
+fn replicas_that_missed_different_deletions_are_reconciled_although_their_counts_agree() {
+    let mut world = world(3, LifeCycleState::Closed, 9);
+    let deleted = |sum| ContainerReplicaProto { deleted_blocks_checksum: Some(sum), ..with(3, 1) };
+    assert_eq!(reconciling(&report(&mut world, &[(1, deleted(7)), (2, deleted(7))])), NOBODY);
+    assert_eq!(reconciling(&report(&mut world, &[(3, deleted(8))])), [1, 2, 3]);
+}
+
+#[test]
 fn a_deleted_container_is_restored_unless_the_replica_only_missed_deletions() {
     let cases = [
         (State::Closed, 9, 0, ContainerState::Deleted),
