@@ -19,7 +19,7 @@ const KEPT_WHILE_MAKING_ROOM: usize = 2;
 pub enum DeleteReason {
     /// The replica on this datanode: enough others are in service, and one of them has all its blocks.
     Surplus(NodeIndex),
-    /// The replica on this datanode: a better one in service has all its blocks, and is to be replicated in its place.
+    /// The replica on this datanode: another in service has all its blocks, and a better one is to be replicated in its place.
     MakesRoom(NodeIndex),
     /// The replica on this datanode: its container is deleted, and it is empty or holds only blocks whose deletion it missed.
     ContainerDeleted(NodeIndex),
@@ -172,8 +172,15 @@ impl Core {
             let others = copies.iter().filter(|copy| copy.replica.node != node);
             others.filter(|copy| copy.can_go() && copy.replica.is_settled())
         };
+        // The good replica may be on a datanode that is leaving, which cannot finish until a stale one has made room.
+        if needs_good
+            && !copies.iter().any(|copy| copy.good && copy.can_send() && copy.replica.node != node)
+        {
+            return Err("no good replica can take its place");
+        }
         let supersedes = |copy: &Held<'_>| {
-            (copy.good || !needs_good) && copy.replica.supersedes(victim.replica, container)
+            let may_vouch = copy.good || copy.replica.is_sound() || !needs_good;
+            may_vouch && copy.replica.supersedes(victim.replica, container)
         };
         let kept = staying().map(|copy| copy.replica.sequence).max();
         if !staying().any(supersedes) || kept < Some(sequence) {

@@ -273,6 +273,17 @@ fn a_more_recent_corrupt_replica_prevents_that_only_while_it_has_blocks() {
 }
 
 #[test]
+fn one_of_several_equal_stale_replicas_makes_room_for_the_good_one_of_a_leaving_datanode() {
+    let mut world = world(4, LifeCycleState::Closed, 9);
+    assert!(world.core.dismiss(&[host(4)], Task::Decommission, true, world.now).is_empty());
+    let mut replicas = vec![(4, of(1, State::Closed, 9))];
+    replicas.extend([1, 2, 3].map(|number| (number, quasi(2, 5))));
+    let told = report(&mut world, &replicas);
+    let [gone] = deletions(&told)[..] else { panic!("{:?}", deletions(&told)) };
+    assert_eq!(copies(&report(&mut world, &[(gone, of(2, State::Deleted, 5))])), [(4, gone)]);
+}
+
+#[test]
 fn replicas_on_leaving_datanodes_make_no_corrupt_replica_spare() {
     let mut world = world(4, LifeCycleState::Closed, 9);
     assert!(world.core.dismiss(&[host(4)], Task::Decommission, true, world.now).is_empty());
