@@ -102,7 +102,7 @@ class JavaGateway:
         url = urllib.parse.urlsplit(request.path)
         key, query = url.path[1:].partition("/")[2], dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         if not key:
-            return self.listing(query) if "list-type" in query else error(501, "NotImplemented")
+            return self.listing(query)
         if key not in self.objects:
             return error(404, "NoSuchKey")
         if "tagging" in query:
@@ -191,7 +191,7 @@ class Imports(Case):
     def test_keys_that_are_listed_out_of_order_are_all_copied(self):
         names = ["logs/0", "logs/1", "logs/2", "logs/3", "logs-old/0", "logs-old/1", "logs.csv"]
         with serving(JavaGateway({name: {1: name.encode()} for name in names})) as java:
-            self.expect(0, "^7 copied", source=java)
+            self.assertEqual(self.expect(0, "^7 copied", source=java), "")
             self.expect(0, "^0 copied .* 7 there", source=java)
         self.assertEqual([self.copied(name).decode() for name in names], names)
 

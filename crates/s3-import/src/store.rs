@@ -248,6 +248,8 @@ impl Store {
             {
                 Ok(None)
             }
+            // Java Ozone ignores a subresource that it does not know, and lists the bucket.
+            Ok(text) if text.contains("<ListBucketResult") => Ok(None),
             text => text.map(Some).with_context(|| format!("failed to read the bucket's {name}")),
         }
     }
