@@ -29,6 +29,7 @@ VOLATILE = {"ResponseMetadata", "LastModified", "VersionId", "CopySourceVersionI
 SAMPLES = {
     "ACL": "public-read",
     "ChecksumAlgorithm": "SHA1",
+    "ChecksumType": "FULL_OBJECT",
     "ContentLength": -1,
     "CopySourceIfModifiedSince": FUTURE,
     "CopySourceIfNoneMatch": "*",
