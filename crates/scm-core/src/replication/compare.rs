@@ -53,14 +53,26 @@ impl Replica {
             && self.deleted_checksum != other.deleted_checksum
     }
 
+    /// Its content is not known to be that of `other`, which has a checksum. Reconciliation adds committed blocks to a replica and
+    /// leaves its origin, term and tail, so these alone do not show that two replicas are alike.
+    fn may_differ_from(&self, other: &Self) -> bool {
+        other.checksum != 0 && self.checksum != other.checksum
+    }
+
     /// It has applied every committed entry that `other` has applied.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let (own, theirs) = (self.last_sequence(), other.last_sequence());
         let is_more_up_to_date =
             other.log_term > 0 && (self.log_term, own) >= (other.log_term, theirs);
         let is_same_log = self.has_origin_of(other) || self.has_checksum_of(other);
+        let may_be_reconciled = other.is_sound()
+            && own == theirs
+            && self.sequence < other.sequence
+            && self.may_differ_from(other);
         theirs <= self.sequence
-            || own >= other.sequence && (is_more_up_to_date || is_same_log && own >= theirs)
+            || own >= other.sequence
+                && !may_be_reconciled
+                && (is_more_up_to_date || is_same_log && own >= theirs)
     }
 
     /// It holds every acknowledged block that `other` holds, as far as reports can show that.
@@ -93,6 +105,7 @@ pub(super) fn matches_closed(container: &Container, replica: &Replica) -> bool {
     let is_same_log = |closed: &Replica| {
         closed.state == ReplicaState::Closed
             && closed.sequence == container.sequence
+            && !replica.may_differ_from(closed)
             && (closed.has_origin_of(replica)
                 || closed.has_checksum_of(replica)
                 || closed.log_term > 0 && closed.log_term == replica.log_term)

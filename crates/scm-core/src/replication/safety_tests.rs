@@ -201,6 +201,20 @@ fn a_replica_without_a_term_is_no_witness_and_cannot_be_ordered_against_a_tail()
 }
 
 #[test]
+fn a_replica_made_before_its_source_was_reconciled_is_not_closed_with_it() {
+    let mut world = world(3, LifeCycleState::QuasiClosed, 26);
+    let of_origin = |committed, checksum| ContainerReplicaProto {
+        data_checksum: Some(checksum),
+        ..in_doubt(1, committed, (1, 26))
+    };
+    report(&mut world, &[(1, of_origin(26, 7)), (2, of_origin(19, 5))]);
+    world.core.declare_origins_lost(ID, world.now).unwrap();
+    assert_eq!(forced(&turn(&mut world)), [1]);
+    let closed = ContainerReplicaProto { data_checksum: Some(7), ..of(1, State::Closed, 26) };
+    assert_eq!(forced(&report(&mut world, &[(1, closed)])), NOBODY);
+}
+
+#[test]
 fn a_majority_does_not_win_against_what_is_known_to_be_committed() {
     let mut world = world(3, LifeCycleState::QuasiClosed, 30);
     let told = report(&mut world, &[(1, in_doubt(1, 2, (1, 20))), (2, in_doubt(2, 2, (1, 20)))]);
