@@ -36,8 +36,9 @@ impl Messages<'_> {
     /// A file does not parse, or an envelope does not exist.
     pub fn generate(&self) -> Result<(), Box<dyn Error>> {
         // Of the crate that is built, now: clones that share a target directory share this library.
-        let proto = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
-        println!("cargo::rerun-if-changed={}", proto.display());
+        let relative = "../../proto";
+        let proto = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join(relative);
+        println!("cargo::rerun-if-changed={relative}");
         let mut set = protox::compile(self.files, [&proto])?;
         let stubs = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
         let is_daemon = std::env::var_os("CARGO_FEATURE_DAEMON").is_some();
