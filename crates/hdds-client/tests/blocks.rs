@@ -76,6 +76,21 @@ async fn a_further_range_of_a_large_block_takes_one_request() {
 }
 
 #[tokio::test]
+async fn a_range_fetches_only_the_chunks_that_are_not_cached() {
+    let cluster = FakeCluster::start(1).await;
+    cluster.nodes[0].know_ranges();
+    let data = text(3 * CHUNK);
+    write(&cluster, &data).await.unwrap();
+    let location = cluster.written_location(2 * MB);
+    for (from, calls) in [(2 * CHUNK, 2), (2 * CHUNK + 50, 3), (0, 5), (CHUNK, 7), (10, 8)] {
+        let mut reader =
+            BlockReader::open(&cluster.datanodes, &location, from as u64, 10).await.unwrap();
+        assert_eq!(reader.next().await.unwrap(), Some(data.slice(from..from + 10)));
+        assert_eq!(cluster.nodes[0].calls(), calls, "{from}");
+    }
+}
+
+#[tokio::test]
 async fn an_empty_read_past_the_end_is_empty() {
     let cluster = FakeCluster::start(1).await;
     write(&cluster, &text(10)).await.unwrap();

@@ -1,8 +1,8 @@
-//! The chunk lists of blocks that are read in ranges. A list has every checksum of its block, so fetching it costs more
-//! than a small range does, and readers of columnar files read many ranges of one block.
+//! The chunks of blocks that are read in ranges, with their checksums. Fetching them takes a request, and readers of
+//! columnar files read many ranges of one block.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use hdds_proto::datanode::ChunkInfo;
 use hdds_types::BlockId;
@@ -14,30 +14,42 @@ const CHECKSUMS_MAX: usize = 1 << 19;
 
 struct Entry {
     block: BlockId,
-    chunks: Arc<[ChunkInfo]>,
+    /// By offset; there may be gaps.
+    chunks: BTreeMap<u64, ChunkInfo>,
     checksums: usize,
 }
 
-/// A cache; the least recently used list is at the front.
+/// A cache; the least recently used block is at the front.
 #[derive(Default)]
 pub(crate) struct ChunkLists(Mutex<VecDeque<Entry>>);
 
+fn take(entries: &mut VecDeque<Entry>, block: BlockId) -> Option<Entry> {
+    entries.remove(entries.iter().rposition(|entry| entry.block == block)?)
+}
+
 impl ChunkLists {
-    /// The chunks of a block, if they are cached and reach the offset `until`: an open block grows.
-    pub fn get(&self, block: BlockId, until: u64) -> Option<Arc<[ChunkInfo]>> {
+    /// The chunks that cover a range of a block, if all of them are cached.
+    pub fn get(&self, block: BlockId, range: &Range<u64>) -> Option<Vec<ChunkInfo>> {
         let mut entries = self.0.lock();
-        let at = entries.iter().rposition(|entry| entry.block == block)?;
-        let entry = entries.remove(at)?;
-        entry.chunks.last().filter(|last| last.offset + last.len >= until)?;
-        let chunks = Arc::clone(&entry.chunks);
+        let entry = take(&mut entries, block)?;
         entries.push_back(entry);
-        Some(chunks)
+        let chunks = &entries.back()?.chunks;
+        let mut offset = *chunks.range(..=range.start).next_back()?.0;
+        let mut found = Vec::new();
+        while offset < range.end {
+            let chunk = chunks.get(&offset).filter(|chunk| chunk.len > 0)?;
+            offset += chunk.len;
+            found.push(chunk.clone());
+        }
+        Some(found)
     }
 
-    pub fn insert(&self, block: BlockId, chunks: Arc<[ChunkInfo]>) {
-        let checksums = chunks.iter().map(|chunk| chunk.checksum_data.checksums.len()).sum();
+    /// Adds chunks to those of a block. The last chunk of an open block grows, and is replaced.
+    pub fn insert(&self, block: BlockId, new: &[ChunkInfo]) {
         let mut entries = self.0.lock();
-        entries.retain(|entry| entry.block != block);
+        let mut chunks = take(&mut entries, block).map(|entry| entry.chunks).unwrap_or_default();
+        chunks.extend(new.iter().map(|chunk| (chunk.offset, chunk.clone())));
+        let checksums = chunks.values().map(|chunk| chunk.checksum_data.checksums.len()).sum();
         entries.push_back(Entry { block, chunks, checksums });
         let mut total: usize = entries.iter().map(|entry| entry.checksums).sum();
         while total > CHECKSUMS_MAX || entries.len() > BLOCKS_MAX {
@@ -64,11 +76,24 @@ mod tests {
     fn the_least_recently_used_list_is_evicted_and_a_short_one_is_not_used() {
         let lists = ChunkLists::default();
         for local in 0..=BLOCKS_MAX {
-            lists.insert(block(local), Arc::new([ChunkInfo { len: 10, ..ChunkInfo::default() }]));
-            assert!(lists.get(block(0), 10).is_some());
+            lists.insert(block(local), &[ChunkInfo { len: 10, ..ChunkInfo::default() }]);
+            assert!(lists.get(block(0), &(0..10)).is_some());
         }
-        assert!(lists.get(block(1), 10).is_none());
-        assert!(lists.get(block(2), 10).is_some());
-        assert!(lists.get(block(2), 11).is_none());
+        assert!(lists.get(block(1), &(0..10)).is_none());
+        assert!(lists.get(block(2), &(0..10)).is_some());
+        assert!(lists.get(block(2), &(0..11)).is_none());
+    }
+
+    #[test]
+    fn a_range_with_a_gap_is_not_cached() {
+        let (lists, chunk) =
+            (ChunkLists::default(), |offset| ChunkInfo { offset, len: 10, ..ChunkInfo::default() });
+        lists.insert(block(0), &[chunk(10)]);
+        lists.insert(block(0), &[chunk(30)]);
+        for range in [5..15, 15..35, 20..21, 25..35] {
+            assert_eq!(lists.get(block(0), &range), None, "{range:?}");
+        }
+        lists.insert(block(0), &[chunk(20)]);
+        assert_eq!(lists.get(block(0), &(15..35)), Some([10, 20, 30].map(chunk).into()));
     }
 }

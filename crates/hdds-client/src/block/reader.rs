@@ -9,12 +9,15 @@
 
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
-use hdds_proto::datanode::{BlockData, ChunkInfo, ContainerCommandResponseProto};
+use hdds_proto::datanode::{
+    BlockData, ChunkInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
+};
 use tokio::task::JoinHandle;
 
 use super::{BlockLocation, Node};
@@ -27,7 +30,7 @@ pub(super) const NO_REPLICA: &str =
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// The chunk list of a block of more bytes is cached when a range of it is read.
+/// For a range of a block of more bytes, only its chunks are asked for, and cached.
 const CACHED_BYTES_MIN: u64 = 1 << 20;
 
 /// What a replica answers first.
@@ -89,8 +92,9 @@ impl BlockReader {
             location.length <= SMALL_BYTES_MAX && (offset, until) == (0, location.length);
         let wanted = |chunk: &ChunkInfo| chunk.offset < until && chunk.offset + chunk.len > offset;
         let (at_hand, chunks) = if length < location.length && location.length > CACHED_BYTES_MIN {
-            let all = source.cached_chunks(until).await?;
-            (None, all.iter().filter(|chunk| wanted(chunk)).cloned().collect())
+            let mut chunks = source.chunks_of(offset..until).await?;
+            chunks.retain(wanted);
+            (None, chunks)
         } else {
             match source.open(is_small && length > 0).await? {
                 Opened::Whole(data) => (Some(data), Vec::new()),
@@ -220,14 +224,15 @@ impl Source {
         .await
     }
 
-    async fn cached_chunks(&self, until: u64) -> Result<Arc<[ChunkInfo]>, BlockError> {
+    /// At least the chunks that overlap a range.
+    async fn chunks_of(&self, range: Range<u64>) -> Result<Vec<ChunkInfo>, BlockError> {
         let (lists, block) = (self.datanodes.chunk_lists(), self.location.block);
-        if let Some(chunks) = lists.get(block, until) {
+        if let Some(chunks) = lists.get(block, &range) {
             return Ok(chunks);
         }
-        let chunks: Arc<[ChunkInfo]> =
-            self.ask_any(|node| self.block_data_from(node)).await?.chunks.into();
-        lists.insert(block, Arc::clone(&chunks));
+        let request = || self.commands().get_block_range(&range);
+        let chunks = self.ask_any(|node| self.ask_for_block(node, request())).await?.chunks;
+        lists.insert(block, &chunks);
         Ok(chunks)
     }
 
@@ -245,7 +250,15 @@ impl Source {
     }
 
     async fn block_data_from(&self, node: &Node) -> Result<BlockData, BlockError> {
-        let answer = self.datanodes.send(node, self.commands().get_block()).await?;
+        self.ask_for_block(node, self.commands().get_block()).await
+    }
+
+    async fn ask_for_block(
+        &self,
+        node: &Node,
+        request: ContainerCommandRequestProto,
+    ) -> Result<BlockData, BlockError> {
+        let answer = self.datanodes.send(node, request).await?;
         let malformed =
             |message: String| BlockError::Malformed { node: self.datanodes.address(node), message };
         let block = answer

@@ -1,5 +1,7 @@
 //! The commands of the datanode protocol, built.
 
+use std::ops::Range;
+
 use bytes::{BufMut, Bytes};
 use hadoop_rpc::trace;
 use hdds_proto::datanode::{
@@ -54,6 +56,16 @@ impl BlockCommands {
         ContainerCommandRequestProto {
             get_block: Some(Box::new(GetBlockRequestProto { block_id: self.wire_id() })),
             ..self.envelope(Type::GetBlock)
+        }
+    }
+
+    /// GetBlock for a range. Ozonide's datanodes return only the chunks that overlap it; others return all.
+    pub(crate) fn get_block_range(&self, range: &Range<u64>) -> ContainerCommandRequestProto {
+        let len = range.end - range.start;
+        let range = ChunkInfo { offset: range.start, len, ..ChunkInfo::default() };
+        ContainerCommandRequestProto {
+            read_chunk: self.read_chunk(range).read_chunk,
+            ..self.get_block()
         }
     }
 

@@ -74,6 +74,7 @@ struct NodeState {
 
 #[derive(Clone, Copy, Default)]
 struct Mood {
+    knows_ranges: bool,
     corrupt: bool,
     refuse: Option<Code>,
 }
@@ -98,6 +99,11 @@ impl FakeNode {
 
     pub fn stop(&self) {
         self.server.abort();
+    }
+
+    /// From now on `GetBlock` returns only the chunks of the range that it names.
+    pub fn know_ranges(&self) {
+        self.shared.mood.lock().knows_ranges = true;
     }
 
     pub fn corrupt(&self) {
@@ -157,13 +163,19 @@ impl NodeState {
         if let Some(get) = &request.get_block {
             match self.disk.blocks.lock().get(&get.block_id.local_id) {
                 Some(block) => {
-                    answer.get_block =
-                        Some(Box::new(GetBlockResponseProto { block_data: block.clone() }));
+                    let mut block_data = block.clone();
+                    if let Some(read) = request.read_chunk.as_ref().filter(|_| mood.knows_ranges) {
+                        let (from, len) = (read.chunk_data.offset, read.chunk_data.len);
+                        block_data
+                            .chunks
+                            .retain(|it| it.offset < from + len && it.offset + it.len > from);
+                    }
+                    answer.get_block = Some(Box::new(GetBlockResponseProto { block_data }));
                 }
                 None => answer.result = Code::NoSuchBlock.into(),
             }
         }
-        if let Some(read) = &request.read_chunk {
+        if let Some(read) = request.read_chunk.as_ref().filter(|_| request.get_block.is_none()) {
             answer.read_chunk = Some(Box::new(self.read(read)));
         }
         if let Some(small) = &request.get_small_file {
