@@ -532,7 +532,7 @@ fn read_one(
         }
         Type::ListStatusLight => {
             let body = body(request.list_status_request.as_deref(), name)?;
-            file::list::read_light(body, ns, caller, reply)
+            file::list::read_light(body, request, ns, caller, reply)
         }
         Type::GetAcl => {
             let body = body(request.get_acl_request.as_deref(), name)?;

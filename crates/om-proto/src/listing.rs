@@ -3,6 +3,8 @@
 //! * A request may name the delimiter by which the client groups keys. The Ozone Manager then returns only the first
 //!   key of each common prefix. The client groups the keys itself in any case, so it need not know who answers.
 //! * A row of a light listing names the checksums of its key, and the plaintext size of an encrypted object.
+//! * A `ListStatusLight` of a tree that names a delimiter gets its last child marked. If the delimiter is empty, small
+//!   subdirectories come with their children.
 
 use hdds_proto::hdds::KeyValue;
 use prost::Message;
@@ -16,7 +18,7 @@ pub const PLAINTEXT_SIZE_FIELD: u32 = 1001;
 /// The only checksum property whose value is listed.
 pub const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
 
-/// Marks a `ListKeysLight` or `ListVersions` as a listing of S3; the delimiter may be empty. It travels in the field
+/// Marks a `ListKeysLight`, `ListStatusLight` or `ListVersions` as a listing of S3; the delimiter may be empty. It travels in the field
 /// `agreed`, which otherwise only log entries have.
 pub fn set_delimiter(request: &mut OmRequest, delimiter: &str) {
     request.agreed = Some(delimiter.as_bytes().to_vec().into());
@@ -87,4 +89,10 @@ pub struct RowExtension {
     /// Of an object whose stored size differs, see [`crate::object::size`].
     #[prost(uint64, optional, tag = "1001")]
     pub plaintext_size: Option<u64>,
+    /// Of a directory: the page has all its children.
+    #[prost(bool, tag = "1002")]
+    pub are_children_included: bool,
+    /// The directory that was asked for has no child after this one.
+    #[prost(bool, tag = "1003")]
+    pub is_last: bool,
 }

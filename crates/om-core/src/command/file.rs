@@ -9,6 +9,7 @@ pub mod lookup;
 pub mod page;
 pub mod purge_directories;
 pub mod status;
+mod subtree;
 
 use om_proto::Status;
 

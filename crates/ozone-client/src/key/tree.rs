@@ -3,14 +3,18 @@
 //! The server lists one directory at a time, its children in the order of their names. Full names sort
 //! differently: of the file `a-b` and the directory `a`, whose full name is `a/`, the file comes first. So
 //! what was listed waits in [`Walk::waiting`] until nothing that is still to be listed can come before it.
-//! A page asks for as many rows as it shows and a few more, wherever it begins.
+//! A page asks for as many rows as it shows and a few more, wherever it begins. Ozonide's Ozone Managers send
+//! small subdirectories along ([`om_proto::listing`]), which then need no request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+
+use om_proto::listing::set_delimiter;
 
 use om_proto::{CreateDirectoryRequest, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
 
 use super::listing::{Collector, ListedKey, Listing, Query};
-use super::{KeySummary, key_args, may_hold};
+use super::{Condition, KeySummary, key_args, may_hold};
+use crate::bucket::pairs;
 use crate::{Bucket, ClientError, OzoneClient, names, paging};
 
 /// Children to ask for first where only some of a directory match the prefix.
@@ -24,6 +28,16 @@ struct Level {
     last: String,
 }
 
+/// One response: children of a directory, and of those that are [`Self::included`].
+#[derive(Default)]
+struct Children {
+    keys: Vec<ListedKey>,
+    /// Subdirectories with all their children in `keys`, by full name without a slash.
+    included: Vec<String>,
+    /// Whether the directory is known to have no further children.
+    is_end: bool,
+}
+
 struct Walk<'a> {
     client: &'a OzoneClient,
     bucket: &'a Bucket,
@@ -33,6 +47,8 @@ struct Walk<'a> {
     levels: Vec<Level>,
     /// Listed and not shown, by full name; directories with a slash at the end.
     waiting: BTreeMap<String, ListedKey>,
+    /// Waiting directories whose children are all waiting, too.
+    included: HashSet<String>,
 }
 
 /// The keys and directories after `start` whose names begin with `prefix`, at most `count_max`, and whether
@@ -85,8 +101,8 @@ impl<'a> Walk<'a> {
     ) -> Result<Self, ClientError> {
         let Query { prefix, marker, count_max, .. } = query;
         let rows = client.settings.list_page.min(count_max.saturating_add(3)).max(2);
-        let mut walk =
-            Self { client, bucket, query, rows, levels: Vec::new(), waiting: BTreeMap::new() };
+        let (levels, waiting, included) = Default::default();
+        let mut walk = Self { client, bucket, query, rows, levels, waiting, included };
         if marker > prefix && !marker.starts_with(prefix) {
             return Ok(walk);
         }
@@ -123,7 +139,7 @@ impl<'a> Walk<'a> {
             if !key.summary.is_file && self.query.common_prefix(&name).is_none() {
                 let path = name.trim_end_matches('/');
                 let is_after = name.as_str() > marker || marker.starts_with(&name);
-                if is_after && may_hold(path, prefix) {
+                if !self.included.remove(path) && is_after && may_hold(path, prefix) {
                     self.enter(path).await?;
                 }
             }
@@ -156,7 +172,7 @@ impl<'a> Walk<'a> {
 
     async fn look_for_directory(&mut self, inside: &str, name: &str) -> Result<(), ClientError> {
         let (path, full) = (inside.trim_end_matches('/'), format!("{inside}{name}"));
-        let found = self.list(path, &full, 1).await?.into_iter().find(|child| {
+        let found = self.list(path, &full, 1, None).await?.keys.into_iter().find(|child| {
             !child.summary.is_file && child.summary.name.trim_end_matches('/') == full
         });
         if let Some(directory) = found {
@@ -168,21 +184,28 @@ impl<'a> Walk<'a> {
     /// The next piece of a directory; one that `continues` another begins behind its last child.
     async fn read(&mut self, level: Level, continues: bool, rows: u32) -> Result<(), ClientError> {
         let start = if continues { paging::behind(&level.last) } else { level.last.clone() };
-        let children = self.list(&level.path, &start, rows).await?;
-        let mut last = None;
-        for child in children {
+        let children = self.list(&level.path, &start, rows, Some(self.query.delimiter)).await?;
+        let (mut last, mut is_repeated) = (None, false);
+        for child in children.keys {
             let mut name = child.summary.name.trim_end_matches('/').to_owned();
-            if continues && name <= level.last {
+            // What is in a subdirectory follows it at once.
+            if name.rfind('/').is_none_or(|slash| slash <= level.path.len()) {
+                is_repeated = continues && name <= level.last;
+                if !is_repeated {
+                    last = Some(name.clone());
+                }
+            }
+            if is_repeated {
                 continue;
             }
-            last = Some(name.clone());
             if !child.summary.is_file {
                 name.push('/');
             }
             self.waiting.insert(name, child);
         }
+        self.included.extend(children.included);
         // However short the piece was, there may be more.
-        if let Some(last) = last {
+        if let Some(last) = last.filter(|_| !children.is_end) {
             self.levels.push(Level { last, ..level });
         }
         Ok(())
@@ -193,10 +216,10 @@ impl<'a> Walk<'a> {
         path: &str,
         start: &str,
         rows: u32,
-    ) -> Result<Vec<ListedKey>, ClientError> {
-        self.client
-            .listed_children((&self.bucket.volume, &self.bucket.name), path, start, rows)
-            .await
+        delimiter: Option<&str>,
+    ) -> Result<Children, ClientError> {
+        let bucket = (&*self.bucket.volume, &*self.bucket.name);
+        self.client.listed_children(bucket, path, start, rows, delimiter).await
     }
 }
 
@@ -208,29 +231,42 @@ impl OzoneClient {
         path: &str,
         start: &str,
         rows: u32,
-    ) -> Result<Vec<ListedKey>, ClientError> {
-        let request = |rows: u32| OmRequest {
-            cmd_type: Type::ListStatusLight.into(),
-            list_status_request: Some(Box::new(ListStatusRequest {
-                key_args: key_args(volume, bucket, path),
-                recursive: false,
-                start_key: start.to_owned(),
-                num_entries: rows.into(),
-                allow_partial_prefix: Some(false),
-            })),
-            ..Default::default()
+        delimiter: Option<&str>,
+    ) -> Result<Children, ClientError> {
+        let request = |rows: u32| {
+            let mut request = OmRequest {
+                cmd_type: Type::ListStatusLight.into(),
+                list_status_request: Some(Box::new(ListStatusRequest {
+                    key_args: key_args(volume, bucket, path),
+                    recursive: false,
+                    start_key: start.to_owned(),
+                    num_entries: rows.into(),
+                    allow_partial_prefix: Some(false),
+                })),
+                ..Default::default()
+            };
+            if let Some(delimiter) = delimiter {
+                set_delimiter(&mut request, delimiter);
+            }
+            request
         };
+        let mut children = Children::default();
         let (response, extensions) = match self.light_page(rows, request).await {
-            Err(error) if error.status() == Some(Status::FileNotFound) => return Ok(Vec::new()),
+            Err(error) if error.status() == Some(Status::FileNotFound) => return Ok(children),
             other => other?,
         };
         let statuses = response.list_status_light_response.unwrap_or_default().statuses;
-        let children = statuses.into_iter().zip(extensions).filter_map(|(status, extension)| {
+        for (status, extension) in statuses.into_iter().zip(extensions) {
             let is_file = !status.is_directory();
-            let summary = KeySummary::from_basic(volume, bucket, status.basic_key_info?);
-            Some(ListedKey::new(KeySummary { is_file, ..summary }, extension))
-        });
-        Ok(children.collect())
+            let Some(info) = status.basic_key_info else { continue };
+            let summary = KeySummary { is_file, ..KeySummary::from_basic(volume, bucket, info) };
+            if extension.are_children_included {
+                children.included.push(summary.name.trim_end_matches('/').to_owned());
+            }
+            children.is_end |= extension.is_last;
+            children.keys.push(ListedKey::new(summary, extension));
+        }
+        Ok(children)
     }
 
     /// Whether a directory holds a file or another directory.
@@ -243,7 +279,7 @@ impl OzoneClient {
         bucket: &str,
         path: &str,
     ) -> Result<bool, ClientError> {
-        Ok(!self.listed_children((volume, bucket), path, "", 1).await?.is_empty())
+        Ok(!self.listed_children((volume, bucket), path, "", 1, None).await?.keys.is_empty())
     }
 
     /// As [`Self::create_directory`], for a directory that must not exist yet.
@@ -256,9 +292,29 @@ impl OzoneClient {
         bucket: &str,
         path: &str,
     ) -> Result<(), ClientError> {
+        self.put_directory(volume, bucket, path, BTreeMap::new(), Condition::Absent).await
+    }
+
+    /// Creates a directory with metadata, or replaces the metadata of one that exists. Only Ozonide's Ozone Managers
+    /// store them, and only for a client with an S3 access id. An ETag in the condition is not compared.
+    ///
+    /// # Errors
+    /// `DIRECTORY_ALREADY_EXISTS` if nothing changed, `ATOMIC_WRITE_CONFLICT`, or see [`ClientError`].
+    pub async fn put_directory(
+        &self,
+        volume: &str,
+        bucket: &str,
+        path: &str,
+        metadata: BTreeMap<String, String>,
+        condition: Condition,
+    ) -> Result<(), ClientError> {
         names::check_new_key(path)?;
-        let key_args =
-            KeyArgs { owner_name: Some(self.writer()), ..key_args(volume, bucket, path) };
+        let mut key_args = KeyArgs {
+            owner_name: Some(self.writer()),
+            metadata: pairs(metadata),
+            ..key_args(volume, bucket, path)
+        };
+        condition.put_into(&mut key_args);
         let request = OmRequest {
             cmd_type: Type::CreateDirectory.into(),
             create_directory_request: Some(Box::new(CreateDirectoryRequest { key_args })),

@@ -8,14 +8,14 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use om_proto::{
-    KeyInfo, ListStatusLightResponse, ListStatusRequest, ListStatusResponse, OmResponse,
+    KeyInfo, ListStatusLightResponse, ListStatusRequest, ListStatusResponse, OmRequest, OmResponse,
     OzoneFileStatusProto, OzoneFileStatusProtoLight, Status,
 };
 use ozone_db::DbError;
 use prost::Message;
 
 use super::page::{self, Form, StatusPage};
-use super::{light, status};
+use super::{light, status, subtree};
 use crate::command::key::lookup;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
@@ -72,13 +72,21 @@ pub(crate) fn read(
 
 pub(crate) fn read_light(
     request: &ListStatusRequest,
+    whole: &OmRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     let block_bytes = ns.agreed.block_bytes;
     let children = match find(request, ns, caller.rules.list_status_rows_max, Form::Light)? {
-        Found::Level(level) => return Ok(Read::Stored(level.page(ns, reply, Form::Light)?)),
+        Found::Level(level) => {
+            return Ok(Read::Stored(match om_proto::listing::delimiter(whole) {
+                Some(delimiter) => {
+                    subtree::page(&level, delimiter.is_empty(), whole, (ns, caller), reply)?
+                }
+                None => level.page(ns, reply, Form::Light)?,
+            }));
+        }
         Found::Children(children) => children,
     };
     let statuses = children
@@ -201,10 +209,10 @@ fn first_child<'a>(folder: &str, start: &'a str) -> &'a str {
 }
 
 /// What lies in one folder of a tree.
-struct Level {
+pub(super) struct Level {
     bucket: Bucket,
     /// What the full names of the children begin with: empty, or the folder with `/` behind it.
-    folder: String,
+    pub folder: String,
     /// What the rows of all children begin with.
     below: Vec<u8>,
     /// What the rows asked for begin with.
@@ -212,24 +220,34 @@ struct Level {
     /// The first row asked for.
     from: Vec<u8>,
     /// Children returned at most.
-    max: usize,
+    pub max: usize,
 }
 
 /// A row of a level.
-struct Row<'a> {
-    key: &'a [u8],
-    value: &'a [u8],
-    is_folder: bool,
+pub(super) struct Row<'a> {
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+    pub is_folder: bool,
 }
 
 impl Level {
-    /// Shows the first rows of both tables in one order, as many as a page of this form takes.
-    fn visit(
+    /// The level inside one of its folders, from the first child on.
+    pub fn inside(&self, folder: &Row<'_>, max: usize) -> Result<Self, DbError> {
+        let info = tables::DIRECTORY.decode(folder.key, Bytes::copy_from_slice(folder.value))?;
+        let below = self.bucket.rows_below(info.object_id);
+        let (prefix, from) = (below.clone(), below.clone());
+        let folder = self.name_of(folder.key) + "/";
+        Ok(Self { bucket: self.bucket.clone(), folder, below, prefix, from, max })
+    }
+
+    /// Shows the first rows of both tables in one order, as many as a page of this form takes. Returns true only if
+    /// there are no others.
+    pub fn visit(
         &self,
         ns: &Namespace<'_>,
         form: Form,
         take: &mut dyn FnMut(Row<'_>) -> Result<(), DbError>,
-    ) -> Result<(), DbError> {
+    ) -> Result<bool, DbError> {
         let bytes_of =
             |key: &[u8], value: &[u8]| key.len() + self.folder.len() + page::bytes_of(value, form);
         let mut folders = VecDeque::new();
@@ -261,7 +279,7 @@ impl Level {
         while goes_on && let Some((folder, value)) = folders.pop_front() {
             goes_on = offer(Row { key: &folder, value: &value, is_folder: true }, take)?;
         }
-        Ok(())
+        Ok(goes_on)
     }
 
     /// Shows the rows of one table until `visit` says false.
@@ -332,19 +350,27 @@ impl Level {
         reply: &OmResponse,
         form: Form,
     ) -> Result<Box<StatusPage>, Failure> {
-        let mut page = StatusPage::new(reply, form, ns.agreed.block_bytes, self.folder.clone());
-        self.visit(ns, form, &mut |row| {
-            if row.is_folder {
-                page.push_folder(&self.folder(ns, &row)?);
-                return Ok(());
-            }
-            page.push_file(self.leaf_of(row.key), row.value).map_err(|source| DbError::Codec {
-                table: tables::FILE.def.name,
-                key: row.key.escape_ascii().to_string(),
-                source,
-            })
-        })?;
+        let mut page = StatusPage::new(reply, form, ns.agreed.block_bytes);
+        self.visit(ns, form, &mut |row| self.push(ns, &mut page, &row))?;
         Ok(Box::new(page))
+    }
+
+    pub fn push(
+        &self,
+        ns: &Namespace<'_>,
+        page: &mut StatusPage,
+        row: &Row<'_>,
+    ) -> Result<(), DbError> {
+        if row.is_folder {
+            page.push_folder(&self.folder(ns, row)?);
+            return Ok(());
+        }
+        let pushed = page.push_file(&self.folder, self.leaf_of(row.key), row.value);
+        pushed.map_err(|source| DbError::Codec {
+            table: tables::FILE.def.name,
+            key: row.key.escape_ascii().to_string(),
+            source,
+        })
     }
 }
 

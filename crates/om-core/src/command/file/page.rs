@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use hdds_proto::hdds::BlockId;
+use om_proto::listing::RowExtension;
 use om_proto::{KeyInfo, OmResponse};
 use ozone_db::CodecError;
 use prost::Message;
@@ -55,8 +56,7 @@ pub(crate) enum Form {
 pub(crate) struct StatusPage {
     form: Form,
     block_bytes: u64,
-    /// What the full names of files begin with: empty, or a folder with `/` behind it.
-    folder: String,
+
     /// The reply around the page, encoded.
     reply: Vec<u8>,
     /// Names and rows, one behind the other.
@@ -72,6 +72,15 @@ struct Entry {
     /// Where the row ends.
     row: usize,
     kind: Kind,
+    /// See [`RowExtension`].
+    are_children_included: bool,
+    is_last: bool,
+}
+
+impl Entry {
+    fn new(name: usize, row: usize, kind: Kind) -> Self {
+        Self { name, row, kind, are_children_included: false, is_last: false }
+    }
 }
 
 #[derive(Debug)]
@@ -88,11 +97,25 @@ enum Kind {
 pub type Pipelines<'a> = &'a dyn Fn(i64) -> Option<Bytes>;
 
 impl StatusPage {
-    /// An empty page of children of `folder`, whose full name ends in `/` if it is not empty.
-    pub(crate) fn new(reply: &OmResponse, form: Form, block_bytes: u64, folder: String) -> Self {
+    /// An empty page.
+    pub(crate) fn new(reply: &OmResponse, form: Form, block_bytes: u64) -> Self {
         let reply = reply.encode_to_vec();
         let (bytes, entries, containers) = Default::default();
-        Self { form, block_bytes, folder, reply, bytes, entries, containers }
+        Self { form, block_bytes, reply, bytes, entries, containers }
+    }
+
+    pub(crate) fn entry_count(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Sets [`RowExtension::are_children_included`] of the entry at this position.
+    pub(crate) fn mark_children_included(&mut self, position: usize) {
+        self.entries[position].are_children_included = true;
+    }
+
+    /// Sets [`RowExtension::is_last`] of the entry at this position.
+    pub(crate) fn mark_last(&mut self, position: usize) {
+        self.entries[position].is_last = true;
     }
 
     /// A folder in the shape of a key, under its full name.
@@ -100,14 +123,19 @@ impl StatusPage {
         let name = self.bytes.len();
         // Writing to a Vec does not fail.
         let _ = folder.encode(&mut self.bytes);
-        self.entries.push(Entry { name, row: self.bytes.len(), kind: Kind::Folder });
+        self.entries.push(Entry::new(name, self.bytes.len(), Kind::Folder));
     }
 
-    /// The row of a file and its name in the folder.
+    /// The row of a file and its name in a folder, whose full name ends in `/` if it is not empty.
     ///
     /// # Errors
     /// The row is no `KeyInfo`.
-    pub(crate) fn push_file(&mut self, leaf: &[u8], row: &[u8]) -> Result<(), CodecError> {
+    pub(crate) fn push_file(
+        &mut self,
+        folder: &str,
+        leaf: &[u8],
+        row: &[u8],
+    ) -> Result<(), CodecError> {
         let (mut name, mut has_blocks) = (None, false);
         let locate = self.form == (Form::Full { locate: true });
         let mut fields = Fields::of(row);
@@ -121,12 +149,12 @@ impl StatusPage {
             }
         }
         let name_field = name.ok_or_else(|| CodecError("a key has no name".to_owned()))?;
-        self.bytes.extend_from_slice(self.folder.as_bytes());
+        self.bytes.extend_from_slice(folder.as_bytes());
         self.bytes.extend_from_slice(leaf);
         let name = self.bytes.len();
         self.bytes.extend_from_slice(row);
         let kind = Kind::File { name: name_field, has_blocks };
-        self.entries.push(Entry { name, row: self.bytes.len(), kind });
+        self.entries.push(Entry::new(name, self.bytes.len(), kind));
         Ok(())
     }
 }
@@ -143,7 +171,7 @@ impl Unlocated for StatusPage {
         };
         let mut page = Vec::with_capacity(self.bytes.len() + self.entries.len() * 32);
         let (mut status, mut key, mut begin) = (Vec::new(), Vec::new(), 0);
-        for Entry { name, row, kind } in &self.entries {
+        for Entry { name, row, kind, are_children_included, is_last } in &self.entries {
             let (name, row) = (&self.bytes[begin..*name], &self.bytes[*name..*row]);
             begin += name.len() + row.len();
             status.clear();
@@ -169,6 +197,13 @@ impl Unlocated for StatusPage {
                     }
                     let name = matches!(kind, Kind::File { .. }).then_some(name);
                     light::put_row(&mut status, of_status.0, row, name)?;
+                    if *are_children_included || *is_last {
+                        let mut marks = RowExtension::default();
+                        (marks.are_children_included, marks.is_last) =
+                            (*are_children_included, *is_last);
+                        // A second value of a message field is merged into the first.
+                        put_bytes(&mut status, of_status.0, &marks.encode_to_vec());
+                    }
                 }
             }
             put_number(&mut status, of_status.1, self.block_bytes);
@@ -313,10 +348,10 @@ mod tests {
 
     fn page(form: Form) -> StatusPage {
         let reply = OmResponse { message: Some("m".into()), ..OmResponse::default() };
-        let mut page = StatusPage::new(&reply, form, 256, "top/".into());
+        let mut page = StatusPage::new(&reply, form, 256);
         page.push_folder(&file("top/d", &[]));
-        page.push_file(b"f", &file("f", &[1, 2, 3]).encode_to_vec()).unwrap();
-        page.push_file(b"g", &file("g", &[]).encode_to_vec()).unwrap();
+        page.push_file("top/", b"f", &file("f", &[1, 2, 3]).encode_to_vec()).unwrap();
+        page.push_file("top/", b"g", &file("g", &[]).encode_to_vec()).unwrap();
         page
     }
 
@@ -362,10 +397,9 @@ mod tests {
     #[test]
     fn a_torn_row_is_an_error() {
         let row = file("f", &[1]).encode_to_vec();
-        let mut page = StatusPage::new(&OmResponse::default(), Form::Light, 0, String::new());
-        assert!(page.push_file(b"f", &row[..row.len() - 1]).is_err());
-        let mut page =
-            StatusPage::new(&OmResponse::default(), Form::Full { locate: true }, 0, String::new());
-        assert!(page.push_file(b"f", &[58, 2, 18, 9]).is_err());
+        let mut page = StatusPage::new(&OmResponse::default(), Form::Light, 0);
+        assert!(page.push_file("top/", b"f", &row[..row.len() - 1]).is_err());
+        let mut page = StatusPage::new(&OmResponse::default(), Form::Full { locate: true }, 0);
+        assert!(page.push_file("top/", b"f", &[58, 2, 18, 9]).is_err());
     }
 }
