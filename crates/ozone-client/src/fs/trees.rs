@@ -86,7 +86,10 @@ impl OzoneFileSystem {
                 self.client.list_keys(bucket, &prefix, start.as_deref(), page).await?;
             for found in &keys {
                 let renamed = format!("{new_key}{}", &found.name[key.len()..]);
-                if !self.rename_key(bucket, &found.name, &renamed).await? {
+                let is_renamed = self.rename_key(bucket, &found.name, &renamed).await?
+                    || found.name.ends_with('/')
+                        && self.client.rename_marker(bucket, &found.name, &renamed).await?;
+                if !is_renamed {
                     return Ok(false);
                 }
             }

@@ -9,6 +9,7 @@ pub mod gdpr;
 mod lease;
 pub mod listing;
 pub mod many;
+mod markers;
 mod parts;
 mod reader;
 mod replace;
