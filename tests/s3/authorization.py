@@ -115,6 +115,24 @@ class Writes(Case):
         self.bob.list_parts(**his)
         self.bob.abort_multipart_upload(**his)
 
+    def test_an_initiator_who_will_not_own_the_object_lists_and_aborts_the_upload(self):
+        self.policy(self.statement("Allow", "PutObject"))
+        for ownership in ("BucketOwnerPreferred", "BucketOwnerEnforced"):
+            self.alice.put_bucket_ownership_controls(**self.bucket, OwnershipControls={"Rules": [{"ObjectOwnership": ownership}]})
+            hers, aborted, completed = (
+                self.key | {"UploadId": user.create_multipart_upload(**self.key, ACL="bucket-owner-full-control")["UploadId"]}
+                for user in (self.alice, self.bob, self.bob)
+            )
+            for call in (self.bob.list_parts, self.bob.abort_multipart_upload):
+                self.denied(call, **hers)
+            parts = self.bob.list_parts(**aborted)
+            self.assertEqual((parts["Initiator"]["ID"], parts["Owner"]["ID"]), ("bob", "alice"))
+            self.bob.abort_multipart_upload(**aborted)
+            part = {"PartNumber": 1, "ETag": self.bob.upload_part(**completed, PartNumber=1, Body=b"2")["ETag"]}
+            self.bob.complete_multipart_upload(**completed, MultipartUpload={"Parts": [part]})
+            self.assertEqual((self.alice.head_object(**self.key)["Metadata"], self.alice.get_object_acl(**self.key)["Owner"]["ID"]), ({}, "alice"))
+            self.assertNotIn(b"Initiator", ozone("sh", "key", "info", f"/s3v/{self.name}/k"))
+
 
 class Credentials(Case):
     def test_anonymous_requests_get_neither_the_policy_nor_other_response_headers(self):

@@ -27,6 +27,16 @@ class Lifecycle(Case):
             self.assertLess(time.monotonic(), end, found)
             time.sleep(0.2)
 
+    def test_an_upload_reports_when_the_earliest_rule_aborts_it(self):
+        days = {"late": ("logs/", 900), "early one": ("logs/a", 800), "früh": ("logs/b", 700)}
+        self.govern(*(rule(name, prefix, AbortIncompleteMultipartUpload={"DaysAfterInitiation": n}) for name, (prefix, n) in days.items()))
+        for key, name, count in (("logs/a", "early one", 800), ("logs/b", "fr%C3%BCh", 700), ("other", None, None)):
+            created = self.s3.create_multipart_upload(Bucket=self.bucket, Key=key)
+            begun = self.s3.list_multipart_uploads(Bucket=self.bucket, Prefix=key)["Uploads"][0]["Initiated"]
+            date = count and begun.replace(hour=0, minute=0, second=0) + datetime.timedelta(days=count + 1)
+            for response in (created, self.s3.list_parts(Bucket=self.bucket, Key=key, UploadId=created["UploadId"])):
+                self.assertEqual((response.get("AbortRuleId"), response.get("AbortDate")), (name, date))
+
     def test_rules_are_kept_until_they_are_taken_away(self):
         b = {"Bucket": self.bucket}
         self.refused("NoSuchLifecycleConfiguration", 404, self.s3.get_bucket_lifecycle_configuration, **b)

@@ -19,6 +19,8 @@ pub const VERSION_PLACE: &str = "Version-Place";
 pub const DELETE_MARKER: &str = "Delete-Marker";
 /// Of a key whose modification time was set: when it was committed, in milliseconds since 1970.
 pub const COMMIT_TIME: &str = "Commit-Time";
+/// Of a multipart upload: the user who initiated it, if another one will own the object.
+pub const INITIATOR: &str = "s3.Initiator";
 
 /// Of a bucket: its versions can be locked. See [`crate::object_lock::Configuration`].
 pub const OBJECT_LOCK: &str = "s3.object-lock";

@@ -139,8 +139,17 @@ impl Rules {
     /// When an upload is given up that was begun then.
     #[must_use]
     pub fn upload_end(&self, name: &str, begun: u64) -> Option<u64> {
+        self.upload_abort(name, begun).map(|(end, _)| end)
+    }
+
+    /// The same with the id of the rule that aborts it.
+    #[must_use]
+    pub fn upload_abort(&self, name: &str, begun: u64) -> Option<(u64, &str)> {
         let rules = self.rules.iter().filter(|rule| name.starts_with(&rule.prefix));
-        rules.filter_map(|rule| Some(self.end(begun, rule.uploads_end_after_days?))).min()
+        let ends = rules.filter_map(|rule| {
+            Some((self.end(begun, rule.uploads_end_after_days?), rule.id.as_str()))
+        });
+        ends.min_by_key(|(end, _)| *end)
     }
 }
 

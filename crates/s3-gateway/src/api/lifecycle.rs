@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 use http::StatusCode;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use s3_lifecycle::{DAY, Object, PROPERTY, Rules};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::configuration::{missing, to_text};
-use crate::service::Service;
+use crate::service::{Service, time};
 use validate::{malformed, read};
 
 /// The property with the rules as they came.
@@ -20,14 +20,27 @@ const AS_GIVEN: &str = "s3.lifecycle";
 /// What an id in a header keeps.
 const AS_IS: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
+/// The last second of the year 9999; a header has no later date.
+const DATE_MAX_MS: u64 = 253_402_300_799_000;
+
+fn rules(properties: &BTreeMap<String, String>) -> Option<Rules> {
+    Rules::read(properties.get(PROPERTY).filter(|text| !text.is_empty())?, DAY).ok()
+}
+
+/// When an upload was initiated, in milliseconds since 1970. Its id begins with a version 7 UUID of that time.
+fn initiated(upload_id: &str) -> Option<u64> {
+    let uuid = uuid::Uuid::try_parse(upload_id.get(..uuid::fmt::Hyphenated::LENGTH)?).ok()?;
+    let (seconds, nanoseconds) = uuid.get_timestamp()?.to_unix();
+    Some(seconds * 1000 + u64::from(nanoseconds / 1_000_000))
+}
+
 /// When an object will go, as its header says it.
 fn expiration(
     properties: &BTreeMap<String, String>,
     (name, size, tags): (&str, u64, &BTreeMap<String, String>),
     written: i64,
 ) -> Option<String> {
-    let text = properties.get(PROPERTY).filter(|text| !text.is_empty())?;
-    let rules = Rules::read(text, DAY).ok()?;
+    let rules = rules(properties)?;
     let tags: Vec<(&str, &str)> =
         tags.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let (end, id) = rules.expiry(Object { name, size, tags: &tags }, written.cast_unsigned())?;
@@ -45,6 +58,19 @@ impl Service {
         written: i64,
     ) -> Option<String> {
         expiration(&self.bucket_for_all(bucket).await.ok()?.metadata, object, written)
+    }
+
+    /// When a rule will abort an upload, and the rule's id as a header can carry it.
+    pub(crate) async fn abort_rule(
+        &self,
+        bucket: &str,
+        key: &str,
+        upload_id: &str,
+    ) -> Option<(Timestamp, String)> {
+        let rules = rules(&self.bucket_for_all(bucket).await.ok()?.metadata)?;
+        let (end, id) = rules.upload_abort(key, initiated(upload_id)?)?;
+        let date = time(end.min(DATE_MAX_MS).cast_signed());
+        Some((date, utf8_percent_encode(id, CONTROLS).to_string()))
     }
 
     pub(crate) async fn put_bucket_lifecycle_configuration(

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use om_proto::s3::CHECKSUM;
 use om_proto::s3::{
-    COMMIT_TIME, DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID, VERSION_PLACE,
+    COMMIT_TIME, DELETE_MARKER, INITIATOR, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID,
+    VERSION_PLACE,
 };
 use ozone_client::key::gdpr;
 use s3s::{S3Error, S3ErrorCode, S3Result};
@@ -36,7 +37,7 @@ const OWN_BYTES_MAX: usize = 2048;
 /// The ETag's property.
 pub const ETAG: &str = "ETag";
 /// Properties of Ozone itself, beside those of encrypted keys.
-const INTERNAL: [&str; 4] = [ETAG, OBJECT_ACL, "hsyncClientId", "leaseRecovery"];
+const INTERNAL: [&str; 5] = [ETAG, OBJECT_ACL, INITIATOR, "hsyncClientId", "leaseRecovery"];
 /// Properties of one version, which a copy does not have.
 pub const OF_VERSION: [&str; 7] =
     [VERSION_ID, VERSION_PLACE, DELETE_MARKER, COMMIT_TIME, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
@@ -86,6 +87,11 @@ fn property_of(name: &str) -> String {
 fn without_chunks(encoding: &str) -> String {
     let codings = encoding.split(',').filter(|coding| coding.trim() != "aws-chunked");
     codings.collect::<Vec<_>>().join(",").trim().to_owned()
+}
+
+/// Whether an object with these properties has user metadata.
+pub fn has_user_metadata(properties: &BTreeMap<String, String>) -> bool {
+    headers(properties, false).keys().any(|name| name.as_str().starts_with(OWN))
 }
 
 /// The headers of an object with these properties. Checksums go only to who asks for them.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::{HeaderMap, StatusCode};
 use om_proto::object::{self, ENCRYPTION_FORMAT};
-use om_proto::s3::CHECKSUM;
+use om_proto::s3::{CHECKSUM, INITIATOR};
 use ozone_client::key::NewKey;
 use ozone_client::key::upload::PartOf;
 use s3s::dto::*;
@@ -15,6 +15,7 @@ use crate::api::properties;
 use crate::api::storage;
 use crate::api::tags::tags_of;
 use crate::http::checksums::{self, Sums};
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::http::part_checksums::{self, Wanted};
 use crate::service::{Service, owner, time};
@@ -100,13 +101,23 @@ impl Service {
         if let Some(sum) = sum {
             sum.keep(&mut metadata);
         }
+        let requester = RequestContext::of(&request.extensions).requester.as_ref();
+        if let Some(user) = requester.and_then(|it| it.user.as_ref())
+            && *user != client.writer()
+        {
+            metadata.insert(INITIATOR.to_owned(), user.clone());
+        }
         let replication = storage::of_request(&request.headers, self.settings.replication)?;
         let CreateMultipartUploadInput { bucket, key, tagging, .. } = request.input;
         let tags = tags_of(tagging.as_deref())?;
         let new = NewKey { metadata, replication, ..NewKey::default() };
         let id = client.begin_upload(self.volume(), &bucket, &key, new, tags).await;
+        let id = id.map_err(errors::of)?;
+        let (abort_date, abort_rule_id) = self.abort_rule(&bucket, &key, &id).await.unzip();
         Ok(S3Response::new(CreateMultipartUploadOutput {
-            upload_id: Some(id.map_err(errors::of)?),
+            abort_date,
+            abort_rule_id,
+            upload_id: Some(id),
             bucket: Some(bucket),
             key: Some(key),
             checksum_algorithm: sum.map(Wanted::algorithm),
@@ -206,7 +217,10 @@ impl Service {
             }
         });
         let name = found.owner.unwrap_or_else(|| client.writer());
+        let (abort_date, abort_rule_id) = self.abort_rule(&bucket, &key, &upload_id).await.unzip();
         Ok(S3Response::new(ListPartsOutput {
+            abort_date,
+            abort_rule_id,
             parts: Some(shown.collect()),
             is_truncated: Some(found.has_more),
             checksum_algorithm: wanted.map(Wanted::algorithm),
@@ -214,7 +228,7 @@ impl Service {
             next_part_number_marker: next,
             part_number_marker: signed(after),
             max_parts: Some(max_parts.unwrap_or(1000)),
-            initiator: Some(initiator(&name)),
+            initiator: Some(initiator(found.properties.get(INITIATOR).unwrap_or(&name))),
             owner: Some(owner(&name)),
             storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
             bucket: Some(bucket),

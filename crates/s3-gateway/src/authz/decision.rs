@@ -1,6 +1,7 @@
 //! Decides one action: looks up the facts about the object that [`authorize`] needs, and no others.
 
 use http::StatusCode;
+use om_proto::s3::INITIATOR;
 use ozone_client::OzoneClient;
 use ozone_client::key::Key;
 use ozone_client::key::upload::PartOf;
@@ -245,12 +246,13 @@ impl Service {
             Err(error) => return Err(error),
         };
         condition_keys::set_upload(&mut access.context, &upload.properties);
-        let initiator = &self.short_name(upload.owner.as_deref().unwrap_or_default());
+        let initiator = upload.properties.get(INITIATOR).or(upload.owner.as_ref());
+        let initiator = &self.short_name(initiator.map_or("", String::as_str));
         Ok(access.authorize(requester, target, Object::Upload { initiator }))
     }
 }
 
-/// Who may list a key is told that it does not exist; others are denied.
+/// A requester who may list a missing key gets `NoSuchKey`; others are denied.
 fn may_list(requester: &Requester, target: &Target, access: &Access<'_>) -> bool {
     let mut listing = Access::new(Action::ListBucket, "", access.context.clone());
     listing.context.insert("s3:prefix".to_owned(), vec![access.key.to_owned()]);

@@ -80,6 +80,9 @@ impl Write for MultipartUploadCompleteRequest {
         if let Some(operation) = operation {
             operation.renew(&mut done, writer);
         }
+        if tx.ns.has_object_model() {
+            done.metadata.retain(|pair| pair.key != om_proto::s3::INITIATOR);
+        }
         key::set_metadata(&mut done, super::ETAG, &hash);
         for pair in args.metadata.iter().filter(|pair| pair.key.starts_with(CHECKSUM)) {
             key::set_metadata(&mut done, &pair.key, pair.value.as_deref().unwrap_or_default());
