@@ -138,7 +138,6 @@ class DirectoryObjects(Directories):
 
     def test_a_put_of_a_directory_honours_its_condition_and_drops_nothing(self):
         put = {"Bucket": self.bucket, "Key": "folder/"}
-        self.refused("NotImplemented", 501, self.s3.put_object, **put, Metadata={"a": "1"})
         self.refused("NotImplemented", 501, self.s3.put_object, **put, Tagging="a=1")
         self.refused("NoSuchKey", 404, self.s3.put_object, **put, IfMatch='"0"')
         self.s3.put_object(**put, IfNoneMatch="*")
@@ -149,6 +148,43 @@ class DirectoryObjects(Directories):
         self.s3.put_object(Bucket=self.bucket, Key="from/")
         self.s3.copy_object(Bucket=self.bucket, Key="to/", CopySource={"Bucket": self.bucket, "Key": "from/"})
         self.assertEqual(self.keys(), ["from/", "to/"])
+
+
+class DirectoryMetadata(Directories):
+    """s3fs-fuse keeps the mode and owner of a directory in the metadata of `a/`."""
+
+    def setUp(self):
+        super().setUp()
+        self.directory = {"Bucket": self.bucket, "Key": "a/b/"}
+        self.s3.put_object(**self.directory, ContentType="application/x-directory", Metadata={"mode": "493", "uid": "7"})
+
+    def metadata(self, key="a/b/"):
+        return self.s3.head_object(Bucket=self.bucket, Key=key)["Metadata"]
+
+    def test_a_directory_returns_the_metadata_that_it_was_put_with(self):
+        for call in (self.s3.head_object, self.s3.get_object):
+            found = call(**self.directory)
+            self.assertEqual(
+                (found["ContentType"], found["Metadata"], found["ContentLength"]), ("application/x-directory", {"mode": "493", "uid": "7"}, 0)
+            )
+        self.refused("NoSuchKey", 404, self.s3.get_object, Bucket=self.bucket, Key="a/")
+
+    def test_a_put_or_copy_replaces_the_metadata_and_mkdir_does_not(self):
+        self.s3.copy_object(**self.directory, CopySource=self.directory, MetadataDirective="REPLACE", Metadata={"mode": "448"})
+        self.refused("PreconditionFailed", 412, self.s3.put_object, **self.directory, IfNoneMatch="*")
+        ozone("fs", "-mkdir", "-p", f"ofs://{os.environ['OM']}/s3v/{self.bucket}/a/b")
+        self.s3.copy_object(Bucket=self.bucket, Key="copy/", CopySource=self.directory)
+        self.assertEqual([self.metadata(), self.metadata("copy/")], [{"mode": "448"}] * 2)
+        self.s3.put_object(**self.directory)
+        self.assertEqual(self.metadata(), {})
+
+    def test_the_metadata_of_a_directory_with_files_stay_until_its_name_is_deleted(self):
+        self.put("a/b/file")
+        ozone("fs", "-mv", *(f"ofs://{os.environ['OM']}/s3v/{self.bucket}/a/{name}" for name in "bc"))
+        self.assertEqual(self.metadata("a/c/"), {"mode": "493", "uid": "7"})
+        self.delete("a/c/")
+        self.refused("NoSuchKey", 404, self.s3.get_object, Bucket=self.bucket, Key="a/c/")
+        self.assertEqual(self.get("a/c/file"), b"a/b/file")
 
 
 class Commands(Case):

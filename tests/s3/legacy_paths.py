@@ -5,3 +5,7 @@ import directories
 
 class Aliases(directories.Aliases):
     layout = "LEGACY"
+
+
+class DirectoryMetadata(directories.DirectoryMetadata):
+    layout = "LEGACY"

@@ -129,13 +129,18 @@ fn denies(policy: &Policy, bucket: &str, request: &Request<'_>) -> bool {
     scopes.any(|scope| verdict(policy, bucket, scope, request) == Verdict::Deny)
 }
 
+/// Whether a path has an empty, `.` or `..` segment, so that a bucket with directories resolves it to another name. One
+/// trailing slash is no segment.
+pub fn is_unnormalized(path: &str) -> bool {
+    path.split_terminator('/').any(|segment| matches!(segment, "" | "." | ".."))
+}
+
 fn has_ambiguous_path(request: &Request<'_>) -> bool {
-    let is_ambiguous =
-        |path: &str| path.split_terminator('/').any(|part| matches!(part, "" | "." | ".."));
     // The last component of a listing's prefix is only the beginning of names.
     let prefixes = request.context.get("s3:prefix").into_iter().flatten();
     let mut directories = prefixes.map(|prefix| prefix.trim_end_matches(|letter| letter != '/'));
-    matches!(request.scope, Scope::Key(key) if is_ambiguous(key)) || directories.any(is_ambiguous)
+    matches!(request.scope, Scope::Key(key) if is_unnormalized(key))
+        || directories.any(is_unnormalized)
 }
 
 fn acl_grants(request: &Request<'_>) -> bool {

@@ -15,7 +15,7 @@ mod request;
 
 pub use acl::{Grant, Grantee, Permission};
 pub use action::Action;
-pub use decision::{Decision, Denial, Ground, authorize};
+pub use decision::{Decision, Denial, Ground, authorize, is_unnormalized};
 pub use request::{AccessModel, Bucket, Object, Principal, Request, Scope};
 
 /// The bucket property that holds the bucket policy, as it was sent.

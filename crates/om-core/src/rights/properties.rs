@@ -18,6 +18,7 @@ pub(super) fn needs(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
     let needs = match kind {
         Type::CreateKey => new_key!(create_key_request),
         Type::CreateFile => new_key!(create_file_request),
+        Type::CreateDirectory => new_key!(create_directory_request),
         Type::CommitKey => new_key!(commit_key_request),
         Type::InitiateMultiPartUpload => new_key!(initiate_multi_part_upload_request),
         Type::CompleteMultiPartUpload => new_key!(complete_multi_part_upload_request),

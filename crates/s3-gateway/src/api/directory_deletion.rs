@@ -84,7 +84,14 @@ impl Service {
             Err(error) if error.status() == Some(Status::FileNotFound) => false,
             Err(error) => return Err(errors::of(error)),
         };
-        if is_named { self.delete_key(client, bucket, name).await } else { Ok(Deleted::Nothing) }
+        if !is_named {
+            return Ok(Deleted::Nothing);
+        }
+        let deleted = self.delete_key(client, bucket, name).await?;
+        if kind == PathKind::Directory && matches!(deleted, Deleted::Nothing) {
+            Box::pin(self.delete_directory_metadata(client, bucket, name)).await?;
+        }
+        Ok(deleted)
     }
 
     /// The directories of a FILE_SYSTEM_OPTIMIZED bucket, if it holds no file. They are what remains after a client

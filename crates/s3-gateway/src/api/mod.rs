@@ -7,6 +7,7 @@ pub(crate) mod configuration;
 pub(crate) mod copies;
 pub(crate) mod data;
 pub(crate) mod deletion;
+pub(crate) mod directories;
 pub(crate) mod directory_deletion;
 pub(crate) mod lifecycle;
 pub(crate) mod listing;

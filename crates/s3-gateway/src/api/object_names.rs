@@ -1,19 +1,14 @@
 //! Object names in buckets with directories.
 //!
 //! The Ozone Manager takes the names of such a bucket for paths: `a`, `a/`, `/a` and `x/../a` all reach the same
-//! file or directory. For S3 they are four objects. Here `a` names only the file, `a/` only the directory while it
-//! is empty, and the other two name nothing.
+//! file or directory. For S3 they are four objects. Here `a` names only the file, `a/` only the directory
+//! ([`super::directories`]), and the other two name nothing.
 
-use std::collections::BTreeMap;
-
-use md5::{Digest, Md5};
-use om_proto::{BucketLayoutProto, Status};
-use ozone_client::key::{Condition, KeySummary, NewKey};
-use ozone_client::{Bucket, OzoneClient};
+use om_proto::BucketLayoutProto;
+use ozone_client::Bucket;
+use ozone_client::key::KeySummary;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
-use crate::api::properties;
-use crate::http::errors;
 use crate::http::operation::Operation;
 use crate::place::Place;
 use crate::service::Service;
@@ -30,10 +25,9 @@ pub(crate) enum PathKind {
 
 impl PathKind {
     pub(crate) fn of(name: &str) -> Self {
-        let path = name.strip_suffix('/').unwrap_or(name);
-        if path.split('/').any(|segment| matches!(segment, "" | "." | "..")) {
+        if name.is_empty() || s3_authz::is_unnormalized(name) {
             Self::Unnormalized
-        } else if path.len() < name.len() {
+        } else if name.ends_with('/') {
             Self::Directory
         } else {
             Self::File
@@ -49,7 +43,7 @@ pub(crate) fn has_name(found: &KeySummary, name: &str) -> bool {
     name.strip_suffix('/') == Some(found.name.strip_suffix('/').unwrap_or(&found.name))
 }
 
-fn invalid_name(name: &str, rule: &str) -> S3Error {
+pub(crate) fn invalid_name(name: &str, rule: &str) -> S3Error {
     let text = format!(
         "the key {name:?} is not valid in a bucket with directories: {rule}; a bucket of the layout OBJECT_STORE accepts it"
     );
@@ -114,59 +108,6 @@ impl Service {
             }
         }
     }
-
-    /// Whether a write of this name creates a directory.
-    pub(crate) async fn is_directory_name(
-        &self,
-        client: &OzoneClient,
-        bucket: &str,
-        name: &str,
-    ) -> S3Result<bool> {
-        if !name.ends_with('/') {
-            return Ok(false);
-        }
-        let bucket = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
-        Ok(self.has_directories(&bucket))
-    }
-
-    /// Creates the directory for an empty object whose name ends with a slash, and returns its ETag.
-    pub(crate) async fn put_directory(
-        &self,
-        client: &OzoneClient,
-        (bucket, name): (&str, &str),
-        new: &NewKey,
-        tags: &BTreeMap<String, String>,
-        condition: &Condition,
-    ) -> S3Result<String> {
-        if new.size > 0 {
-            return Err(invalid_name(
-                name,
-                "a trailing slash names a directory, which has no data",
-            ));
-        }
-        let headers = properties::headers(&new.metadata, false);
-        if !tags.is_empty() || headers.keys().any(|name| name.as_str().starts_with("x-amz-meta-")) {
-            let text = "a directory cannot store user metadata or tags; a bucket of the layout OBJECT_STORE can";
-            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
-        }
-        let etag = hex::encode(Md5::digest([]));
-        if let Condition::ETag(expected) = condition {
-            self.find_version(client, (bucket, name), None).await?;
-            if *expected != etag {
-                return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
-            }
-        }
-        let path = name.trim_end_matches('/');
-        match client.create_new_directory(self.volume(), bucket, path).await {
-            Err(error) if error.status() != Some(Status::DirectoryAlreadyExists) => {
-                Err(errors::of(error))
-            }
-            Err(_) if *condition == Condition::Absent => {
-                Err(S3Error::new(S3ErrorCode::PreconditionFailed))
-            }
-            _ => Ok(etag),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -179,7 +120,7 @@ mod tests {
             assert_eq!(PathKind::of(name), PathKind::File, "{name}");
             assert_eq!(PathKind::of(&format!("{name}/")), PathKind::Directory, "{name}");
         }
-        for name in ["/", "/a", "a//", "a//b", "a/.", "./a", "a/../b", "a/../"] {
+        for name in ["", "/", "/a", "a//", "a//b", "a/.", "./a", "a/../b", "a/../"] {
             assert_eq!(PathKind::of(name), PathKind::Unnormalized, "{name}");
         }
     }

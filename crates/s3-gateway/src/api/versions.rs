@@ -91,11 +91,10 @@ impl Service {
         if version.is_marker {
             return Err(deleted(&version, asked.is_some()));
         }
-        if !version.key.summary.is_file {
-            let is_parent = client.has_children(self.volume(), bucket, name.trim_end_matches('/'));
-            if Box::pin(is_parent).await.map_err(errors::of)? {
-                return Err(missing());
-            }
+        if !version.key.summary.is_file
+            && !Box::pin(self.is_directory_object(client, bucket, &version.key)).await?
+        {
+            return Err(missing());
         }
         Ok((version, parts))
     }

@@ -1,13 +1,57 @@
 //! `CreateDirectory`, with all that is missing above it.
+//!
+//! From an S3 gateway it is a `PutObject` of `a/`: the directory gets the metadata of the request, also if it exists.
+//! Java Ozone drops them, and so does every entry below [`crate::FeatureLevel::OBJECT_MODEL`].
 
-use om_proto::{CreateDirectoryRequest, CreateDirectoryResponse, Status};
+use hdds_proto::hdds::KeyValue;
+use om_proto::s3::Property;
+use om_proto::{CreateDirectoryRequest, CreateDirectoryResponse, KeyArgs, KeyInfo, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::layout::Leaf;
-use crate::names;
+use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
+use crate::{names, tables, versions};
+
+/// A directory has no data to encrypt or to checksum, no versions and no locks.
+fn is_stored(pair: &KeyValue) -> bool {
+    Property::of_metadata(&pair.key).is_none_or(|property| property == Property::S3Acl)
+        && !versions::is_reserved(&pair.key)
+}
+
+fn set_metadata(
+    tx: &mut Transaction<'_, '_>,
+    bucket: &Bucket,
+    mut directory: KeyInfo,
+    args: &KeyArgs,
+) {
+    directory.metadata.clone_from(&args.metadata);
+    directory.modification_time = args.modification_time();
+    directory.update_id = Some(tx.at.index);
+    let row = bucket.row_of(&directory);
+    if bucket.layout.is_tree() {
+        tx.ns.put(&tables::DIRECTORY, row, &key_as_folder(&directory));
+    } else {
+        tx.ns.put(&tables::KEY, row, &directory);
+    }
+}
+
+/// Whether the request replaces the metadata of the directory that exists, if one does.
+///
+/// # Errors
+/// It expects a generation that the directory does not have.
+fn replaces_metadata(args: &KeyArgs, leaf: &Leaf) -> Result<bool, Failure> {
+    match (args.expected_data_generation, leaf) {
+        (None, Leaf::Folder(directory)) => Ok(directory.metadata != args.metadata),
+        (None | Some(0), _) => Ok(false),
+        (expected, Leaf::Folder(directory)) if directory.update_id == expected => Ok(true),
+        _ => {
+            let message = format!("Directory {} was modified concurrently", args.key_name);
+            Err(Failure::new(Status::AtomicWriteConflict, message))
+        }
+    }
+}
 
 impl Write for CreateDirectoryRequest {
     fn prepare(
@@ -26,6 +70,7 @@ impl Write for CreateDirectoryRequest {
         name.clone_into(&mut args.bucket_name);
         args.modification_time = Some(caller.now);
         args.owner_name.get_or_insert_default();
+        args.metadata.retain(is_stored);
         args.acls = caller.acls().chain(std::mem::take(&mut args.acls)).collect();
         Ok(None)
     }
@@ -42,9 +87,15 @@ impl Write for CreateDirectoryRequest {
         }
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = bucket.walk(tx.ns, name, true)?;
+        let is_object = tx.is_s3 && tx.ns.has_object_model();
+        let replaces = is_object && replaces_metadata(&args, &walk.leaf)?;
         let file = match &walk.leaf {
             Leaf::File(_) => Some(format!("/{}/{}/{name}", args.volume_name, args.bucket_name)),
             Leaf::BelowFile(file) => Some(file.clone()),
+            Leaf::Folder(directory) if replaces => {
+                set_metadata(tx, &bucket, directory.clone(), &args);
+                return Ok(());
+            }
             Leaf::Folder(_) => {
                 // The client takes this status for success.
                 tx.reply.status = Status::DirectoryAlreadyExists.into();
@@ -69,6 +120,12 @@ impl Write for CreateDirectoryRequest {
         quota::charge(bucket.info_mut(), 0, created);
         walk.put_missing(tx.ns, &bucket, tx.user, &args, tx.at);
         walk.put_folder(tx.ns, &bucket, tx.user, &args, tx.at);
+        if is_object
+            && !args.metadata.is_empty()
+            && let Leaf::Folder(directory) = bucket.leaf(tx.ns, name)?
+        {
+            set_metadata(tx, &bucket, directory, &args);
+        }
         tx.ns.keep_bucket(&bucket.info);
         Ok(())
     }

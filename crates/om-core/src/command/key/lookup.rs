@@ -64,6 +64,8 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
             folder.key_name.push('/');
             folder
         }
+        // Ozonide's gateway reads the directory marker of a LEGACY bucket; other clients name no version.
+        Leaf::Folder(marker) if args.version_id.is_some() && args.key_name.ends_with('/') => marker,
         Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => {
             let asks_for_marker = args.version_id.as_deref() == Some("");
             let marker = if asks_for_marker && bucket.versioning != Versioning::Off {
