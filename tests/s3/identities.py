@@ -118,13 +118,27 @@ class Groups(Case):
         self.done(f"admin group remove {self.group} {self.user}")
         self.denied(f"sh key cat {at}/team/open", self.user)
 
-    def test_a_key_that_is_granted_takes_no_other_along(self):
-        both = {"Objects": [{"Key": "team/open"}, {"Key": "other"}]}
-        try:
-            client(self.user).delete_objects(Bucket=self.bucket, Delete=both)
-        except ClientError as refusal:
-            self.assertEqual(refusal.response["Error"]["Code"], "AccessDenied")
-        self.assertEqual(self.done(f"sh key cat /s3v/{self.bucket}/other"), "1")
+    def test_each_key_of_a_batch_is_deleted_by_its_own_grant_or_denied(self):
+        s3, at = client(self.user), f"/s3v/{self.bucket}"
+        for key in ("team/matched", "shared"):
+            self.done(f"sh key put {at}/{key} /dev/stdin", None, "1")
+        for kind, path, rights in (("volume", "/s3v", "r"), ("bucket", at, "rl"), ("key", f"{at}/shared", "rd")):
+            self.done(f"sh {kind} addacl -a user:{self.user}:{rights} {path}")
+        granted = [{"Key": "shared"}, {"Key": "team/matched", "ETag": "*"}, {"Key": "team/open"}]
+        denied = [{"Key": "other"}, {"Key": "team/deep/secret"}]
+        done = s3.delete_objects(Bucket=self.bucket, Delete={"Objects": denied + granted})
+        self.assertEqual(sorted(it["Key"] for it in done.get("Deleted", [])), [it["Key"] for it in granted])
+        self.assertEqual(sorted((it["Key"], it["Code"]) for it in done["Errors"]), [(it["Key"], "AccessDenied") for it in denied])
+        self.assertEqual(self.done(f"sh key cat {at}/other"), "1")
+        self.refused(s3.get_object, Bucket=self.bucket, Key="other")
+
+    def test_a_listing_includes_no_subdirectory_that_its_acl_hides(self):
+        user, at = name("user"), f"/s3v/{self.bucket}"
+        for kind, path in (("volume", "/s3v"), ("bucket", at), ("key", f"{at}/team")):
+            self.done(f"sh {kind} addacl -a user:{user}:rl {path}")
+        self.denied(f"sh key list {at}", user)
+        self.done(f"sh key addacl -a user:{user}:rl {at}/team/deep")
+        self.assertIn("team/deep/secret", self.done(f"sh key list {at}", user))
 
     def test_an_acl_of_ozone_can_name_a_group(self):
         for kind, path in (("volume", ""), ("bucket", f"/{self.bucket}"), ("key", f"/{self.bucket}/other")):

@@ -1,13 +1,13 @@
 //! S3 over the keys of Ozone: a bucket is a bucket of the volume `s3v`, an object is a key.
 //!
 //! ```text
-//!  HTTP ─► door: who calls, bodies in chunks ─► adapter and s3s ──────► objects, buckets, uploads, listings
+//!  HTTP ─► authentication, chunked bodies ────► adapter and s3s ──────► objects, buckets, uploads, listings
 //!                                                                          └─► ozone-client, in the name of the caller
 //! ```
 //! * No part of a request is dropped: what is not served is rejected with 501 before anything is done (`http/adapter.rs`).
 //! * Data stream both ways; what a client sends is checked against what it says of it before the object appears.
 //! * An access key is a user's name. With access control its signature is checked (`authn/signing_keys.rs`); without, as in Java Ozone without
-//!   security, whoever comes is who the key says.
+//!   security, the access key alone identifies the user.
 //! * Who may make which call is decided in one place (`authz/admission.rs`).
 //!
 //! Start reading at [`Gateway`], then `http/server.rs` and `service.rs`.

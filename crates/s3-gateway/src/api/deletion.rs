@@ -1,6 +1,6 @@
 //! DeleteObject and DeleteObjects: of objects or versions, with or without a condition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -13,6 +13,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::api::object_names::has_name;
 use crate::api::summary;
 use crate::api::versions::check_version_id;
+use crate::authn::caller::Caller;
 use crate::http::conditions;
 use crate::http::context::RequestContext;
 use crate::http::errors;
@@ -23,9 +24,24 @@ const KEYS_MAX: usize = 1000;
 /// Requests for single keys that one DeleteObjects has in flight.
 pub(crate) const DELETIONS_AT_ONCE: usize = 128;
 
-/// The entries of a DeleteObjects that the caller may not delete: the reason, by position in the request.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct DeniedKeys(pub BTreeMap<usize, String>);
+/// How the entries of a DeleteObjects were authorized, by position in the request.
+#[derive(Clone, Default)]
+pub(crate) struct BatchAccess {
+    /// With the reason.
+    pub denied: BTreeMap<usize, String>,
+    /// What S3 grants. The others are left to Ozone's ACLs.
+    pub granted: BTreeSet<usize>,
+    /// In whose name the granted entries are deleted, if the request runs in the requester's.
+    pub bucket_owner: Option<Caller>,
+}
+
+/// The entries of a DeleteObjects that are deleted in the name of one user.
+#[derive(Default)]
+struct Entries {
+    names: Vec<String>,
+    conditional: Vec<(String, ETag)>,
+    versions: Vec<(String, String)>,
+}
 
 /// What the deletion of a name did.
 pub(crate) enum Deleted {
@@ -137,7 +153,7 @@ impl Service {
         } else {
             let (bucket, key) = (&*input.bucket, &input.key);
             let deleted = if let Some(wanted) = &input.if_match {
-                Box::pin(self.delete_if(&request, bucket, key, wanted)).await?
+                Box::pin(self.delete_if(&request, &client, (bucket, key), wanted)).await?
             } else if self.has_directories(&*self.bucket_of_request(&request, bucket).await?) {
                 let deleted = self.delete_paths(&client, bucket, std::slice::from_ref(key));
                 Box::pin(deleted).await.pop().unwrap_or(Ok(Deleted::Nothing))?
@@ -156,36 +172,33 @@ impl Service {
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
         let objects = std::mem::take(&mut request.input.delete.objects);
         check_entries(&objects)?;
-        let DeniedKeys(mut denied) =
-            std::mem::take(&mut RequestContext::of_mut(&mut request.extensions).denied_keys);
+        let BatchAccess { mut denied, granted, bucket_owner } =
+            std::mem::take(&mut RequestContext::of_mut(&mut request.extensions).batch_access);
         let client = self.client(&request)?;
         let bucket = self.current_bucket(&request, &request.input.bucket).await?;
         let mut report = Report::default();
-        let (mut names, mut conditional, mut versions) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut of_caller, mut of_owner) = (Entries::default(), Entries::default());
         for (position, object) in objects.into_iter().enumerate() {
             let ObjectIdentifier { key, version_id, e_tag, .. } = object;
             let checked = match denied.remove(&position) {
                 Some(reason) => Err(S3Error::with_message(S3ErrorCode::AccessDenied, reason)),
                 None => version_id.as_deref().map_or(Ok(()), check_version_id),
             };
+            let is_of_owner = bucket_owner.is_some() && granted.contains(&position);
+            let entries = if is_of_owner { &mut of_owner } else { &mut of_caller };
             match (checked, version_id, e_tag) {
                 (Err(error), version_id, _) => report.failed(key, version_id, &error),
-                (Ok(()), Some(id), _) => versions.push((key, id)),
-                (Ok(()), None, Some(etag)) => conditional.push((key, etag)),
-                (Ok(()), None, None) => names.push(key),
+                (Ok(()), Some(id), _) => entries.versions.push((key, id)),
+                (Ok(()), None, Some(etag)) => entries.conditional.push((key, etag)),
+                (Ok(()), None, None) => entries.names.push(key),
             }
         }
-        for (key, etag) in conditional {
-            let is_any = etag.value() == "*";
-            let wanted = if is_any { ETagCondition::Any } else { ETagCondition::ETag(etag) };
-            let outcome = Box::pin(self.delete_if(&request, &bucket.name, &key, &wanted)).await;
-            report.object(key, outcome);
+        if let Some(owner) = bucket_owner {
+            let client = self.client_of(&owner);
+            Box::pin(self.delete_entries(&request, &client, &bucket, of_owner, &mut report))
+                .await?;
         }
-        let outcomes = Box::pin(self.delete_names(&client, &bucket, &names)).await?;
-        names.into_iter().zip(outcomes).for_each(|(key, outcome)| report.object(key, outcome));
-        let bypass = request.input.bypass_governance_retention == Some(true);
-        let outcomes = Box::pin(self.delete_versions(&client, &bucket, &versions, bypass)).await?;
-        versions.into_iter().zip(outcomes).for_each(|(id, outcome)| report.version(id, outcome));
+        Box::pin(self.delete_entries(&request, &client, &bucket, of_caller, &mut report)).await?;
         if request.input.delete.quiet == Some(true) {
             report.deleted.clear();
         }
@@ -194,6 +207,39 @@ impl Service {
             errors: Some(report.errors),
             ..DeleteObjectsOutput::default()
         }))
+    }
+
+    async fn delete_entries(
+        &self,
+        request: &S3Request<DeleteObjectsInput>,
+        client: &OzoneClient,
+        bucket: &Bucket,
+        Entries { names, conditional, versions }: Entries,
+        report: &mut Report,
+    ) -> S3Result<()> {
+        for (key, etag) in conditional {
+            let is_any = etag.value() == "*";
+            let wanted = if is_any { ETagCondition::Any } else { ETagCondition::ETag(etag) };
+            let outcome = self.delete_if(request, client, (&bucket.name, &key), &wanted);
+            let outcome = Box::pin(outcome).await;
+            report.object(key, outcome);
+        }
+        let outcomes = Box::pin(self.delete_names(client, bucket, &names)).await?;
+        names.into_iter().zip(outcomes).for_each(|(key, outcome)| report.object(key, outcome));
+        let bypass = request.input.bypass_governance_retention == Some(true);
+        match Box::pin(self.delete_versions(client, bucket, &versions, bypass)).await {
+            Ok(outcomes) => {
+                versions.into_iter().zip(outcomes).for_each(|(id, it)| report.version(id, it));
+            }
+            // Other entries may be deleted already, and the response has to report them.
+            Err(error) if *error.code() == S3ErrorCode::AccessDenied => {
+                for (key, id) in versions {
+                    report.failed(key, Some(id), &error);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Not from the cache: the layout or versioning of a second ago could cost data.
@@ -263,11 +309,10 @@ impl Service {
     async fn delete_if<T>(
         &self,
         request: &S3Request<T>,
-        bucket: &str,
-        key: &str,
+        client: &OzoneClient,
+        (bucket, key): (&str, &str),
         wanted: &ETagCondition,
     ) -> S3Result<Deleted> {
-        let client = self.client(request)?;
         let reader = match wanted {
             ETagCondition::Any => client.clone(),
             // The response reveals what the object holds.

@@ -20,7 +20,7 @@ use s3s::dto::{CopyObjectInput, CopySource, DeleteObjectsInput, TaggingDirective
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::api::configuration::tags_of_new_bucket;
-use crate::api::deletion::DeniedKeys;
+use crate::api::deletion::BatchAccess;
 use crate::authn::caller::Caller;
 use crate::authz::actions::{self, Required};
 pub use crate::authz::bucket_access::Openness;
@@ -33,7 +33,7 @@ use crate::place::Place;
 use crate::service::Service;
 
 /// In whose name an authorized request runs. The requester's wins: the owner's would carry the whole request past Ozone's ACLs,
-/// including the parts that S3 does not grant.
+/// including the parts that S3 does not grant. The keys of a batch are deleted each in its own.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RunAs {
     BucketOwner,
@@ -70,7 +70,7 @@ fn source_of_tags(input: &dyn Any) -> Option<CopySource> {
 }
 
 impl Service {
-    /// Authorizes a request. Of `DeleteObjects`, the keys that are denied are left to the handler as [`DeniedKeys`].
+    /// Authorizes a request. The handler of `DeleteObjects` gets the result for each key as [`BatchAccess`].
     pub(crate) async fn admit<T: 'static>(
         &self,
         operation: Operation,
@@ -98,13 +98,17 @@ impl Service {
             return Ok(());
         }
         let admitted = self.admit_places(operation, request, &places, &requester, &target);
-        if Box::pin(admitted).await? == Some(RunAs::BucketOwner) {
-            let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
-            let takes = target.access.takes_ownership(acl.unwrap_or_default());
-            let writer = requester.user.as_deref().filter(|_| !takes).map(Into::into);
-            let context = RequestContext::of_mut(&mut request.extensions);
-            context.caller = Some(Caller { writer, ..Caller::new(target.owner()) });
+        let run_as = Box::pin(admitted).await?;
+        let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
+        let takes = target.access.takes_ownership(acl.unwrap_or_default());
+        let writer = requester.user.as_deref().filter(|_| !takes).map(Into::into);
+        let owner = Caller { writer, ..Caller::new(target.owner()) };
+        let context = RequestContext::of_mut(&mut request.extensions);
+        if run_as == Some(RunAs::BucketOwner) {
+            context.caller = Some(owner);
             context.requester = Some(requester);
+        } else if !context.batch_access.granted.is_empty() {
+            context.batch_access.bucket_owner = Some(owner);
         }
         Ok(())
     }
@@ -131,7 +135,7 @@ impl Service {
         let upload_id = upload_id.filter(|_| takes_upload).map(|(_, id)| id.into_owned());
         let is_batch = (&request.input as &dyn Any).is::<DeleteObjectsInput>();
 
-        let (mut run_as, mut denied) = (None, BTreeMap::new());
+        let (mut run_as, mut batch) = (None, BatchAccess::default());
         for (at, place) in places.iter().enumerate() {
             let context = with_body(context.clone(), &request.input, at);
             let version = context.get("s3:versionid").and_then(|ids| ids.first());
@@ -144,14 +148,17 @@ impl Service {
                 ..Access::new(action, &place.key, context)
             };
             match self.admit_actions(requester, target, &required, access).await {
-                Ok(of_key) => run_as = run_as.max(Some(of_key)),
+                Ok(of_key) => {
+                    run_as = run_as.max(Some(of_key));
+                    batch.granted.extend((is_batch && of_key == RunAs::BucketOwner).then_some(at));
+                }
                 Err(error) if is_batch && *error.code() == S3ErrorCode::AccessDenied => {
-                    denied.insert(at, error.message().unwrap_or_default().to_owned());
+                    batch.denied.insert(at, error.message().unwrap_or_default().to_owned());
                 }
                 Err(error) => return Err(error),
             }
         }
-        RequestContext::of_mut(&mut request.extensions).denied_keys = DeniedKeys(denied);
+        RequestContext::of_mut(&mut request.extensions).batch_access = batch;
         Ok(run_as)
     }
 

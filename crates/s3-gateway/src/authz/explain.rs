@@ -1,4 +1,4 @@
-//! What a gateway would answer somebody, and why: the decision of `authz/decision.rs` without a request.
+//! How a gateway would authorize a user, and why: the decision of `authz/decision.rs` without a request.
 
 use std::sync::Arc;
 

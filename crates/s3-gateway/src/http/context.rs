@@ -8,7 +8,7 @@ use ozone_daemon::audit::Entry;
 use ozone_http::Remote;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
-use crate::api::deletion::DeniedKeys;
+use crate::api::deletion::BatchAccess;
 use crate::audit;
 use crate::authn::caller::Caller;
 use crate::authn::signing_keys::OwnPolicies;
@@ -36,8 +36,8 @@ pub struct RequestContext {
     pub policies: Option<OwnPolicies>,
     /// Who sent the request, once `caller` has become the bucket owner.
     pub requester: Option<Requester>,
-    /// The keys of a `DeleteObjects` that the requester may not delete.
-    pub denied_keys: DeniedKeys,
+    /// How each key of a `DeleteObjects` was authorized.
+    pub batch_access: BatchAccess,
     /// The operation that the request was validated for.
     pub operation: Option<Operation>,
     /// The limits of the body, if there is one.
