@@ -325,6 +325,10 @@ class Model(unittest.TestCase):
         findings = unlisted + [f"The manual is out of date: {name}" for name, _ in sorted(unused)]
         self.assertFalse(findings, "\n" + "\n".join(findings))
 
+    def test_a_write_accepts_the_headers_that_are_listed_as_ignored(self):
+        for name, _ in listed("Ignored headers"):
+            self.assertEqual(signed("PUT", f"/{Fixture(self.s3).bucket}/k", "data", {name.replace("*", "any"): "1"}).status, 200, name)
+
     def test_every_other_operation_is_rejected(self):
         # A client edits the routes of its own model.
         model = botocore.session.get_session().get_service_model("s3")

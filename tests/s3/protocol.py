@@ -137,6 +137,47 @@ class Documents(Case):
             self.assertEqual(self.call("GET", listing).element("Key"), "Icon&#13;", listing)
 
 
+class IllegalCharacters(Case):
+    """XML 1.0 has no way to write most control characters, U+FFFE and U+FFFF."""
+
+    KEYS = ("a\x01", "b\x1f\x7f", "c\uffff", "d\ufffe")
+
+    def test_an_upload_of_such_a_key_has_responses_that_parse(self):
+        for key in self.KEYS:
+            upload = self.b | {"Key": key, "UploadId": self.s3.create_multipart_upload(**self.b, Key=key)["UploadId"]}
+            part = {"PartNumber": 1, "ETag": self.s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}
+            self.assertEqual(len(self.s3.list_parts(**upload)["Parts"]), 1)
+            listed = self.s3.list_multipart_uploads(**self.b, EncodingType="url", UploadIdMarker="\x01")["Uploads"]
+            self.assertEqual([urllib.parse.unquote(found["Key"]) for found in listed], [key])
+            location = self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})["Location"]
+            self.assertEqual(urllib.parse.unquote(location), f"/{self.bucket}/{key}")
+            with self.assertRaises(self.s3.exceptions.NoSuchKey):
+                self.s3.get_object(**self.b, Key=key + key)
+        self.assertEqual(self.keys(), [*self.KEYS, "k"])
+        deleted = self.s3.delete_objects(**self.b, Delete={"Objects": [{"Key": key} for key in self.KEYS]})["Deleted"]
+        self.assertEqual((len(deleted), self.keys()), (len(self.KEYS), ["k"]))
+
+    def test_a_form_upload_and_a_list_of_buckets_have_responses_that_parse(self):
+        self.assertEqual(self.s3.list_buckets(Prefix="\x01")["Buckets"], [])
+        for name, value, status in (("success_action_status", "201", 201), ("success_action_redirect", "http://a.test/\x01", 303)):
+            form = self.s3.generate_presigned_post(**self.b, Key="a\x01", Fields={name: value}, Conditions=[{name: value}])["fields"]
+            fields = "".join(f'--x\r\nContent-Disposition: form-data; name="{field}"\r\n\r\n{text}\r\n' for field, text in form.items())
+            body = fields + '--x\r\nContent-Disposition: form-data; name="file"; filename="f"\r\n\r\ndata\r\n--x--\r\n'
+            response = send("POST", f"/{self.bucket}", body.encode(), {"Content-Type": "multipart/form-data; boundary=x"})
+            self.assertEqual(response.status, status)
+            self.assertNotIn(b"\x01", response.body)
+
+    def test_a_listing_without_url_encoding_keeps_the_name_as_a_character_reference(self):
+        self.s3.put_object(**self.b, Key="a\x01\uffff")
+        self.assertEqual(self.call("GET", "?prefix=a").element("Key"), "a&#1;&#65535;")
+
+    def test_a_configuration_that_could_not_be_returned_is_rejected(self):
+        for text in ("&#1;", "\x01", "\uffff"):
+            self.assertEqual(
+                self.call("PUT", "?lifecycle", RULE.format(f"<Filter><Prefix>{text}</Prefix></Filter>", 1)).outcome, (400, "MalformedXML")
+            )
+
+
 class Presigned(Case):
     def url(self, operation, version, **parameters):
         """Version 2 carries headers in the query by itself; for version 4 they are moved there, as the SDK for JavaScript does."""
@@ -197,6 +238,10 @@ class Headers(Case):
     def test_a_header_that_asks_for_more_than_is_done_is_rejected(self):
         for name, value in (
             ("x-amz-write-offset-bytes", "5"),
+            ("x-amz-tags", "a=1"),
+            ("x-amz-storageclass", "GLACIER"),
+            ("x-amz-expected-owner", "bob"),
+            ("x-amz-metadata-colour", "blue"),
             ("x-amz-object-lock-event-hold", "ON"),
             ("x-amz-object-lock-legalhold", "ON"),
             ("x-amz-server-side-encryption-algorithm", "AES256"),
@@ -205,6 +250,10 @@ class Headers(Case):
         ):
             self.assertEqual(self.call("PUT", "/k", "abc", {name: value}).outcome, (501, "NotImplemented"), name)
         self.assert_untouched()
+
+    def test_an_unknown_header_stops_a_deletion_and_no_read(self):
+        self.assertEqual(self.call("DELETE", "/k", headers={"x-amz-dry-run": "true"}).outcome, (501, "NotImplemented"))
+        self.assertEqual(self.call("GET", "/k", headers={"x-amz-dry-run": "true"}).body, b"hello")
 
     def test_a_subresource_that_is_not_served_is_not_taken_for_the_object(self):
         for method, rest in (("GET", "/k?annotation"), ("GET", "?abac"), ("PUT", "/k?tagging&annotation"), ("GET", "/k?versionid=1")):

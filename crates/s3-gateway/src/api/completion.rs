@@ -12,6 +12,7 @@ use ozone_client::key::upload::{PartOf, UploadedPart, UploadedParts};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
+use crate::api::listing::NameEncoding;
 use crate::api::uploads::{ALGORITHM_HEADER, check_algorithm, number, plaintext_size};
 use crate::http::checksums;
 use crate::http::errors;
@@ -265,7 +266,7 @@ impl Service {
             checksum_sha1,
             checksum_sha256,
             checksum_type: has_sum.then(|| part_checksums::kind(&done.properties)),
-            location: Some(format!("/{}/{}", input.bucket, input.key)),
+            location: Some(format!("/{}/{}", input.bucket, NameEncoding::Url.encode(&input.key))),
             version_id: done.version_id.filter(|id| id != NULL_VERSION),
             bucket: Some(input.bucket.clone()),
             key: Some(input.key.clone()),

@@ -25,6 +25,7 @@ use crate::http::domains::Domains;
 use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, not_implemented};
 use crate::http::operation::{Operation, Payload, is_subresource};
+use crate::http::xml::IllegalCharacters;
 use crate::http::{conditions, headers, keep_alive, query, xml};
 use crate::service::Service;
 
@@ -41,6 +42,7 @@ pub struct Adapter {
 struct Completion {
     operation: Operation,
     overrides: HeaderMap,
+    illegal_characters: IllegalCharacters,
 }
 
 impl Adapter {
@@ -138,6 +140,8 @@ fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
     };
     query::validate(operation, &parameters)?;
     let overrides = query::response_overrides(operation, &parameters)?;
+    let lists_plain_keys =
+        operation.parameters().any(|name| name == "encoding-type") && !has("encoding-type");
     let context = RequestContext::of_mut(&mut parts.extensions);
     context.operation = Some(operation);
     context.withheld_headers = headers::prepare(operation, &mut parts.headers)?;
@@ -146,7 +150,9 @@ fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
         let shorter = query::without(&parts.uri, |name| name == "response-expires")?;
         context.withheld_uri = Some(std::mem::replace(&mut parts.uri, shorter));
     }
-    Ok(Completion { operation, overrides })
+    let illegal_characters =
+        if lists_plain_keys { IllegalCharacters::Reference } else { IllegalCharacters::Replace };
+    Ok(Completion { operation, overrides, illegal_characters })
 }
 
 /// Reads a document, whose size `body_limits.rs` bounds, and verifies its checksums.
@@ -200,7 +206,7 @@ impl Completion {
             if operation == Operation::GetObjectAttributes {
                 document = unquote_etag(&document);
             }
-            *response.body_mut() = xml::escape_controls(&document).unwrap_or(document).into();
+            *response.body_mut() = xml::escape(document, self.illegal_characters).into();
         }
         Ok(response)
     }

@@ -9,7 +9,7 @@ use s3s::path::S3Path;
 use s3s::xml::Deserializer;
 use s3s::{Body, S3Error, S3ErrorCode};
 
-use crate::http::xml::escape_controls;
+use crate::http::xml::{self, IllegalCharacters};
 
 /// What an error may be about. Clients read these elements.
 #[derive(Default)]
@@ -186,10 +186,7 @@ pub fn render(error: &S3Error, subject: &Subject, request_id: &str) -> Response<
         }
     }
     document.push_str("</Error>");
-    // XML 1.0 has no way to write these, and the client must be able to read the code.
-    let is_illegal = |letter: char| letter < ' ' && !matches!(letter, '\t' | '\n' | '\r');
-    let document = document.replace(is_illegal, "\u{fffd}");
-    let document = escape_controls(document.as_bytes()).unwrap_or_else(|| document.into());
+    let document = xml::escape(document.into(), IllegalCharacters::Replace);
     let mut response = Response::new(Body::from(document));
     *response.status_mut() = status;
     *response.headers_mut() = error.headers().cloned().unwrap_or_default();

@@ -12,8 +12,8 @@ use crate::http::operation::{Operation, Payload};
 use crate::http::xml_schema::{LEGAL_HOLD_STATES, LOCK_MODES, OBJECT_OWNERSHIPS};
 use crate::http::{checksums, conditions};
 
-/// Headers that protect data or make a request conditional begin like this. An unknown one is a typing error or a feature that
-/// the gateway lacks, and the client relies on it. Other unknown headers are ignored, as at AWS.
+/// Headers that protect data or make a request conditional begin like this. Even a read rejects an unknown one: it is a typing
+/// error or a feature that the gateway lacks, and the client relies on it. A write rejects every unknown `x-amz-*` header.
 const FAMILIES: [&str; 9] = [
     "x-amz-bucket-",
     "x-amz-checksum-",
@@ -26,23 +26,28 @@ const FAMILIES: [&str; 9] = [
     "x-amz-write-",
 ];
 
-/// The members of [`FAMILIES`] whose values `s3s` or a handler validates.
-const VALIDATED_LATER: [&str; 23] = [
+/// The headers of the API whose values `s3s` or a handler validates.
+const VALIDATED_LATER: &[&str] = &[
+    "x-amz-acl",
     "x-amz-bucket-namespace",
     "x-amz-bucket-object-lock-enabled",
     "x-amz-bucket-object-lock-token",
+    "x-amz-bypass-governance-retention",
     "x-amz-checksum-mode",
+    "x-amz-confirm-remove-self-bucket-access",
     "x-amz-copy-source",
     "x-amz-copy-source-range",
     "x-amz-copy-source-server-side-encryption-customer-algorithm",
     "x-amz-copy-source-server-side-encryption-customer-key",
     "x-amz-copy-source-server-side-encryption-customer-key-md5",
+    "x-amz-expected-bucket-owner",
     "x-amz-grant-full-control",
     "x-amz-grant-read",
     "x-amz-grant-read-acp",
     "x-amz-grant-write",
     "x-amz-grant-write-acp",
     "x-amz-if-match-last-modified-time",
+    "x-amz-mfa",
     "x-amz-object-lock-retain-until-date",
     "x-amz-server-side-encryption",
     "x-amz-server-side-encryption-aws-kms-key-id",
@@ -51,7 +56,45 @@ const VALIDATED_LATER: [&str; 23] = [
     "x-amz-server-side-encryption-customer-algorithm",
     "x-amz-server-side-encryption-customer-key",
     "x-amz-server-side-encryption-customer-key-md5",
+    "x-amz-skip-destination-validation",
+    "x-amz-source-expected-bucket-owner",
+    "x-amz-storage-class",
+    "x-amz-tagging",
 ];
+
+/// The headers and form fields of signatures and signed bodies.
+const OF_SIGNATURE: &[&str] = &[
+    "x-amz-algorithm",
+    "x-amz-content-sha256",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-decoded-content-length",
+    "x-amz-expires",
+    "x-amz-region-set",
+    "x-amz-security-token",
+    "x-amz-signature",
+    "x-amz-signedheaders",
+];
+
+/// Headers that ask for nothing. `docs/s3-requests.md` names their senders.
+const IGNORED: &[&str] = &[
+    "x-amz-api-version",
+    "x-amz-cf-id",
+    "x-amz-delete-marker",
+    "x-amz-expiration",
+    "x-amz-foo",
+    "x-amz-id-2",
+    "x-amz-missing-meta",
+    "x-amz-mp-parts-count",
+    "x-amz-request-id",
+    "x-amz-tagging-count",
+    "x-amz-te",
+    "x-amz-trace-id",
+    "x-amz-user-agent",
+    "x-amz-version-id",
+];
+/// What SDKs report about themselves, such as the number of an attempt, begins like this.
+const OF_SDK: &str = "x-amz-sdk-";
 
 /// What a header may hold.
 #[derive(Clone, Copy)]
@@ -143,12 +186,14 @@ fn rule_of_api(operation: Operation, name: &str) -> Rule {
             };
             if is_verified { Rule::Any } else { Rule::Unsupported }
         }
-        _ if FAMILIES.iter().any(|family| name.starts_with(family))
-            && !VALIDATED_LATER.contains(&name) =>
-        {
-            Rule::Unsupported
+        _ if [OF_SIGNATURE, VALIDATED_LATER, IGNORED].iter().any(|names| names.contains(&name)) => {
+            Rule::Any
         }
-        _ => Rule::Any,
+        _ if name.starts_with(OF_SDK) => Rule::Any,
+        _ if operation.is_read() && !FAMILIES.iter().any(|family| name.starts_with(family)) => {
+            Rule::Any
+        }
+        _ => Rule::Unsupported,
     }
 }
 
@@ -309,7 +354,18 @@ mod tests {
             let error = prepared(operation, name, value).unwrap_err();
             assert_eq!(error.code(), &S3ErrorCode::NotImplemented, "{name}");
         }
-        assert!(prepared(Operation::PutObject, "x-amz-foo", "bar").is_ok());
+        assert!(prepared(Operation::PutObject, "x-amz-unknown", "1").is_err());
+        assert!(prepared(Operation::GetObject, "x-amz-unknown", "1").is_ok());
+        assert!(prepared(Operation::GetObject, "x-amz-if-unknown", "1").is_err());
+    }
+
+    #[test]
+    fn the_manual_lists_every_ignored_header() {
+        let manual = include_str!("../../../../docs/s3-requests.md");
+        let (_, table) = manual.split_once("## Ignored headers").unwrap();
+        for name in IGNORED {
+            assert!(table.contains(&format!("`{name}`")), "{name}");
+        }
     }
 
     #[test]

@@ -313,6 +313,7 @@ fn success(
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.extend_pairs([("bucket", bucket), ("key", key), ("etag", etag_text)]);
         let mark = if to.contains('?') { '&' } else { '?' };
+        let to = utf8_percent_encode(to, percent_encoding::CONTROLS);
         let to =
             HeaderValue::try_from(format!("{to}{mark}{}", query.finish())).map_err(malformed)?;
         answer.headers_mut().insert(LOCATION, to);
@@ -333,7 +334,8 @@ fn success(
                 })
             });
             written.map_err(S3Error::internal_error)?;
-            *answer.body_mut() = Body::from(Bytes::from(text));
+            *answer.body_mut() =
+                Body::from(xml::escape(text.into(), xml::IllegalCharacters::Replace));
             answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
             StatusCode::CREATED
         }

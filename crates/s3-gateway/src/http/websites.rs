@@ -104,6 +104,7 @@ fn path_of(text: &str) -> String {
 fn moved(status: StatusCode, to: &str) -> S3Result<Response<Body>> {
     let mut answer = Response::new(Body::empty());
     *answer.status_mut() = status;
+    let to = utf8_percent_encode(to, percent_encoding::CONTROLS).to_string();
     let to = HeaderValue::try_from(to).map_err(S3Error::internal_error)?;
     answer.headers_mut().insert(LOCATION, to);
     Ok(answer)

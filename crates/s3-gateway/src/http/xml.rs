@@ -35,6 +35,12 @@ pub fn canonical(document: &[u8], root: Shape) -> S3Result<Bytes> {
     if rewriter.next_child("the document")?.is_some() {
         return Err(malformed("the document has more than one root element"));
     }
+    // Any key can be deleted. Other documents are stored, and could not be returned.
+    if name_of(&start) != "Delete"
+        && let Some(letter) = rewriter.output.chars().find(|letter| is_illegal(*letter))
+    {
+        return Err(malformed(format!("XML 1.0 has no character U+{:04X}", u32::from(letter))));
+    }
     Ok(rewriter.output.into())
 }
 
@@ -195,23 +201,39 @@ fn value<'a>(name: &str, text: &'a str, shape: Shape) -> S3Result<Cow<'a, str>> 
     }
 }
 
-/// Writes control characters of a response as character references, as AWS does: a parser turns a literal carriage return
-/// into a line feed. `None` if there are none.
-pub fn escape_controls(document: &[u8]) -> Option<Bytes> {
-    let is_control = |byte: u8| byte < b' ' && byte != b'\t' && byte != b'\n';
+/// Whether XML 1.0 has no way to write a character, not even as a reference.
+fn is_illegal(letter: char) -> bool {
+    letter < ' ' && !is_space(letter) || matches!(letter, '\u{fffe}' | '\u{ffff}')
+}
+
+/// How a response writes the characters that XML 1.0 lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IllegalCharacters {
+    /// As U+FFFD, so that every client can parse the response.
+    Replace,
+    /// As character references, which strict parsers reject. A listing must not name another key.
+    Reference,
+}
+
+/// Escapes the illegal characters of a response, and carriage returns, which a parser would turn into line feeds.
+pub fn escape(document: Bytes, illegal: IllegalCharacters) -> Bytes {
+    // U+FFFE and U+FFFF begin with 0xEF.
+    let is_suspect = |byte: u8| byte < b' ' && byte != b'\t' && byte != b'\n' || byte == 0xEF;
     // No early exit, so that the loop is vectorized: listings are long, and nearly all are clean.
-    if !document.iter().fold(false, |found, byte| found | is_control(*byte)) {
-        return None;
+    if !document.iter().fold(false, |found, byte| found | is_suspect(*byte)) {
+        return document;
     }
-    let mut escaped = Vec::with_capacity(document.len() + 16);
-    for &byte in document {
-        if is_control(byte) {
-            escaped.extend_from_slice(format!("&#{byte};").as_bytes());
+    let mut escaped = String::with_capacity(document.len() + 16);
+    for letter in String::from_utf8_lossy(&document).chars() {
+        if is_illegal(letter) && illegal == IllegalCharacters::Replace {
+            escaped.push(char::REPLACEMENT_CHARACTER);
+        } else if is_illegal(letter) || letter == '\r' {
+            let _ = write!(escaped, "&#{};", u32::from(letter));
         } else {
-            escaped.push(byte);
+            escaped.push(letter);
         }
     }
-    Some(escaped.into())
+    escaped.into()
 }
 
 #[cfg(test)]
@@ -277,7 +299,8 @@ mod tests {
 
     #[test]
     fn a_carriage_return_in_a_response_is_a_character_reference() {
-        assert_eq!(escape_controls(b"<Key>Icon\r</Key>").unwrap(), "<Key>Icon&#13;</Key>");
-        assert_eq!(escape_controls(b"<Key>a\tb\n</Key>"), None);
+        let escaped = |text: &'static str| escape(text.into(), IllegalCharacters::Replace);
+        assert_eq!(escaped("<Key>Icon\r</Key>"), "<Key>Icon&#13;</Key>");
+        assert_eq!(escaped("<Key>a\tb\n\u{ff21}</Key>"), "<Key>a\tb\n\u{ff21}</Key>");
     }
 }
