@@ -12,7 +12,7 @@ use om_proto::{DeleteOpenKeysRequest, OmRequest, OmResponse, Type};
 use parking_lot::Mutex;
 
 use crate::outstanding::Session;
-use crate::server::Service;
+use crate::parts::Service;
 use crate::submit::{encode, refusal};
 
 /// Open keys whose writers are remembered; beyond, the oldest are forgotten.
@@ -58,18 +58,18 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         let logged = match abort {
             Abort::Key(id) => {
-                let opened_by = self.writers.of(id.client_id);
-                match self.look(|ns| abort::plan(ns, &id, user, opened_by.as_deref())) {
+                let opened_by = self.blocks.writers.of(id.client_id);
+                match self.tables.look(|ns| abort::plan(ns, &id, user, opened_by.as_deref())) {
                     Ok(Some(plan)) => Some(self.delete_open_key(&id, plan).await?),
                     Ok(None) => None,
                     Err(failure) => return Ok(refusal(request, failure.into_error())),
                 }
             }
             Abort::UnusedBlocks { mut local_ids, .. } => {
-                self.reserved.cancel(user, &mut local_ids);
+                self.blocks.reserved.cancel(user, &mut local_ids);
                 match local_ids.is_empty() {
                     true => None,
-                    false => Some(self.write_own(Self::releasing(local_ids)).await?),
+                    false => Some(self.raft.write_own(releasing(local_ids)).await?),
                 }
             }
             _ => None,
@@ -83,23 +83,16 @@ impl Service {
         id: &OpenKeyId,
         plan: DeleteOpenKeysRequest,
     ) -> Result<OmResponse, RpcError> {
-        let reply = self.write_own(entry(plan)).await?;
-        self.blocks.ended(id.client_id);
-        self.writers.closed(id.client_id);
+        let reply = self.raft.write_own(entry(plan)).await?;
+        self.blocks.pool.ended(id.client_id);
+        self.blocks.writers.closed(id.client_id);
         Ok(reply)
     }
+}
 
-    /// Removes the rows of reserved blocks. All entries that were proposed before are applied when this returns.
-    pub(crate) async fn release_blocks(
-        &self,
-        local_ids: Vec<i64>,
-    ) -> Result<(), crate::service::Stopped> {
-        self.must_write(Self::releasing(local_ids)).await
-    }
-
-    /// For members that know no reservations, this entry deletes no open keys and does nothing else.
-    fn releasing(release: Vec<i64>) -> OmRequest {
-        let agreed = Some(ReservationChange { reserve: None, release }.encoded());
-        OmRequest { agreed, ..entry(DeleteOpenKeysRequest::default()) }
-    }
+/// The entry that removes the rows of reserved blocks. For members that know no reservations, it deletes no open keys
+/// and does nothing else.
+pub(crate) fn releasing(release: Vec<i64>) -> OmRequest {
+    let agreed = Some(ReservationChange { reserve: None, release }.encoded());
+    OmRequest { agreed, ..entry(DeleteOpenKeysRequest::default()) }
 }

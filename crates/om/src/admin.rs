@@ -15,7 +15,8 @@ use om_proto::{CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragRes
 use prost::Message;
 
 use crate::reference_scan::ReferenceScans;
-use crate::server::Service;
+use crate::ring::change::Membership;
+use crate::security::AccessControl;
 
 /// Name of the administrators' protocol in RPC headers.
 pub const ADMIN: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
@@ -25,7 +26,11 @@ pub const INTER_SERVICE: &str = "org.apache.hadoop.ozone.om.protocol.OMInterServ
 pub const RECONFIGURE: &str = "org.apache.hadoop.hdds.protocol.ReconfigureProtocol";
 
 /// Answers [`ADMIN`].
-pub struct OmAdminProtocol(pub(crate) Arc<Service>, pub(crate) Arc<ReferenceScans>);
+pub(crate) struct OmAdminProtocol {
+    pub membership: Arc<Membership>,
+    pub access: Arc<AccessControl>,
+    pub scans: ReferenceScans,
+}
 
 #[async_trait]
 impl Protocol for OmAdminProtocol {
@@ -45,16 +50,17 @@ impl Protocol for OmAdminProtocol {
     ) -> Result<Bytes, RpcError> {
         let unsupported = || Some(format!("{method} is not supported by this Ozone Manager"));
         Ok(match method {
-            "getOMConfiguration" => encode(&self.0.configuration()),
+            "getOMConfiguration" => encode(&self.membership.configuration()),
             "decommission" => {
-                if let Err(refusal) = self.0.check_admin(&context, "decommission an Ozone Manager")
+                if let Err(refusal) =
+                    self.access.check_admin(&context, "decommission an Ozone Manager")
                 {
                     let error_msg = refusal.message;
                     return Ok(encode(&DecommissionOmResponse { success: false, error_msg }));
                 }
-                encode(&self.0.let_go(parse(request)?).await?)
+                encode(&self.membership.let_go(parse(request)?).await?)
             }
-            fsck::METHOD => encode(&self.1.serve(&self.0, &context, parse(request)?).await?),
+            fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
             "compactDB" => encode(&CompactResponse { success: false, error_msg: unsupported() }),
             _ => encode(&TriggerSnapshotDefragResponse {
                 success: false,
@@ -66,7 +72,7 @@ impl Protocol for OmAdminProtocol {
 }
 
 /// Answers [`INTER_SERVICE`].
-pub struct OmInterServiceProtocol(pub(crate) Arc<Service>);
+pub struct OmInterServiceProtocol(pub(crate) Arc<Membership>);
 
 #[async_trait]
 impl Protocol for OmInterServiceProtocol {

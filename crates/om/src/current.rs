@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use om_core::{Namespace, TableCache};
+use om_core::TableCache;
 use ozone_db::MemoryStore;
-
-use crate::server::Service;
 
 /// Whoever works with the tables takes hold of them once, and sees no others until the end: meanwhile the
 /// state of another Ozone Manager may be put in their place.
@@ -44,13 +42,5 @@ impl CurrentTables {
     /// Puts these in place.
     pub fn put(&self, tables: Arc<TableCache>) {
         self.0.now.store(tables);
-    }
-}
-
-impl Service {
-    /// Looks at the namespace as it is now.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&Namespace<'_>) -> T) -> T {
-        let tables = self.tables.get();
-        look(&Namespace::new(&tables, &self.levels.agreed()))
     }
 }

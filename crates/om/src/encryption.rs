@@ -16,7 +16,7 @@ use ozone_config::{ConfigError, Configuration, Unit};
 use ozone_db::DbError;
 use tokio_util::sync::CancellationToken;
 
-use crate::server::Service;
+use crate::tables::Tables;
 use crate::users;
 
 /// The only cipher of files (`CipherSuite.AES_CTR_NOPADDING`).
@@ -82,6 +82,7 @@ impl Settings {
 pub(crate) struct KeyProvider {
     client: KmsClient,
     ready: KeyCache,
+    warm_up: WarmUp,
 }
 
 impl KeyProvider {
@@ -89,7 +90,11 @@ impl KeyProvider {
     pub fn new(settings: &Settings) -> Option<Self> {
         let address = settings.address.clone()?;
         let client = KmsClient::new(address, &users::process_user(), settings.kms.clone());
-        Some(Self { ready: KeyCache::new(client.clone()), client })
+        Some(Self {
+            ready: KeyCache::new(client.clone()),
+            client,
+            warm_up: settings.warm_up.clone(),
+        })
     }
 
     async fn cipher(&self, key_name: String) -> Result<BucketEncryptionInfoProto, OmError> {
@@ -143,20 +148,23 @@ fn refusal(error: KmsError) -> OmError {
     OmError::new(Status::InternalError, error.to_string())
 }
 
-impl Service {
+impl KeyProvider {
     /// Fills in what a prepared request needs of the key management server.
-    pub(crate) async fn provide_keys(&self, request: &mut OmRequest) -> Result<(), OmError> {
-        let Some(provider) = &self.key_provider else { return Ok(()) };
+    pub(crate) async fn provide_keys(
+        &self,
+        tables: &Tables,
+        request: &mut OmRequest,
+    ) -> Result<(), OmError> {
         let wanted =
-            self.look(|ns| encryption::wanted(request, ns)).map_err(Failure::into_error)?;
+            tables.look(|ns| encryption::wanted(request, ns)).map_err(Failure::into_error)?;
         match wanted {
             None => {}
             Some(Wanted::Cipher { key_name }) => {
-                let info = Box::pin(provider.cipher(key_name)).await?;
+                let info = Box::pin(self.cipher(key_name)).await?;
                 encryption::provide_cipher(request, info);
             }
             Some(Wanted::DataKey(bucket)) => {
-                let info = Box::pin(provider.data_key(bucket)).await?;
+                let info = Box::pin(self.data_key(bucket)).await?;
                 encryption::provide_data_key(request, info);
             }
         }
@@ -166,9 +174,12 @@ impl Service {
 
 /// Makes data keys ready for all encrypted buckets, so that the first files after a start need not
 /// wait (`OzoneManager.initializeEdekCache`).
-pub(crate) async fn warm_up(service: Arc<Service>, stop: CancellationToken) {
-    let Some(provider) = &service.key_provider else { return };
-    let WarmUp { delay, interval, tries_max } = service.settings.encryption.warm_up.clone();
+pub(crate) async fn warm_up(
+    provider: Arc<KeyProvider>,
+    tables: Arc<Tables>,
+    stop: CancellationToken,
+) {
+    let WarmUp { delay, interval, tries_max } = provider.warm_up.clone();
     let mut wait = delay;
     for _ in 0..tries_max {
         tokio::select! {
@@ -176,7 +187,7 @@ pub(crate) async fn warm_up(service: Arc<Service>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         }
         wait = interval;
-        let read = service.clone();
+        let read = tables.clone();
         let names = tokio::task::spawn_blocking(move || keys_of_buckets(&read)).await;
         let error = match names {
             Ok(Ok(names)) => match provider.warm_up(&names).await {
@@ -191,7 +202,7 @@ pub(crate) async fn warm_up(service: Arc<Service>, stop: CancellationToken) {
 }
 
 /// The names of the keys of all buckets.
-fn keys_of_buckets(service: &Service) -> Result<BTreeSet<String>, DbError> {
+fn keys_of_buckets(current: &Tables) -> Result<BTreeSet<String>, DbError> {
     let mut names = BTreeSet::new();
     let mut damaged = None;
     let mut visit = |key: &[u8], value: &[u8]| {
@@ -201,6 +212,6 @@ fn keys_of_buckets(service: &Service) -> Result<BTreeSet<String>, DbError> {
         }
         ControlFlow::Continue(())
     };
-    service.look(|ns| ns.scan_prefix(tables::BUCKET.slot, b"", None, &mut visit))?;
+    current.look(|ns| ns.scan_prefix(tables::BUCKET.slot, b"", None, &mut visit))?;
     damaged.map_or(Ok(names), Err)
 }

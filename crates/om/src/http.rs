@@ -9,46 +9,48 @@ use ozone_http::axum::{Router, response::IntoResponse, routing::get};
 use ozone_http::{Bean, Daemon, HttpServer, Ports, digests};
 use serde_json::{Map, Value, json};
 
+use crate::ids::now_ms;
+use crate::parts::Service;
 use crate::ring::{checkpoint, feature_level};
-use crate::server::Service;
+use crate::service_list::ServiceList;
 
 /// Serves the port until it is shut down.
 pub(crate) fn serve(
     ports: Ports,
-    service: &Arc<Service>,
+    service: &Service,
     rpc: &RpcServer,
     conf: &Configuration,
 ) -> HttpServer {
     let registry = ozone_http::registry("OzoneManager", &service.settings.rpc.host);
-    crate::metrics::register(&registry, service);
-    let buffer = Arc::clone(&service.buffer);
+    crate::metrics::register(&registry, &service.context(), service.audit.clone());
+    let buffer = Arc::clone(&service.tables.buffer);
     registry.register(move |records| buffer.collect(records));
     registry.register(rpc.source("OzoneManagerService"));
-    let seen = Arc::clone(service);
+    let (seen, started_ms) = (service.service_list.clone(), now_ms());
     let daemon = Daemon {
         title: "Ozone Manager",
         conf: Arc::new(conf.clone()),
         registry,
-        beans: Arc::new(move || vec![info(&seen)]),
+        beans: Arc::new(move || vec![info(&seen, started_ms)]),
     };
     let settings = service.settings.http_server.clone();
     HttpServer::serve(ports, &settings, daemon, own_routes(service))
 }
 
-fn own_routes(service: &Arc<Service>) -> Router {
-    let seen = Arc::clone(service);
+fn own_routes(service: &Service) -> Router {
+    let seen = service.service_list.clone();
     let page = move || {
         let list: Vec<Value> = seen.services().iter().map(as_value).collect();
         let text = serde_json::to_string_pretty(&list).unwrap_or_default();
         let kind = [("content-type", "application/json; charset=utf8")];
         std::future::ready((kind, text).into_response())
     };
-    let seen = Arc::clone(service);
+    let tables = service.tables.current.clone();
     Router::new()
         .route("/serviceList", get(page))
-        .merge(checkpoint::routes(service))
+        .merge(checkpoint::routes(&service.raft, &service.tables))
         .merge(feature_level::route())
-        .merge(digests::page(move || seen.tables.get().digests()))
+        .merge(digests::page(move || tables.get().digests()))
 }
 
 fn as_value(info: &ServiceInfo) -> Value {
@@ -64,9 +66,9 @@ fn as_value(info: &ServiceInfo) -> Value {
 }
 
 /// `OzoneManagerInfo` (`OMMXBean`).
-fn info(service: &Service) -> Bean {
-    let settings = &service.settings;
-    let info = service.raft.info(service.group);
+fn info(list: &ServiceList, started_ms: u64) -> Bean {
+    let (settings, raft) = (&list.settings, &list.raft);
+    let info = raft.server.info(raft.group);
     let leader = info.as_ref().and_then(|info| info.leadership.leader.clone());
     let roles: Vec<Value> = info
         .iter()
@@ -81,15 +83,15 @@ fn info(service: &Service) -> Bean {
         .collect();
     let attributes = [
         ("Hostname", json!(settings.rpc.host)),
-        ("RpcPort", json!(service.rpc_port().to_string())),
+        ("RpcPort", json!(list.rpc_port().to_string())),
         ("RatisRoles", json!(roles)),
         ("RatisLogDirectory", json!(settings.ratis_directory.display().to_string())),
         ("RocksDbDirectory", json!(settings.directory.display().to_string())),
         ("Namespace", json!(settings.service)),
         ("Version", json!(ozone_http::version())),
         ("SoftwareVersion", json!(ozone_http::OZONE_VERSION)),
-        ("FeatureLevel", json!(service.levels.agreed().level.number())),
-        ("StartedTimeInMillis", json!(service.started_ms)),
+        ("FeatureLevel", json!(raft.levels.agreed().level.number())),
+        ("StartedTimeInMillis", json!(started_ms)),
     ];
     Bean {
         name: "Hadoop:service=OzoneManager,name=OzoneManagerInfo,component=ServerRuntime"

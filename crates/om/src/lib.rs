@@ -10,11 +10,12 @@
 //! ```
 //! Invariants: a write is answered once the log holds it and it is applied; RocksDB follows behind,
 //! and the row `#TRANSACTIONINFO` in each batch says how far, so that a restart replays the rest.
-//! Apply reads no clock and asks nobody. Several Ozone Managers are one ring (`ring/`): a follower that the
-//! log does not reach any more takes over the state of the leader. Start reading at `server.rs`.
+//! Apply reads no clock and asks nobody. Several Ozone Managers are one Raft group (`ring/`): a follower that the
+//! log does not reach any more takes over the state of the leader. Start reading at `server.rs` and `parts.rs`.
 
 mod abort;
 mod admin;
+mod allocator;
 mod audit;
 mod blocks;
 mod current;
@@ -30,7 +31,10 @@ mod kept_replies;
 mod locations;
 mod metrics;
 mod outstanding;
+mod parts;
+mod prepare;
 mod quota_repair;
+mod raft_handle;
 mod reference_scan;
 mod reserved_blocks;
 mod ring;
@@ -43,7 +47,9 @@ mod settings;
 mod small_keys;
 mod snapshots;
 mod state_machine;
+mod storage;
 mod submit;
+mod tables;
 mod takeover;
 mod updates;
 mod upgrade;

@@ -10,6 +10,8 @@ use hdds_proto::hdds::{ContainerWithPipeline, Pipeline};
 use hdds_types::ContainerId;
 use hdds_types::network::{DEFAULT_RACK, Schema};
 use om_proto::{KeyInfo, KeyLocation};
+use ozone_config::Configuration;
+use ozone_daemon::racks::{ClientRacks, Racks};
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -30,6 +32,26 @@ pub struct Locations {
     entries_max: usize,
     ttl: Duration,
     known: Mutex<Remembered>,
+}
+
+/// The network topology, as far as it places clients.
+pub(crate) struct Topology {
+    racks: ClientRacks,
+    network: Arc<Schema>,
+}
+
+impl Topology {
+    pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
+        Ok(Self {
+            racks: ClientRacks::new(Racks::read(conf)?, DEFAULT_RACK),
+            network: Arc::new(Schema { costs: ozone_daemon::topology_schema::costs(conf)? }),
+        })
+    }
+
+    /// Where the client with this address is, seen from datanodes.
+    pub async fn place(&self, ip: &Arc<str>) -> Place {
+        Place { ip: ip.clone(), rack: self.racks.of(ip).await, network: self.network.clone() }
+    }
 }
 
 /// Where a container is, in both forms.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use multiraft::Role;
 use om_core::tables;
 use om_proto::Type;
+use ozone_daemon::audit::AuditLog;
 use ozone_metrics::{CallTable, Counter, Rate, Record, Records, Registry};
 
-use crate::server::Service;
+use crate::service::Context;
 use crate::service::deleting_metrics::DeletingMetrics;
 
 /// Counts of one OM.
@@ -145,15 +146,15 @@ pub(crate) fn is_refusal(reply: &[u8]) -> bool {
 }
 
 /// Every source of the OM but those that need its RPC server or its buffer.
-pub(crate) fn register(registry: &Registry, service: &Arc<Service>) {
-    let seen = Arc::clone(service);
+pub(crate) fn register(registry: &Registry, context: &Context, audit: Option<Arc<AuditLog>>) {
+    let seen = context.clone();
     registry.register(move |records| seen.collect(records));
-    if let Some(audit) = service.audit.clone() {
+    if let Some(audit) = audit {
         registry.register(move |records| audit.collect(records));
     }
-    let raft = service.raft.clone();
+    let raft = context.raft.server.clone();
     registry.register(move |records| raft.collect(records));
-    let tables = service.tables.clone();
+    let tables = context.tables.current.clone();
     registry.register(move |records| {
         let mut rocks = records.plain("rocksdb_om_db", bean("Rocksdb_om.db"));
         for (name, value) in tables.get().store().gauges() {
@@ -224,9 +225,9 @@ const BUCKETS_SHOWN_MAX: usize = 1_000;
 const GROUPS: [(&str, &str); 3] =
     [("NumVolumeOps", "Volume"), ("NumBucketOps", "Bucket"), ("NumKeyOps", "Key")];
 
-impl Service {
+impl Context {
     fn collect(&self, records: &mut Records) {
-        let leads = matches!(self.leadership.borrow().role, Role::Leader { .. });
+        let leads = matches!(self.raft.leadership.borrow().role, Role::Leader { .. });
         let mut ha = records.record("OMHAMetrics");
         ha.tag("nodeId", &self.settings.node).gauge("OzoneManagerHALeaderState", leads);
         self.metrics.calls.collect(records);
@@ -266,7 +267,8 @@ impl Service {
             left -= 1;
             if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
-        let scanned = self.look(|ns| ns.scan_prefix(tables::BUCKET.slot, b"", None, &mut visit));
+        let scanned =
+            self.tables.look(|ns| ns.scan_prefix(tables::BUCKET.slot, b"", None, &mut visit));
         if let Err(error) = scanned {
             tracing::debug!(%error, "buckets were not read for metrics");
         }
@@ -296,7 +298,7 @@ impl Service {
         self.metrics.uploads.collect(om);
         self.metrics.trash.collect(om);
         // Estimates of the database; what is applied but not flushed yet is not in them.
-        let current = self.tables.get();
+        let current = self.tables.current.get();
         let rows = |table| current.store().estimated_rows(table).unwrap_or(0);
         om.gauge("NumVolumes", rows(tables::VOLUME.def.name));
         om.gauge("NumBuckets", rows(tables::BUCKET.def.name));

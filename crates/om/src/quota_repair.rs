@@ -16,16 +16,18 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::database;
-use crate::server::Service;
+use crate::service::Context;
 
 /// The copy that is counted, beside the database.
 const COPY: &str = "temp-repair-quota";
 /// As `java.util.Date` is written.
 const DATE: &str = "%a %b %d %H:%M:%S UTC %Y";
 
-/// How the last run went.
-#[derive(Default)]
-pub(crate) struct Repair(Mutex<State>);
+/// Runs repairs, and knows how the last one went.
+pub(crate) struct QuotaRepair {
+    context: Context,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
@@ -37,10 +39,14 @@ struct State {
     differences: BTreeMap<String, (i64, i64)>,
 }
 
-impl Repair {
+impl QuotaRepair {
+    pub(crate) fn new(context: Context) -> Self {
+        Self { context, state: Mutex::default() }
+    }
+
     /// As JSON.
     pub(crate) fn status(&self) -> String {
-        let state = self.0.lock();
+        let state = self.state.lock();
         if state.runs == 0 {
             return "{}".to_owned();
         }
@@ -60,19 +66,14 @@ impl Repair {
         })
         .to_string()
     }
-}
 
-impl Service {
     /// Starts a run in the background, over `buckets` or all.
     ///
     /// # Errors
     /// One is running.
-    pub(crate) fn start_quota_repair(
-        self: &Arc<Self>,
-        buckets: Vec<String>,
-    ) -> Result<(), OmError> {
+    pub(crate) fn start(self: &Arc<Self>, buckets: Vec<String>) -> Result<(), OmError> {
         {
-            let mut state = self.repair.0.lock();
+            let mut state = self.state.lock();
             if state.is_running {
                 let message = "Quota repair is already running";
                 return Err(OmError::new(Status::QuotaError, message));
@@ -84,10 +85,10 @@ impl Service {
                 ..State::default()
             };
         }
-        let service = self.clone();
+        let repair = self.clone();
         tokio::spawn(async move {
-            let outcome = service.repair_quota(buckets).await;
-            let mut state = service.repair.0.lock();
+            let outcome = repair.run(buckets).await;
+            let mut state = repair.state.lock();
             state.is_running = false;
             state.ended = Utc::now().format(DATE).to_string();
             match outcome {
@@ -111,17 +112,18 @@ impl Service {
         Ok(())
     }
 
-    async fn repair_quota(&self, buckets: Vec<String>) -> anyhow::Result<QuotaRepairRequest> {
-        let (buffer, tables) = (self.buffer.clone(), self.tables.get());
-        let agreed = self.settings.rules.agreed;
-        let directory = self.settings.directory.clone();
+    async fn run(&self, buckets: Vec<String>) -> anyhow::Result<QuotaRepairRequest> {
+        let Context { settings, raft, tables, .. } = &self.context;
+        let (buffer, tables) = (tables.buffer.clone(), tables.current.get());
+        let agreed = settings.rules.agreed;
+        let directory = settings.directory.clone();
         let counted = tokio::task::spawn_blocking(move || {
             // What was answered before the call is counted, also if it has not reached the database.
             buffer.flush_all()?;
             count(tables.store(), &agreed, &directory, &buckets)
         });
         let plan = counted.await??;
-        self.must_write(OmRequest {
+        raft.must_write(OmRequest {
             cmd_type: Type::QuotaRepair.into(),
             quota_repair_request: Some(Box::new(plan.clone())),
             ..OmRequest::default()

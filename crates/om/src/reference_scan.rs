@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::Context as _;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::references::{self, Sink};
@@ -24,7 +24,8 @@ use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::init;
-use crate::server::Service;
+use crate::security::AccessControl;
+use crate::service::Context;
 use crate::snapshots::Snapshots;
 
 /// Scans that run at once at most.
@@ -44,6 +45,8 @@ const OPEN_FILES_MAX: i32 = 128;
 
 /// The scans under way.
 pub(crate) struct ReferenceScans {
+    context: Context,
+    access: Arc<AccessControl>,
     running: Mutex<HashMap<u64, Running>>,
     slots: Arc<Semaphore>,
 }
@@ -54,31 +57,32 @@ struct Running {
     asked: Instant,
 }
 
-impl Default for ReferenceScans {
-    fn default() -> Self {
-        Self { running: Mutex::default(), slots: Arc::new(Semaphore::new(SCANS_MAX)) }
-    }
-}
-
 impl ReferenceScans {
+    pub fn new(context: Context, access: Arc<AccessControl>) -> Self {
+        Self {
+            context,
+            access,
+            running: Mutex::default(),
+            slots: Arc::new(Semaphore::new(SCANS_MAX)),
+        }
+    }
+
     /// Starts a scan or returns its next page.
     pub async fn serve(
         &self,
-        service: &Arc<Service>,
-        context: &CallContext,
+        call: &CallContext,
         request: ScanRequest,
     ) -> Result<ScanResponse, RpcError> {
-        let rules = &service.settings.rules;
-        let knows_users = rules.acls_enforced || service.security.is_some();
-        if knows_users && !rules.is_admin(&service.caller(&context.user)) {
+        let (raft, rules) = (&self.context.raft, &self.context.settings.rules);
+        let knows_users = rules.acls_enforced || self.access.secured.is_some();
+        if knows_users && !rules.is_admin(&self.access.caller(&call.user)) {
             let message = "PERMISSION_DENIED Only Ozone admins are allowed to run fsck";
             return Ok(ended(ScanState::Failed, message));
         }
         let Some(id) = request.scan else {
-            service.check_leader()?;
-            let barrier = service.raft.read_barrier(service.group).await;
-            barrier.map_err(|error| service.rpc_error(&error))?;
-            let started = self.start(service, request.scope.unwrap_or_default()).await;
+            raft.check_leader()?;
+            raft.read_barrier().await?;
+            let started = self.start(request.scope.unwrap_or_default()).await;
             return Ok(started.unwrap_or_else(|error| {
                 ended(ScanState::Failed, &format!("failed to start a scan: {error:#}"))
             }));
@@ -86,20 +90,20 @@ impl ReferenceScans {
         let running = self.running.lock().remove(&id);
         let Some(running) = running.filter(|running| running.sent == request.pages) else {
             // A follower sends the client on to the leader, which may have the scan.
-            service.check_leader()?;
+            raft.check_leader()?;
             return Ok(ended(ScanState::Expired, ""));
         };
         Ok(self.next_page(id, running).await)
     }
 
-    async fn start(&self, service: &Arc<Service>, scope: Scope) -> anyhow::Result<ScanResponse> {
+    async fn start(&self, scope: Scope) -> anyhow::Result<ScanResponse> {
         self.running.lock().retain(|_, running| running.asked.elapsed() < IDLE_MAX);
         let slot = self.slots.clone().try_acquire_owned();
         let slot = slot.with_context(|| format!("{SCANS_MAX} scans are running; retry later"))?;
-        let starting = service.clone();
+        let starting = self.context.clone();
         let (info, pages) =
             tokio::task::spawn_blocking(move || spawn(&starting, scope, slot)).await??;
-        let id = service.ids.next();
+        let id = self.access.ids.next();
         self.running.lock().insert(id, Running { pages, sent: 1, asked: Instant::now() });
         let state = ScanState::Running.into();
         Ok(ScanResponse { state, scan: id, service: Some(info), ..ScanResponse::default() })
@@ -126,11 +130,11 @@ fn ended(state: ScanState, message: &str) -> ScanResponse {
 
 /// Takes the view and starts the thread that scans it. Blocks on the disk.
 fn spawn(
-    service: &Service,
+    context: &Context,
     scope: Scope,
     slot: OwnedSemaphorePermit,
 ) -> anyhow::Result<(ServiceInfo, Receiver<ScanResponse>)> {
-    let settings = &service.settings;
+    let settings = &*context.settings;
     let version = init::read_version(settings)?.context("the VERSION file is missing")?;
     let info = ServiceInfo {
         id: settings.service.clone(),
@@ -138,14 +142,15 @@ fn spawn(
         open_key_expiry_ms: settings.open_key_expiry.as_millis().try_into().unwrap_or(u64::MAX),
     };
     // Before the checkpoint: a reserved block moves on into the tables, never back.
-    let reserved = service.look(|ns| om_core::reserved::abandoned(ns, |_| false, usize::MAX))?;
+    let reserved =
+        context.tables.look(|ns| om_core::reserved::abandoned(ns, |_| false, usize::MAX))?;
     let blocks = reserved.into_iter().map(|reserved| om_proto::fsck::BlockReference {
         container: reserved.block.container_id,
         local_id: reserved.block.local_id,
         ..Default::default()
     });
     let reserved = Referrer { blocks: blocks.collect(), ..Referrer::default() };
-    let checkpoint = service.copy()?;
+    let checkpoint = context.tables.checkpoint()?;
     let (sender, pages) = crossbeam_channel::bounded(1);
     let mut pager = Pager {
         sender,

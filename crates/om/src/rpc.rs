@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use crate::ids::random_bytes;
 use crate::locations::Place;
-use crate::server::Service;
+use crate::parts::Service;
 use crate::submit::{encode, refusal};
 use crate::{audit, locations, metrics, updates, vault};
 
@@ -40,23 +40,24 @@ impl OzoneManagerProtocol {
         request.s3_authentication.take_if(|signed| signed.access_id().is_empty());
         let Some(signed) = request.s3_authentication.as_mut() else {
             // Port 8981: nobody has proven anything there.
-            let is_stranger = self.0.security.is_some() && context.proof == Proof::Claimed;
+            let is_stranger = self.0.access.secured.is_some() && context.proof == Proof::Claimed;
             return if is_stranger { Err(unsigned("nobody")) } else { Ok(()) };
         };
         let (access_id, rules): (Arc<str>, _) = (signed.access_id().into(), &self.0.settings.rules);
-        if self.0.security.is_some() && !(signed.proven() && self.is_gateway(context)) {
+        if self.0.access.secured.is_some() && !(signed.proven() && self.is_gateway(context)) {
             signed.proven = None;
-            if !self.0.look(|ns| s3_signature::is_signed(signed, ns, rules)).unwrap_or(false) {
+            if !self.0.tables.look(|ns| s3_signature::is_signed(signed, ns, rules)).unwrap_or(false)
+            {
                 return Err(unsigned(&access_id));
             }
         }
-        let member = self.0.look(|ns| {
+        let member = self.0.tables.look(|ns| {
             om_core::rights::confine_to_tenant(request, ns, rules)?;
             om_core::tenants::member(ns, rules, &access_id)
         });
         let member = member.map_err(om_core::error::Failure::into_error)?;
         let user = member.as_ref().map_or(&*access_id, |member| member.user_principal());
-        context.user = match &self.0.security {
+        context.user = match &self.0.access.secured {
             Some(secured) => secured.tokens.short(user).into(),
             None => user.into(),
         };
@@ -67,7 +68,7 @@ impl OzoneManagerProtocol {
     /// Whether somebody asks who may see the secrets of all S3 users, and so has them sign by himself.
     fn is_gateway(&self, context: &CallContext) -> bool {
         let Service { settings, .. } = &*self.0;
-        context.proof.is_own() && settings.rules.is_s3_admin(&self.0.caller(&context.user))
+        context.proof.is_own() && settings.rules.is_s3_admin(&self.0.access.caller(&context.user))
     }
 }
 
@@ -109,7 +110,7 @@ impl Protocol for OzoneManagerProtocol {
         let carried = context.trace_of(request.trace_id.as_deref());
         let audited = self.0.audit.as_ref().map(|log| (log, audit::begin(&context, &request)));
         let answer = trace::traced(carried.as_deref(), operation(kind), async {
-            let is_logged = self.0.security.is_some() && delegation_token::is_about(&request);
+            let is_logged = self.0.access.secured.is_some() && delegation_token::is_about(&request);
             let answer = if command::is_read(&request) && !is_logged {
                 self.0.read(&context, &request).await
             } else {
@@ -182,11 +183,7 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
 }
 
 impl Service {
-    async fn read(
-        self: &Arc<Self>,
-        context: &CallContext,
-        request: &OmRequest,
-    ) -> Result<Bytes, RpcError> {
+    async fn read(&self, context: &CallContext, request: &OmRequest) -> Result<Bytes, RpcError> {
         if request.cmd_type == i32::from(Type::PrepareStatus) {
             // Answered by any node, whatever its role.
             let mut reply = command::reply_to(request);
@@ -194,21 +191,21 @@ impl Service {
             return Ok(encode(&reply));
         }
         // What may wait for something is boxed: the others do not pay for its size.
-        match self.check_leader() {
-            Ok(()) if self.raft.can_read_locally(self.group) => {}
+        match self.raft.check_leader() {
+            Ok(()) if self.raft.server.can_read_locally(self.raft.group) => {}
             led => Box::pin(self.catch_up(request, led)).await?,
         }
         if is_administration(request) {
             let reply = Box::pin(self.administrate(context, request)).await;
             return Ok(encode(&reply));
         }
-        let Some(tables) = self.tables.open() else { return Err(self.installing()) };
+        let Some(tables) = self.tables.current.open() else { return Err(self.raft.installing()) };
         let answer = if tables.has_snapshots() && inside::is_inside(request) {
             Box::pin(self.read_inside(context, request.clone())).await?
         } else {
             self.read_from(&tables, context, request).await?
         };
-        Ok(match &self.security {
+        Ok(match &self.access.secured {
             Some(secured) => secured.security.let_read(&context.user, answer),
             None => answer,
         })
@@ -222,8 +219,7 @@ impl Service {
         led: Result<(), RpcError>,
     ) -> Result<(), RpcError> {
         let Err(elsewhere) = led else {
-            let read = self.raft.read_barrier(self.group).await;
-            return read.map(drop).map_err(|error| self.rpc_error(&error));
+            return self.raft.read_barrier().await;
         };
         let hint = request.read_consistency_hint.as_ref();
         let allowed = hint.is_some_and(|hint| {
@@ -232,25 +228,30 @@ impl Service {
         if !allowed || is_administration(request) {
             return Err(elsewhere);
         }
-        self.raft.read_barrier_anywhere(self.group).await.map(drop).map_err(|_| elsewhere)
+        self.raft
+            .server
+            .read_barrier_anywhere(self.raft.group)
+            .await
+            .map(drop)
+            .map_err(|_| elsewhere)
     }
 
     /// Reads what a snapshot has.
     async fn read_inside(
-        self: &Arc<Self>,
+        &self,
         context: &CallContext,
         request: OmRequest,
     ) -> Result<Bytes, RpcError> {
         let mut refusal = command::reply_to(&request);
-        let inside = match self.look(|ns| inside::enter(request, ns)) {
+        let inside = match self.tables.look(|ns| inside::enter(request, ns)) {
             Ok(inside) => inside,
             Err(failure) => {
                 command::refuse(&mut refusal, failure.into_error());
                 return Ok(encode(&refusal));
             }
         };
-        let (service, id) = (self.clone(), inside.id.clone());
-        let opened = tokio::task::spawn_blocking(move || service.snapshots.get(&id)).await;
+        let (tables, id) = (self.tables.clone(), inside.id.clone());
+        let opened = tokio::task::spawn_blocking(move || tables.snapshots.get(&id)).await;
         match opened.map_err(anyhow::Error::from).flatten() {
             Ok(tables) => {
                 let reply = self.read_from(&tables, context, &inside.request).await?;
@@ -266,19 +267,19 @@ impl Service {
 
     /// Reads from these tables, and adds where blocks are.
     async fn read_from(
-        self: &Arc<Self>,
+        &self,
         tables: &TableCache,
         context: &CallContext,
         request: &OmRequest,
     ) -> Result<Bytes, RpcError> {
         let answer = {
-            let caller = self.sender(request, &context.user, &context.principal);
-            let agreed = self.levels.agreed();
+            let caller = self.access.sender(request, &context.user, &context.principal);
+            let agreed = self.tables.agreed();
             let namespace = Namespace::new(tables, &agreed);
             command::read(request, &namespace, &caller)
         };
         match answer {
-            None => Ok(self.service_list(request)),
+            None => Ok(self.service_list.respond(request, self.access.secured.as_ref())),
             Some(Answer::Encoded(bytes)) => Ok(bytes),
             Some(Answer::Message { reply, locate: false }) => Ok(encode(&reply)),
             Some(Answer::Message { mut reply, locate: true }) => {
@@ -310,8 +311,7 @@ impl Service {
         if !wants_nearest_first(request) {
             return None;
         }
-        let rack = self.racks.of(&context.remote_ip).await;
-        Some(Place { ip: Arc::clone(&context.remote_ip), rack, network: Arc::clone(&self.network) })
+        Some(self.topology.place(&context.remote_ip).await)
     }
 
     /// Asks SCM where the blocks of rows are.
@@ -352,14 +352,11 @@ fn is_administration(request: &OmRequest) -> bool {
 
 impl Service {
     /// The answer to a request of [`Route::Administration`]: safe mode, repair of quotas, an upgrade.
-    async fn administrate(
-        self: &Arc<Self>,
-        context: &CallContext,
-        request: &OmRequest,
-    ) -> Box<OmResponse> {
+    async fn administrate(&self, context: &CallContext, request: &OmRequest) -> Box<OmResponse> {
         let mut reply = command::reply_to(request);
-        if let Err(failure) =
-            self.look(|ns| om_core::rights::check(request, ns, &self.caller(&context.user)))
+        if let Err(failure) = self
+            .tables
+            .look(|ns| om_core::rights::check(request, ns, &self.access.caller(&context.user)))
         {
             command::refuse(&mut reply, failure.into_error());
             return reply;
@@ -376,16 +373,16 @@ impl Service {
             Type::TransferLeadership => {
                 let body = request.transfer_om_leadership_request.as_deref();
                 let to = body.map(|body| body.new_leader_id.clone()).unwrap_or_default();
-                let allowed = self.check_admin(context, "transfer leadership");
+                let allowed = self.access.check_admin(context, "transfer leadership");
                 match allowed {
-                    Ok(()) => self.hand_over(&to).await,
+                    Ok(()) => self.membership.hand_over(&to).await,
                     refused => refused,
                 }
                 .map(|()| reply.transfer_om_leadership_response = Some(Box::default()))
             }
             Type::GetQuotaRepairStatus => {
-                self.check_admin(context, "quota repair status").map(|()| {
-                    let status = Some(self.repair.status());
+                self.access.check_admin(context, "quota repair status").map(|()| {
+                    let status = Some(self.quota_repair.status());
                     let response = GetQuotaRepairStatusResponse { status };
                     reply.get_quota_repair_status_response = Some(Box::new(response));
                 })
@@ -393,8 +390,9 @@ impl Service {
             Type::StartQuotaRepair => {
                 let body = request.start_quota_repair_request.as_deref();
                 let buckets = body.map(|body| body.buckets.clone()).unwrap_or_default();
-                self.check_admin(context, "start quota repair")
-                    .and_then(|()| self.start_quota_repair(buckets))
+                self.access
+                    .check_admin(context, "start quota repair")
+                    .and_then(|()| self.quota_repair.start(buckets))
                     .map(|()| reply.start_quota_repair_response = Some(Box::default()))
             }
             Type::FinalizeUpgradeProgress => {
@@ -411,7 +409,8 @@ impl Service {
             }),
             Type::DbUpdates => {
                 let body = request.db_updates_request.as_deref().cloned();
-                self.updates(body.unwrap_or_default())
+                self.tables
+                    .updates(body.unwrap_or_default())
                     .await
                     .map(|updates| reply.db_updates_response = Some(Box::new(updates)))
             }
@@ -427,7 +426,7 @@ impl Service {
     }
 
     async fn refetch_secret_key(&self) -> Result<Uuid, OmError> {
-        let secured = self.security.as_ref().ok_or_else(|| {
+        let secured = self.access.secured.as_ref().ok_or_else(|| {
             let message = "an open cluster has no secret keys (ozone.security.enabled)";
             OmError::new(Status::NotSupportedOperation, message)
         })?;
@@ -435,24 +434,11 @@ impl Service {
         fetched.map_err(|error| OmError::new(Status::InternalError, error.to_string()))
     }
 
-    pub(crate) fn check_admin(
-        &self,
-        context: &CallContext,
-        operation: &str,
-    ) -> Result<(), OmError> {
-        let rules = &self.settings.rules;
-        if !rules.acls_enforced || rules.is_admin(&self.caller(&context.user)) {
-            return Ok(());
-        }
-        let message = format!("Only Ozone admins are allowed to {operation}");
-        Err(OmError::new(Status::PermissionDenied, message))
-    }
-
     async fn safe_mode(&self, context: &CallContext, wanted: SafeMode) -> Result<bool, OmError> {
         let answer = match wanted {
             SafeMode::Get => self.scm.in_safe_mode().await,
             SafeMode::ForceExit => {
-                self.check_admin(context, "end safe mode")?;
+                self.access.check_admin(context, "end safe mode")?;
                 self.scm.force_exit_safe_mode().await
             }
             SafeMode::Enter => {

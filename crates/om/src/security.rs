@@ -1,5 +1,6 @@
 //! What an Ozone Manager has in a secure cluster: its certificate, the keys of tokens, and the tokens themselves.
 
+mod access_control;
 mod block_tokens;
 mod delegation;
 
@@ -26,6 +27,7 @@ use crate::init::{self, Version};
 use crate::settings::Settings;
 use crate::{admin, rpc};
 
+pub(crate) use access_control::{AccessControl, Secured};
 pub(crate) use delegation::Tokens;
 
 /// Number of the certificate in `VERSION`.
@@ -156,6 +158,11 @@ impl Security {
                 stop.clone(),
             )),
         ]
+    }
+
+    /// The credentials for TLS, if it is enabled.
+    pub fn tls(&self) -> Option<&Credentials> {
+        self.settings.tls.then_some(&self.credentials)
     }
 
     /// The roots that clients should trust, each in PEM.

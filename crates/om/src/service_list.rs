@@ -1,6 +1,9 @@
 //! `ServiceList`: the Ozone Managers of the service, then SCM.
 
+use std::sync::{Arc, OnceLock};
+
 use bytes::Bytes;
+use hdds_client::addresses::HostPort;
 use hdds_proto::hdds::NodeType;
 use om_core::command;
 use om_proto::{
@@ -8,20 +11,38 @@ use om_proto::{
     service_port,
 };
 
+use crate::raft_handle::RaftHandle;
 use crate::ring::Member;
-use crate::server::Service;
+use crate::security::Secured;
+use crate::settings::Settings;
 use crate::submit::encode;
 
 /// `OzoneManagerVersion.ATOMIC_CREATE_IF_NOT_EXISTS`: what clients may ask of this OM.
 const OM_VERSION: i32 = 12;
 
-impl Service {
-    /// The members of the ring, this one first, and SCM.
+/// The addresses that clients are given.
+pub(crate) struct ServiceList {
+    pub settings: Arc<Settings>,
+    pub raft: Arc<RaftHandle>,
+    pub scm_addresses: Vec<HostPort>,
+    /// Known once the RPC server listens.
+    pub rpc_port: OnceLock<u16>,
+    pub http_port: u16,
+    pub https_port: u16,
+}
+
+impl ServiceList {
+    /// The port of clients.
+    pub(crate) fn rpc_port(&self) -> u16 {
+        self.rpc_port.get().copied().unwrap_or(self.settings.rpc.port)
+    }
+
+    /// The members of the HA service, this one first, and SCM.
     pub(crate) fn services(&self) -> Vec<ServiceInfo> {
         use service_port::Type;
         let port =
             |kind: Type, value: u16| ServicePort { r#type: kind.into(), value: value.into() };
-        let leader = self.leadership.borrow().leader.as_ref().map(ToString::to_string);
+        let leader = self.raft.leadership.borrow().leader.as_ref().map(ToString::to_string);
         let info = |member: &Member| {
             let is_self = member.node == self.settings.node;
             // Those of this one are the ports that are really open.
@@ -68,9 +89,8 @@ impl Service {
         own.into_iter().chain(others).map(info).chain(scms).collect()
     }
 
-    pub(crate) fn service_list(&self, request: &OmRequest) -> Bytes {
+    pub(crate) fn respond(&self, request: &OmRequest, secured: Option<&Secured>) -> Bytes {
         let mut reply = command::reply_to(request);
-        let secured = self.security.as_ref();
         let ca_certs = secured.map(|secured| secured.security.roots()).unwrap_or_default();
         reply.service_list_response = Some(Box::new(ServiceListResponse {
             service_info: self.services(),

@@ -9,7 +9,6 @@
 //! reservation rides in the entry of the commit (`om_core::reserved`), so any later leader can delete an unused block.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -25,8 +24,8 @@ use om_proto::{CommitKeyRequest, CreateKeyRequest, OmRequest, OmResponse, Status
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
+use crate::parts::Service;
 use crate::reserved_blocks::{Reserved, Taken};
-use crate::server::Service;
 use crate::submit::{encode, is_refusal, refusal};
 
 /// How long a client may take to commit a reserved block, unless open keys expire sooner. Ours begin none after 60 s.
@@ -57,7 +56,7 @@ impl Service {
         let creates = commit.create_key.take().unwrap_or(false);
         let reserves = commit.reserve_block.take().unwrap_or(false);
         let args = &commit.key_args;
-        let take = || self.reserved.take(&context.user, self.term(), args);
+        let take = || self.blocks.reserved.take(&context.user, self.raft.term(), args);
         let taken = if creates { take() } else { None };
         if creates && taken.is_none() {
             return Ok(refusal(&request, not_open()));
@@ -83,7 +82,7 @@ impl Service {
             }
             (reply, next) => {
                 if let Some((id, _)) = next {
-                    self.reserved.remove(id.local_id);
+                    self.blocks.reserved.remove(id.local_id);
                 }
                 reply
             }
@@ -96,19 +95,18 @@ impl Service {
         user: &Arc<str>,
         replication: ReplicationConfig,
     ) -> Option<(ContainerBlockId, Vec<u8>)> {
-        if self.reserved.is_full() {
+        if self.blocks.reserved.is_full() {
             return None;
         }
         // Without one the client goes on as ever.
-        let (mut location, pipeline) = self.blocks.take_ahead(replication).await?;
-        if let Some(secured) = &self.security {
-            secured.security.let_write(user, std::slice::from_mut(&mut location));
-        }
+        let (mut location, pipeline) = self.blocks.pool.take_ahead(replication).await?;
+        self.access.let_write(user, std::slice::from_mut(&mut location));
         let block = with_field(&location.encode_to_vec(), PIPELINE, &pipeline.encoded);
         key::compact(&mut location);
-        let (id, user, term) = (location.block_id.container_block_id, user.clone(), self.term());
+        let (id, user, term) =
+            (location.block_id.container_block_id, user.clone(), self.raft.term());
         let until = Instant::now() + RESERVATION_LIFETIME.min(self.settings.open_key_expiry);
-        self.reserved.add(Reserved { location, replication, user, term, until });
+        self.blocks.reserved.add(Reserved { location, replication, user, term, until });
         Some((id, block))
     }
 
@@ -126,7 +124,7 @@ impl Service {
             Err(error) => return Ok(refusal(&request, error)),
         };
         // Nothing is awaited from here until the entry has its place in the log.
-        if self.term() != taken.block.term {
+        if self.raft.term() != taken.block.term {
             return Ok(refusal(&request, not_open()));
         }
         let change = ReservationChange { reserve: None, release: vec![taken.block.local_id()] };
@@ -139,12 +137,12 @@ impl Service {
         request.layout_version.clone_from(&create.layout_version);
         let proposed = Instant::now();
         self.metrics.prepare.took(proposed - begun);
-        let own_call = self.own_calls.fetch_add(1, Ordering::Relaxed);
+        let (own_client, own_call) = self.raft.own_call();
         // Each gets its place in the log when it is first polled, and the first comes first.
         let (created, committed) = tokio::join!(
             biased;
-            self.propose(self.own_client, own_call, create),
-            self.propose(client, call, request),
+            self.raft.propose(own_client, own_call, create),
+            self.raft.propose(client, call, request),
         );
         self.metrics.submit.took(proposed.elapsed());
         let created = created?;
@@ -176,7 +174,7 @@ impl Service {
         create.set_cmd_type(Type::CreateKey);
         create.create_key_request =
             Some(Box::new(CreateKeyRequest { key_args, ..CreateKeyRequest::default() }));
-        self.prepare_with(user, principal, &mut create, Some(reserved)).await?;
+        self.preparer.prepare_with(user, principal, &mut create, Some(reserved)).await?;
         let args = create.create_key_request.as_ref().map(|create| &create.key_args);
         if args.is_none_or(|args| args.file_encryption_info.is_some()) {
             // What is written is not encrypted.
@@ -190,7 +188,7 @@ impl Service {
         let created = OmResponse::decode(created).ok().and_then(|reply| reply.create_key_response);
         let id = created.and_then(|open| Some(OpenKeyId::new(open.key_info.as_ref()?, open.id?)));
         let Some(id) = id else { return };
-        if let Ok(Some(plan)) = self.look(|ns| abort::plan(ns, &id, user, Some(user)))
+        if let Ok(Some(plan)) = self.tables.look(|ns| abort::plan(ns, &id, user, Some(user)))
             && let Err(error) = self.delete_open_key(&id, plan).await
         {
             tracing::debug!(%error, key = id.key, "failed to abort a small key");

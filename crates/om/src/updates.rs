@@ -1,13 +1,11 @@
 //! `DBUpdates`: the write batches of `om.db` since a sequence number, for a service that follows it
 //! with a copy of its own (Recon).
 
-use std::sync::Arc;
-
 use om_core::OmError;
 use om_proto::{DbUpdatesRequest, DbUpdatesResponse, OmRequest, Status};
 use ozone_db::{Updates, UpdatesError};
 
-use crate::server::Service;
+use crate::tables::Tables;
 
 /// Batches in one answer, in bytes, as far as one more does not begin before: the answer has to fit a
 /// message of Hadoop RPC. Ozone's limit, `ozone.om.delta.update.data.size.max.limit`, is 1 GB.
@@ -21,15 +19,15 @@ pub(crate) fn malformed(request: &OmRequest) -> Option<&'static str> {
     (count.cast_signed() <= 0).then_some("Illegal count for getUpdatesSince.")
 }
 
-impl Service {
+impl Tables {
     /// What was flushed since then. What is applied and not flushed yet comes with a later answer.
     pub(crate) async fn updates(
-        self: &Arc<Self>,
+        &self,
         request: DbUpdatesRequest,
     ) -> Result<DbUpdatesResponse, OmError> {
         let count = request.limit_count.unwrap_or(u64::MAX);
         let sequence = request.sequence_number;
-        let tables = self.tables.get();
+        let tables = self.current.get();
         let read = move || tables.store().updates_since(sequence, count, ANSWER_BYTES_MAX);
         match tokio::task::spawn_blocking(read).await {
             Ok(result) => answer(result),

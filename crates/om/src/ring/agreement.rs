@@ -9,15 +9,16 @@ use ozone_daemon::outvoted;
 use ozone_http::digests::{self, Other};
 use tokio_util::sync::CancellationToken;
 
-use crate::server::Service;
+use super::change::Membership;
+use crate::tables::Tables;
 
-fn others(service: &Service) -> Vec<Other> {
-    let members = service.settings.members.iter();
-    let others = members.filter(|member| member.node != service.settings.node);
+fn others(membership: &Membership) -> Vec<Other> {
+    let members = membership.settings.members.iter();
+    let others = members.filter(|member| member.node != membership.settings.node);
     others
         .map(|member| Other {
             name: member.node.clone(),
-            address: member.pages(&service.pages).to_string(),
+            address: member.pages(&membership.pages).to_string(),
         })
         .collect()
 }
@@ -37,13 +38,13 @@ fn is_about_versions(request: &OmRequest) -> bool {
 }
 
 /// Whether a request is one that only we know, for a bucket that is no proof yet that all members do.
-fn is_unproven(service: &Service, request: &OmRequest) -> bool {
+fn is_unproven(tables: &Tables, request: &OmRequest) -> bool {
     let deleted = request.delete_versions_request.as_ref();
     let deleted = deleted.map(|body| (&body.volume_name, &body.bucket_name));
     let changed = request.set_key_properties_request.as_ref();
     let changed = changed.map(|body| (&body.key_args.volume_name, &body.key_args.bucket_name));
     [deleted, changed].into_iter().flatten().any(|(volume, bucket)| {
-        let found = service.look(|ns| ns.resolve(volume, bucket));
+        let found = tables.look(|ns| ns.resolve(volume, bucket));
         found.is_ok_and(|bucket| bucket.versioning == Versioning::Off)
     })
 }
@@ -53,17 +54,21 @@ fn is_unproven(service: &Service, request: &OmRequest) -> bool {
 ///
 /// # Errors
 /// `NOT_SUPPORTED_OPERATION`.
-pub(crate) async fn check_members(service: &Service, request: &OmRequest) -> Result<(), OmError> {
+pub(crate) async fn check_members(
+    membership: &Membership,
+    tables: &Tables,
+    request: &OmRequest,
+) -> Result<(), OmError> {
     // A Java member would take an encrypted secret for the secret itself.
-    let is_sealed = service.settings.rules.vault.is_some() && crate::vault::has_secret(request);
+    let is_sealed = membership.settings.rules.vault.is_some() && crate::vault::has_secret(request);
     let is_lasting = is_about_versions(request) || is_sealed;
-    if !is_lasting && !is_unproven(service, request) {
+    if !is_lasting && !is_unproven(tables, request) {
         return Ok(());
     }
-    let mut doubtful = others(service);
+    let mut doubtful = others(membership);
     // What is done every day goes on while a member is down.
-    doubtful.retain(|other| is_lasting || !service.ours.has(other));
-    let silent = Box::pin(digests::silent(&service.pages, doubtful, &service.ours)).await;
+    doubtful.retain(|other| is_lasting || !membership.ours.has(other));
+    let silent = Box::pin(digests::silent(&membership.pages, doubtful, &membership.ours)).await;
     if silent.is_empty() {
         return Ok(());
     }
@@ -75,15 +80,20 @@ pub(crate) async fn check_members(service: &Service, request: &OmRequest) -> Res
 }
 
 /// Compares while the process runs, and ends it when a majority holds other rows.
-pub(crate) async fn watch(service: Arc<Service>, stop: CancellationToken) {
-    let others = others(&service);
+pub(crate) async fn watch(
+    membership: Arc<Membership>,
+    tables: Arc<Tables>,
+    stop: CancellationToken,
+) {
+    let others = others(&membership);
     if others.is_empty() {
         return;
     }
-    let own = || service.tables.get().digests();
-    let compared = digests::outvoted(service.pages.clone(), own, others, service.ours.clone());
+    let own = || tables.current.get().digests();
+    let compared =
+        digests::outvoted(membership.pages.clone(), own, others, membership.ours.clone());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
-    let noted = outvoted::note(&service.settings.directory, &reason);
+    let noted = outvoted::note(&membership.settings.directory, &reason);
     tracing::error!(
         ?noted,
         "this Ozone Manager stops, since the others agree on other rows: {reason}"

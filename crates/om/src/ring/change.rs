@@ -15,23 +15,37 @@ use om_proto::{
     ErrorCode, NodeState, OmConfigurationResponse, OmNodeInfo, Status,
 };
 use ozone_config::Configuration;
+use ozone_http::{PageClient, digests};
 use prost::Message;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
-use tokio_util::sync::CancellationToken;
 
 use super::{Member, members};
 use crate::admin::{ADMIN, INTER_SERVICE};
-use crate::server::Service;
+use crate::raft_handle::RaftHandle;
+use crate::settings::Settings;
 
 /// How long a new member looks for the leader.
 const JOIN_TRIES: u32 = 30;
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
-impl Service {
+/// The members of the HA service, and the changes to them.
+pub(crate) struct Membership {
+    pub settings: Arc<Settings>,
+    /// Where the settings come from.
+    pub conf: Configuration,
+    pub raft: Arc<RaftHandle>,
+    /// Calls the HTTP endpoints of the other members.
+    pub pages: PageClient,
+    /// The members that are known to run Ozonide.
+    pub ours: digests::Ours,
+}
+
+impl Membership {
     /// Who is in the ring now: voters, and members that only follow. Their addresses are those of the
     /// configuration: an Ozone Manager that was alone may have had one that nobody else can reach.
     fn ring(&self) -> (Vec<RaftPeerProto>, Vec<RaftPeerProto>) {
-        let mut peers = self.raft.info(self.group).map(|info| info.peers).unwrap_or_default();
+        let mut peers =
+            self.raft.server.info(self.raft.group).map(|info| info.peers).unwrap_or_default();
         for peer in &mut peers {
             let known =
                 self.settings.members.iter().find(|member| peer.id == member.node.as_bytes());
@@ -50,7 +64,7 @@ impl Service {
         &self,
         request: BootstrapOmRequest,
     ) -> Result<BootstrapOmResponse, RpcError> {
-        self.check_leader()?;
+        self.raft.check_leader()?;
         let host = request.host_address.clone();
         let port = u16::try_from(request.ratis_port).unwrap_or_default();
         let role =
@@ -66,8 +80,8 @@ impl Service {
         listeners.retain(|peer| peer.id != new.id);
         if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
         tracing::info!(node = request.node_id, ?role, "taking an Ozone Manager into the ring");
-        let joining = self.levels.joining(&request.node_id);
-        let done = self.raft.set_configuration(self.group, voters, listeners).await;
+        let joining = self.raft.levels.joining(&request.node_id);
+        let done = self.raft.server.set_configuration(self.raft.group, voters, listeners).await;
         drop(joining);
         Ok(match done {
             Ok(()) => BootstrapOmResponse { success: true, error_code: None, error_msg: None },
@@ -87,7 +101,7 @@ impl Service {
         &self,
         request: DecommissionOmRequest,
     ) -> Result<DecommissionOmResponse, RpcError> {
-        self.check_leader()?;
+        self.raft.check_leader()?;
         let node = request.node_id;
         let refused =
             |message: String| DecommissionOmResponse { success: false, error_msg: Some(message) };
@@ -104,7 +118,7 @@ impl Service {
             )));
         }
         tracing::info!(node, "letting an Ozone Manager go");
-        Ok(match self.raft.set_configuration(self.group, voters, listeners).await {
+        Ok(match self.raft.server.set_configuration(self.raft.group, voters, listeners).await {
             Ok(()) => DecommissionOmResponse { success: true, error_msg: None },
             Err(error) => refused(error.to_string()),
         })
@@ -115,14 +129,8 @@ impl Service {
     /// # Errors
     /// There is no such member, or it did not take over.
     pub(crate) async fn hand_over(&self, to: &str) -> Result<(), OmError> {
-        let done = self.raft.hand_over(self.group, to).await;
+        let done = self.raft.server.hand_over(self.raft.group, to).await;
         done.map_err(|message| OmError::new(Status::InternalError, message))
-    }
-
-    /// Lets another member lead as long as om.db takes no rows: this one would refuse every write.
-    pub(crate) async fn give_way_without_disk(self: Arc<Self>, stop: CancellationToken) {
-        let is_unfit = || self.buffer.check().is_err();
-        stop.run_until_cancelled(self.raft.give_way_while(self.group, is_unfit)).await;
     }
 
     /// The members as this process knows them, and as the configuration says by now.

@@ -11,7 +11,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::Context;
 use http::{Method, StatusCode, header};
 use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
 use ozone_http::axum::Router;
@@ -24,7 +23,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::database;
 use crate::ids::now_ms;
-use crate::server::Service;
+use crate::raft_handle::RaftHandle;
+use crate::tables::Tables;
 
 /// Says where the files of an archive belong: lines of `place\tname`.
 pub(super) const PLACES: &str = "hardLinkFile";
@@ -49,10 +49,10 @@ struct Wanted {
 }
 
 /// Both routes.
-pub(crate) fn routes(service: &Arc<Service>) -> Router {
+pub(crate) fn routes(raft: &Arc<RaftHandle>, tables: &Arc<Tables>) -> Router {
     let route = |names| {
-        let service = service.clone();
-        any(move |request: Request| async move { answer(&service, names, request).await })
+        let (raft, tables) = (raft.clone(), tables.clone());
+        any(move |request: Request| async move { answer(&raft, &tables, names, request).await })
     };
     Router::new()
         .route("/v2/dbCheckpoint", route(Names::ByPlace))
@@ -60,16 +60,21 @@ pub(crate) fn routes(service: &Arc<Service>) -> Router {
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
 }
 
-async fn answer(service: &Arc<Service>, names: Names, request: Request) -> Response {
-    if let Err(error) = service.check_leader() {
+async fn answer(
+    raft: &RaftHandle,
+    tables: &Arc<Tables>,
+    names: Names,
+    request: Request,
+) -> Response {
+    if let Err(error) = raft.check_leader() {
         return (StatusCode::SERVICE_UNAVAILABLE, error.message).into_response();
     }
     let wanted = match wanted(names, request).await {
         Ok(wanted) => wanted,
         Err(refusal) => return refusal,
     };
-    let copying = service.clone();
-    let copied = tokio::task::spawn_blocking(move || copying.copy()).await;
+    let copying = tables.clone();
+    let copied = tokio::task::spawn_blocking(move || copying.checkpoint()).await;
     let copy = match copied.map_err(anyhow::Error::from).flatten() {
         Ok(copy) => copy,
         Err(error) => {
@@ -78,7 +83,7 @@ async fn answer(service: &Arc<Service>, names: Names, request: Request) -> Respo
         }
     };
     let (pieces, body) = mpsc::channel(PIECES_MAX);
-    let directory = service.settings.directory.clone();
+    let directory = tables.directory.clone();
     tokio::task::spawn_blocking(move || {
         let failed = pieces.clone();
         if let Err(error) = send(&directory, &copy, &wanted, Outgoing::new(pieces)) {
@@ -121,16 +126,6 @@ async fn wanted(names: Names, request: Request) -> Result<Wanted, Response> {
         }
     }
     Ok(wanted)
-}
-
-impl Service {
-    /// `om.db` at one moment, with everything that was answered before.
-    pub(crate) fn copy(&self) -> anyhow::Result<Copy> {
-        self.buffer.flush_all()?;
-        let tables = self.tables.open().context("the state of the leader is being installed")?;
-        let own = database::path(&self.settings.directory);
-        Copy::make(&own, |path| Ok(tables.store().checkpoint(path)?))
-    }
 }
 
 /// A file to send.

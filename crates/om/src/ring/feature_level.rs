@@ -20,8 +20,8 @@ use ozone_http::axum::{Router, routing::get};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use super::change::Membership;
 use super::members;
-use crate::server::{Service, peer_ids};
 use crate::settings::Settings;
 
 const PATH: &str = "/featureLevel";
@@ -154,16 +154,17 @@ pub(crate) fn route() -> Router {
 }
 
 /// Polls the other members until stopped.
-pub(crate) async fn watch(service: Arc<Service>, stop: CancellationToken) {
-    let mut saved = service.levels.members.lock().reports.clone();
+pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) {
+    let levels = &membership.raft.levels;
+    let mut saved = levels.members.lock().reports.clone();
     let mut warning = Some(Instant::now() + WARNING_DELAY);
-    while stop.run_until_cancelled(poll(&service)).await.is_some() {
+    while stop.run_until_cancelled(poll(&membership)).await.is_some() {
         if warning.take_if(|due| *due <= Instant::now()).is_some() {
-            service.levels.warn_if_behind();
+            levels.warn_if_behind();
         }
-        let reports = service.levels.members.lock().reports.clone();
+        let reports = levels.members.lock().reports.clone();
         if reports != saved {
-            if let Err(error) = service.levels.save(&reports).await {
+            if let Err(error) = levels.save(&reports).await {
                 tracing::warn!(%error, "failed to save the feature levels of the other OMs");
             }
             saved = reports;
@@ -172,26 +173,26 @@ pub(crate) async fn watch(service: Arc<Service>, stop: CancellationToken) {
     }
 }
 
-async fn poll(service: &Service) {
-    let settings = &service.settings;
-    let current = || others(settings, peer_ids(&service.raft, service.group));
+async fn poll(membership: &Membership) {
+    let settings = &*membership.settings;
+    let current = || others(settings, membership.raft.peer_ids());
     let nodes = current();
     let mut known = settings.members.clone();
     if nodes.iter().any(|node| known.iter().all(|member| member.node != *node)) {
         // A member that joined after the start has its address in the site file only.
-        let (conf, name) = (service.conf.clone(), settings.service.clone());
+        let (conf, name) = (membership.conf.clone(), settings.service.clone());
         let reloaded = move || members(&conf.reloaded().ok()?, &name).ok();
         known
             .extend(tokio::task::spawn_blocking(reloaded).await.ok().flatten().unwrap_or_default());
     }
     let asked = nodes.iter().filter_map(|node| known.iter().find(|member| member.node == *node));
     let reports = join_all(asked.map(|member| async {
-        let address = member.pages(&service.pages).to_string();
-        let report = tokio::time::timeout(RESPONSE_TIMEOUT, ask(&service.pages, &address)).await;
+        let address = member.pages(&membership.pages).to_string();
+        let report = tokio::time::timeout(RESPONSE_TIMEOUT, ask(&membership.pages, &address)).await;
         Some((member.node.clone(), report.ok()??.number()))
     }))
     .await;
-    service.levels.update(|members| {
+    membership.raft.levels.update(|members| {
         members.others = current();
         members.reports.extend(reports.into_iter().flatten());
     });

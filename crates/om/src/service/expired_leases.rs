@@ -4,31 +4,40 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use futures_util::{StreamExt, stream};
-use hdds_client::{BlockLocation, Replicas, finalize_in_pipeline, longest_replica};
+use hdds_client::scm::ScmClient;
+use hdds_client::{BlockLocation, Datanodes, Replicas, finalize_in_pipeline, longest_replica};
 use hdds_proto::hdds::LifeCycleState;
 use om_core::lease::{self, ExpiredLease};
 use om_core::replication;
 use om_proto::{KeyLocation, OmRequest, Type};
 
-use super::Stopped;
-use crate::server::Service;
+use super::{Context, Stopped};
+use crate::security::AccessControl;
 
 /// Files whose datanodes are asked at the same time.
 const CONCURRENT_FILES: usize = 16;
 
+/// What it takes to find the length of a block that is being written.
+pub(crate) struct LeaseRecovery {
+    pub scm: ScmClient,
+    pub datanodes: Datanodes,
+    pub access: Arc<AccessControl>,
+}
+
 /// Closes up to `limit` files whose writers have been silent since `before` (ms since 1970); returns how many.
 pub(super) async fn close(
-    service: &Arc<Service>,
+    context: &Context,
+    leases: &LeaseRecovery,
     before: u64,
     limit: usize,
 ) -> Result<usize, Stopped> {
-    let files = service.plan(move |ns| lease::expired(ns, before, limit)).await?;
+    let files = context.tables.plan(move |ns| lease::expired(ns, before, limit)).await?;
     let closed = stream::iter(files).map(|file| async move {
         let key = &file.visible;
         let key = format!("/{}/{}/{}", key.volume_name, key.bucket_name, key.key_name);
-        let closed = close_file(service, file).await;
+        let closed = close_file(context, leases, file).await;
         if let Err(error) = &closed {
             tracing::warn!(key, "failed to close a file whose lease expired: {error:#}");
         }
@@ -37,37 +46,39 @@ pub(super) async fn close(
     Ok(closed.buffer_unordered(CONCURRENT_FILES).collect::<Vec<_>>().await.into_iter().sum())
 }
 
-async fn close_file(service: &Service, file: ExpiredLease) -> anyhow::Result<()> {
+async fn close_file(
+    context: &Context,
+    leases: &LeaseRecovery,
+    file: ExpiredLease,
+) -> anyhow::Result<()> {
     let mut last = file.last_block().cloned();
     if let Some(block) = &mut last {
         let replicas = replication::of_stored(&file.visible).required_nodes();
-        finalize(service, block, replicas).await?;
+        finalize(leases, block, replicas).await?;
     }
     let request = OmRequest {
         cmd_type: Type::CommitKey.into(),
         commit_key_request: Some(Box::new(file.commit(last))),
         ..OmRequest::default()
     };
-    Ok(service.must_write(request).await?)
+    Ok(context.raft.must_write(request).await?)
 }
 
 /// Ends the writing of a block that has so many `replicas`, and gives it its final length.
 async fn finalize(
-    service: &Service,
+    leases: &LeaseRecovery,
     block: &mut KeyLocation,
     replicas: usize,
 ) -> anyhow::Result<()> {
     let id = block.block_id.container_block_id.container_id;
     let container = hdds_types::ContainerId(id.cast_unsigned());
-    let found = service.scm.get_existing_containers_with_pipeline([container]).await?;
+    let found = leases.scm.get_existing_containers_with_pipeline([container]).await?;
     let found = found.into_iter().find(|found| !found.pipeline.members.is_empty());
     let found = found.with_context(|| format!("SCM has no location of container {id}"))?;
-    if let Some(secured) = &service.security {
-        secured.security.let_write(&crate::users::process_user(), std::slice::from_mut(block));
-    }
+    leases.access.let_write(&crate::users::process_user(), std::slice::from_mut(block));
     let (token, pipeline) = (block.token.as_ref(), Some(&found.pipeline));
     let location = BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline);
-    let datanodes = &service.datanodes;
+    let datanodes = &leases.datanodes;
     let length = match found.container_info.state() {
         LifeCycleState::Open | LifeCycleState::Closing => {
             finalize_in_pipeline(datanodes, &location).await?

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::delete_scm_block_result::Result as BlockResult;
 use hdds_proto::block::{DeleteKeyBlocksResultProto, KeyBlocks};
 use om_core::snapshots::Needed;
@@ -16,9 +16,8 @@ use om_proto::{
 use ozone_db::DbError;
 use tokio_util::sync::CancellationToken;
 
-use super::Stopped;
 use super::deleting_metrics::KeyRound;
-use crate::server::Service;
+use super::{Context, Stopped};
 
 /// Blocks handed to SCM in one request at most.
 const BLOCKS_PER_REQUEST_MAX: usize = 20_000;
@@ -39,11 +38,11 @@ struct Deleted {
 }
 
 /// Works until stopped.
-pub async fn run(service: Arc<Service>, stop: CancellationToken) {
+pub async fn run(context: Context, scm: ScmBlockClient, stop: CancellationToken) {
     let mut start = Vec::new();
-    while service.next_round(service.settings.key_deleting_interval, &stop).await {
-        service.metrics.deleting.keys_begin();
-        match round(&service, &mut start, &stop).await {
+    while context.next_round(context.settings.key_deleting_interval, &stop).await {
+        context.metrics.deleting.keys_begin();
+        match round(&context, &scm, &mut start, &stop).await {
             Ok(0) => {}
             Ok(keys) => tracing::info!(keys, "blocks of deleted keys were handed to SCM"),
             Err(error) if matches!(&error, Stopped::Scm(scm) if scm.is_safe_mode()) => {}
@@ -54,11 +53,12 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
 
 /// Goes on at the row `start`, and leaves there where the next round does: after the last one at the first.
 async fn round(
-    service: &Arc<Service>,
+    context: &Context,
+    scm: &ScmBlockClient,
     start: &mut Vec<u8>,
     stop: &CancellationToken,
 ) -> Result<u64, Stopped> {
-    let mut left = service.settings.key_deleting_limit;
+    let mut left = context.settings.key_deleting_limit;
     let mut whole = KeyRound::default();
     let mut next = Some(std::mem::take(start));
     while left > 0
@@ -67,20 +67,20 @@ async fn round(
     {
         let begun = Instant::now();
         let limit = left.min(KEYS_PER_REQUEST_MAX);
-        let found = service.plan(move |ns| next_rows(ns, &from, limit)).await?;
+        let found = context.tables.plan(move |ns| next_rows(ns, &from, limit)).await?;
         next = found.next;
         if found.rows.is_empty() {
             break;
         }
         left = left.saturating_sub(found.rows.len());
         whole.iterated += found.rows.len() as u64;
-        let bytes = reclaim(service, found.rows).await?;
+        let bytes = reclaim(context, scm, found.rows).await?;
         whole.reclaimed = whole.iterated;
         whole.reclaimed_bytes += bytes;
         tokio::time::sleep(begun.elapsed().min(PAUSE_MAX)).await;
     }
     *start = next.unwrap_or_default();
-    service.metrics.deleting.keys_end(whole);
+    context.metrics.deleting.keys_end(whole);
     Ok(whole.reclaimed)
 }
 
@@ -127,16 +127,20 @@ fn next_rows(ns: &Namespace<'_>, start: &[u8], limit: usize) -> Result<Found, Db
 }
 
 /// What the rows that SCM took occupied on all disks, in bytes. The others stay.
-async fn reclaim(service: &Service, mut rows: Vec<Deleted>) -> Result<u64, Stopped> {
+async fn reclaim(
+    context: &Context,
+    scm: &ScmBlockClient,
+    mut rows: Vec<Deleted>,
+) -> Result<u64, Stopped> {
     let keys: Vec<KeyBlocks> = rows.iter().map(key_blocks).collect();
     let with_blocks: Vec<KeyBlocks> =
         keys.into_iter().filter(|key| !key.blocks.is_empty()).collect();
-    let rejected = delete_blocks(service, with_blocks, Unwanted::InDeletedTable).await?;
+    let rejected = delete_blocks(scm, with_blocks, Unwanted::InDeletedTable).await?;
     rows.retain(|deleted| !rejected.keys.contains(&deleted.row));
     let mut bytes = 0;
     if !rows.is_empty() {
         let count = rows.len() as u64;
-        service.metrics.deleting.keys_taken(count);
+        context.metrics.deleting.keys_taken(count);
         let purge = purge(rows);
         bytes = purge.bucket_purge_keys_size.iter().filter_map(|size| size.purged_bytes).sum();
         let request = OmRequest {
@@ -144,8 +148,8 @@ async fn reclaim(service: &Service, mut rows: Vec<Deleted>) -> Result<u64, Stopp
             purge_keys_request: Some(Box::new(purge)),
             ..OmRequest::default()
         };
-        service.must_write(request).await?;
-        service.metrics.deleting.keys_gone(count);
+        context.raft.must_write(request).await?;
+        context.metrics.deleting.keys_gone(count);
     }
     rejected.error.map_or(Ok(bytes), Err)
 }
@@ -168,7 +172,7 @@ pub(super) struct Rejected {
 
 /// The one place where this Ozone Manager has SCM delete blocks.
 pub(super) async fn delete_blocks(
-    service: &Service,
+    scm: &ScmBlockClient,
     blocks: Vec<KeyBlocks>,
     why: Unwanted,
 ) -> Result<Rejected, Stopped> {
@@ -177,7 +181,7 @@ pub(super) async fn delete_blocks(
     }
     tracing::debug!(keys = blocks.len(), ?why, "deleting blocks");
     let mut keys: HashSet<String> = blocks.iter().map(|key| key.key.clone()).collect();
-    let results = service.scm_blocks.delete_key_blocks(blocks).await?;
+    let results = scm.delete_key_blocks(blocks).await?;
     let error = refused(&mut keys, &results);
     Ok(Rejected { keys, error })
 }
@@ -256,6 +260,8 @@ fn purge(rows: Vec<Deleted>) -> PurgeKeysRequest {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use hdds_proto::block::DeleteScmBlockResult;
     use om_core::cache::{Applied, Change};
     use om_core::{Agreed, At, TableCache};

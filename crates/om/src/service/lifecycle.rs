@@ -11,9 +11,8 @@ use om_proto::{DeleteVersionsRequest, ExpiredVersion, OmRequest, Type};
 use s3_lifecycle::Rules;
 use tokio_util::sync::CancellationToken;
 
-use super::Stopped;
+use super::{Context, Stopped};
 use crate::ids::now_ms;
-use crate::server::Service;
 
 /// How often it is seen whether a day has begun, or rules have changed: as part of a day.
 const LOOKS_A_DAY: u32 = 1440;
@@ -22,12 +21,12 @@ const LOOK_MIN: Duration = Duration::from_millis(500);
 const BATCH: usize = 1000;
 
 /// Works until stopped.
-pub async fn run(service: Arc<Service>, stop: CancellationToken) {
-    let day = service.settings.lifecycle_day;
+pub async fn run(context: Context, stop: CancellationToken) {
+    let day = context.settings.lifecycle_day;
     let mut done: HashMap<(String, String), (u64, String)> = HashMap::new();
     let mut term = 0;
-    while service.next_round((day / LOOKS_A_DAY).max(LOOK_MIN), &stop).await {
-        let found = service.plan(|ns| Ok(lifecycle::buckets(ns))).await;
+    while context.next_round((day / LOOKS_A_DAY).max(LOOK_MIN), &stop).await {
+        let found = context.tables.plan(|ns| Ok(lifecycle::buckets(ns))).await;
         let buckets = match found {
             Ok(Ok(buckets)) => buckets,
             Ok(Err(failure)) => {
@@ -39,7 +38,7 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
                 continue;
             }
         };
-        let now_leads = service.leadership.borrow().term;
+        let now_leads = context.raft.term();
         if std::mem::replace(&mut term, now_leads) != now_leads {
             done.clear();
         }
@@ -53,7 +52,7 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
             if done.get(&names(&bucket)) == Some(&mark) || stop.is_cancelled() {
                 continue;
             }
-            match round(&service, &bucket, day).await {
+            match round(&context, &bucket, day).await {
                 Ok(0) => {}
                 Ok(count) => {
                     tracing::info!(bucket = %bucket.bucket, count, "lifecycle rules ended objects");
@@ -68,7 +67,7 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
     }
 }
 
-async fn round(service: &Arc<Service>, governed: &Governed, day: u64) -> Result<usize, Stopped> {
+async fn round(context: &Context, governed: &Governed, day: u64) -> Result<usize, Stopped> {
     let rules = Rules::read(&governed.rules, day)
         .map_err(|error| Stopped::Refused(format!("the rules cannot be read: {error}")))?;
     let rules = Arc::new(rules);
@@ -79,19 +78,20 @@ async fn round(service: &Arc<Service>, governed: &Governed, day: u64) -> Result<
         let look = move |ns: &om_core::Namespace<'_>| {
             Ok(lifecycle::page(ns, &governed, &rules, now_ms(), next))
         };
-        let page = service.plan(look).await?;
+        let page = context.tables.plan(look).await?;
         let page = page.map_err(|failure| Stopped::Refused(failure.into_error().to_string()))?;
         if let Some(deletes) = page.deletes {
             count += deletes.expired.len();
             for expired in deletes.expired.chunks(BATCH) {
                 let agreed = Some(condition.clone());
-                service.must_write(OmRequest { agreed, ..request(&deletes, expired) }).await?;
+                context.raft.must_write(OmRequest { agreed, ..request(&deletes, expired) }).await?;
             }
         }
         if let Some(aborts) = page.aborts {
             let uploads = aborts.expired_multipart_uploads_per_bucket.iter();
             count += uploads.map(|bucket| bucket.multipart_uploads.len()).sum::<usize>();
-            service
+            context
+                .raft
                 .must_write(OmRequest {
                     cmd_type: Type::AbortExpiredMultiPartUploads.into(),
                     multipart_uploads_expired_abort_request: Some(Box::new(aborts)),

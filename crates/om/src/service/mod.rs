@@ -2,7 +2,7 @@
 
 pub(crate) mod deleting_metrics;
 pub mod directory_deleting;
-mod expired_leases;
+pub mod expired_leases;
 pub mod key_deleting;
 pub mod lifecycle;
 pub mod open_key_cleanup;
@@ -12,13 +12,16 @@ pub mod trash;
 pub mod upload_cleanup;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use hadoop_rpc::server::RpcError;
-use om_core::Namespace;
-use om_proto::{Status, Type};
 use ozone_db::DbError;
+use tokio_util::sync::CancellationToken;
 
-use crate::server::Service;
+use crate::metrics::OmMetrics;
+use crate::raft_handle::RaftHandle;
+use crate::settings::Settings;
+use crate::tables::Tables;
 
 /// Why a round ended early; the next one tries again.
 #[derive(Debug, thiserror::Error)]
@@ -37,42 +40,25 @@ pub(crate) enum Stopped {
     Task(#[from] tokio::task::JoinError),
 }
 
-impl Service {
-    /// What to do next. Looking for it reads the disk, therefore it does not happen on the async runtime.
-    pub(crate) async fn plan<T: Send + 'static>(
-        self: &Arc<Self>,
-        look: impl FnOnce(&Namespace<'_>) -> Result<T, DbError> + Send + 'static,
-    ) -> Result<T, Stopped> {
-        let service = self.clone();
-        Ok(tokio::task::spawn_blocking(move || service.look(look)).await??)
-    }
+/// What every background service works with: it plans from the tables and writes through the log. A service that
+/// needs more gets it as an argument.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub settings: Arc<Settings>,
+    pub raft: Arc<RaftHandle>,
+    pub tables: Arc<Tables>,
+    pub metrics: Arc<OmMetrics>,
+}
 
-    /// A write of the OM itself that must not be refused.
-    pub(crate) async fn must_write(&self, request: om_proto::OmRequest) -> Result<(), Stopped> {
-        let reply = self.write_own(request).await?;
-        if reply.status == i32::from(Status::Ok) {
-            return Ok(());
-        }
-        Err(Stopped::Refused(reply.message.unwrap_or_default()))
-    }
-
+impl Context {
     /// Waits for the next round of a service; false once it must end. Rounds without leadership, or in
     /// which nothing may be written, are skipped.
-    pub(crate) async fn next_round(
-        &self,
-        interval: std::time::Duration,
-        stop: &tokio_util::sync::CancellationToken,
-    ) -> bool {
-        loop {
-            tokio::select! {
-                () = tokio::time::sleep(interval) => {}
-                () = stop.cancelled() => return false,
-            }
-            if self.check_leader().is_ok()
-                && self.upgrade.prepared.check(Type::UnknownCommand).is_ok()
-            {
+    async fn next_round(&self, interval: Duration, stop: &CancellationToken) -> bool {
+        while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+            if self.raft.accepts_writes() {
                 return true;
             }
         }
+        false
     }
 }

@@ -1,21 +1,22 @@
 //! Gives up keys that were opened long ago and never committed (`OpenKeyCleanupService`).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use om_core::deletion;
 use om_proto::{OmRequest, Type};
 use tokio_util::sync::CancellationToken;
 
-use super::{Stopped, expired_leases};
+use super::expired_leases::{self, LeaseRecovery};
+use super::{Context, Stopped};
 use crate::ids::now_ms;
-use crate::server::Service;
 
 /// Works until stopped.
-pub async fn run(service: Arc<Service>, stop: CancellationToken) {
-    while service.next_round(service.settings.open_key_cleanup_interval, &stop).await {
+pub async fn run(context: Context, leases: LeaseRecovery, stop: CancellationToken) {
+    while context.next_round(context.settings.open_key_cleanup_interval, &stop).await {
         // Datanodes that do not answer must not hold up a shutdown.
-        let Some(outcome) = stop.run_until_cancelled(round(&service)).await else { return };
+        let Some(outcome) = stop.run_until_cancelled(round(&context, &leases)).await else {
+            return;
+        };
         match outcome {
             Ok(0) => {}
             Ok(keys) => tracing::info!(keys, "open keys expired"),
@@ -24,17 +25,19 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
     }
 }
 
-async fn round(service: &Arc<Service>) -> Result<usize, Stopped> {
-    let (before, limit) = limits(service, service.settings.open_key_expiry);
-    let plans = service.plan(move |ns| deletion::expired_open_keys(ns, before, limit)).await?;
-    let metrics = &service.metrics.open_keys;
+async fn round(context: &Context, leases: &LeaseRecovery) -> Result<usize, Stopped> {
+    let (before, limit) = limits(context, context.settings.open_key_expiry);
+    let plans =
+        context.tables.plan(move |ns| deletion::expired_open_keys(ns, before, limit)).await?;
+    let metrics = &context.metrics.open_keys;
     let mut expired = 0;
     for plan in plans {
         let keys = plan.open_keys_per_bucket.iter().map(|bucket| bucket.keys.len()).sum::<usize>();
         expired += keys;
         metrics.requests.inc();
         metrics.submitted.add(keys as u64);
-        let written = service
+        let written = context
+            .raft
             .must_write(OmRequest {
                 cmd_type: Type::DeleteOpenKeys.into(),
                 delete_open_keys_request: Some(Box::new(plan)),
@@ -47,8 +50,8 @@ async fn round(service: &Arc<Service>) -> Result<usize, Stopped> {
         }
         metrics.deleted.add(keys as u64);
     }
-    let (before, limit) = limits(service, service.settings.lease_hard_limit);
-    let closed = expired_leases::close(service, before, limit).await?;
+    let (before, limit) = limits(context, context.settings.lease_hard_limit);
+    let closed = expired_leases::close(context, leases, before, limit).await?;
     metrics.hsync_cleaned.add(closed as u64);
     expired += closed;
     metrics.cleaned.add(expired as u64);
@@ -56,7 +59,7 @@ async fn round(service: &Arc<Service>) -> Result<usize, Stopped> {
 }
 
 /// When what expires now was touched last (ms since 1970), and how much a round takes.
-fn limits(service: &Service, age: Duration) -> (u64, usize) {
+fn limits(context: &Context, age: Duration) -> (u64, usize) {
     let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    (now_ms().saturating_sub(age), service.settings.open_key_cleanup_limit)
+    (now_ms().saturating_sub(age), context.settings.open_key_cleanup_limit)
 }

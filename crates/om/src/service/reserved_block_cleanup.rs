@@ -2,29 +2,33 @@
 //!
 //! Only the leader that reserved a block accepts it, in that term and while [`ReservedBlocks`] holds it. A request
 //! that took the block before may still be on its way through the log, so an entry of this service goes behind it first.
-//!
-//! [`ReservedBlocks`]: crate::reserved_blocks::ReservedBlocks
 
-use std::sync::Arc;
 use std::time::Instant;
 
+use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::KeyBlocks;
 use hdds_proto::hdds::BlockId;
 use om_core::reserved::{self, Reservation};
 use tokio_util::sync::CancellationToken;
 
-use super::Stopped;
 use super::key_deleting::{self, Unwanted};
-use crate::server::Service;
+use super::{Context, Stopped};
+use crate::abort::releasing;
+use crate::reserved_blocks::ReservedBlocks;
 
 /// Blocks in one request to SCM and one entry of the log, at most.
 const BLOCKS_PER_REQUEST_MAX: usize = 5_000;
 
 /// Works until stopped.
-pub async fn run(service: Arc<Service>, stop: CancellationToken) {
-    while service.next_round(service.settings.key_deleting_interval, &stop).await {
+pub async fn run(
+    context: Context,
+    scm: ScmBlockClient,
+    held: ReservedBlocks,
+    stop: CancellationToken,
+) {
+    while context.next_round(context.settings.key_deleting_interval, &stop).await {
         while !stop.is_cancelled() {
-            match delete_some(&service).await {
+            match delete_some(&context, &scm, held.clone()).await {
                 Ok(BLOCKS_PER_REQUEST_MAX) => continue,
                 Ok(_) => {}
                 Err(Stopped::Scm(error)) if error.is_safe_mode() => {}
@@ -36,34 +40,40 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
 }
 
 /// Returns how many reservations have ended.
-async fn delete_some(service: &Arc<Service>) -> Result<usize, Stopped> {
-    let (term, held) = (service.term(), service.reserved.clone());
+async fn delete_some(
+    context: &Context,
+    scm: &ScmBlockClient,
+    held: ReservedBlocks,
+) -> Result<usize, Stopped> {
+    let term = context.raft.term();
     held.expire(term, Instant::now());
-    let abandoned = service
+    let abandoned = context
+        .tables
         .plan(move |ns| reserved::abandoned(ns, |id| held.holds(id), BLOCKS_PER_REQUEST_MAX))
         .await?;
     if abandoned.is_empty() {
         return Ok(0);
     }
-    service.release_blocks(Vec::new()).await?;
-    if service.term() != term {
+    // All entries that were proposed before this one are applied when it returns.
+    context.raft.must_write(releasing(Vec::new())).await?;
+    if context.raft.term() != term {
         // Another leader may have reserved what was found.
         return Ok(0);
     }
     let local_ids: Vec<i64> = abandoned.iter().map(|found| found.block.local_id).collect();
-    let unused = service.plan(move |ns| {
+    let unused = context.tables.plan(move |ns| {
         let unused = |found| reserved::is_unused(ns, &found).map(|is| is.then_some(found));
         abandoned.into_iter().filter_map(|found| unused(found).transpose()).collect()
     });
     let unused: Vec<Reservation> = unused.await?;
     if !unused.is_empty() {
         let blocks = vec![key_blocks(&unused)];
-        let rejected = key_deleting::delete_blocks(service, blocks, Unwanted::Unused).await?;
+        let rejected = key_deleting::delete_blocks(scm, blocks, Unwanted::Unused).await?;
         rejected.error.map_or(Ok(()), Err)?;
         tracing::info!(blocks = unused.len(), "unused reserved blocks were handed to SCM");
     }
     let count = local_ids.len();
-    service.release_blocks(local_ids).await?;
+    context.raft.must_write(releasing(local_ids)).await?;
     Ok(count)
 }
 

@@ -1,7 +1,7 @@
 //! Forgets delegation tokens that were not renewed in time (`ExpiredTokenRemover`).
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hdds_proto::common::{CancelDelegationTokenRequestProto, TokenProto};
@@ -10,18 +10,16 @@ use om_proto::{OmRequest, Type};
 use ozone_db::{DbError, Range};
 use tokio_util::sync::CancellationToken;
 
-use super::Stopped;
+use super::{Context, Stopped};
 use crate::ids::now_ms;
-use crate::server::Service;
 
 /// Tokens that a round forgets at most.
 const LIMIT: usize = 10_000;
 
 /// Works until stopped.
-pub async fn run(service: Arc<Service>, stop: CancellationToken) {
-    let Some(secured) = &service.security else { return };
-    while service.next_round(secured.security.removal_interval, &stop).await {
-        match round(&service).await {
+pub async fn run(context: Context, interval: Duration, stop: CancellationToken) {
+    while context.next_round(interval, &stop).await {
+        match round(&context).await {
             Ok(0) => {}
             Ok(tokens) => tracing::info!(tokens, "delegation tokens expired"),
             Err(error) => tracing::warn!(%error, "expired tokens stay for the next round"),
@@ -29,8 +27,8 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
     }
 }
 
-async fn round(service: &Arc<Service>) -> Result<usize, Stopped> {
-    let tables = service.tables.get();
+async fn round(context: &Context) -> Result<usize, Stopped> {
+    let tables = context.tables.current.get();
     let expired = tokio::task::spawn_blocking(move || expired(&tables, now_ms())).await??;
     let count = expired.len();
     for identifier in expired {
@@ -41,7 +39,8 @@ async fn round(service: &Arc<Service>) -> Result<usize, Stopped> {
             service: String::new(),
         };
         let request = CancelDelegationTokenRequestProto { token };
-        service
+        context
+            .raft
             .must_write(OmRequest {
                 cmd_type: Type::CancelDelegationToken.into(),
                 cancel_delegation_token_request: Some(Box::new(request)),
@@ -66,6 +65,8 @@ fn expired(tables: &TableCache, now: u64) -> Result<Vec<Bytes>, DbError> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use ozone_db::{Batch, Durability, MemoryStore, Store};
 
     use super::*;

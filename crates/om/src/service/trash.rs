@@ -10,9 +10,9 @@ use om_proto::{OmRequest, OmResponse, Status};
 use ozone_config::Configuration;
 use tokio_util::sync::CancellationToken;
 
-use super::Stopped;
+use super::{Context, Stopped};
 use crate::ids::now_ms;
-use crate::server::Service;
+use crate::prepare::Preparer;
 
 const MINUTE_MS: f64 = 60_000.0;
 /// Names of checkpoints, in local time.
@@ -70,8 +70,8 @@ impl Schedule {
 }
 
 /// Works until stopped; ends at once where there is no trash.
-pub async fn run(service: Arc<Service>, stop: CancellationToken) {
-    let Some(schedule) = service.settings.trash else { return };
+pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationToken) {
+    let Some(schedule) = context.settings.trash else { return };
     tracing::info!(
         deletion_minutes = schedule.deletion_ms as f64 / MINUTE_MS,
         turn_minutes = schedule.turn_ms as f64 / MINUTE_MS,
@@ -83,36 +83,38 @@ pub async fn run(service: Arc<Service>, stop: CancellationToken) {
             () = tokio::time::sleep(wait) => {}
             () = stop.cancelled() => return,
         }
-        if service.check_leader().is_err() {
+        if context.raft.check_leader().is_err() {
             continue;
         }
-        service.metrics.trash.active_cycles.add(1);
-        if let Err(error) = turn(&service, schedule, &stop).await {
-            service.metrics.trash.fails.add(1);
+        context.metrics.trash.active_cycles.add(1);
+        if let Err(error) = turn(&context, &preparer, schedule, &stop).await {
+            context.metrics.trash.fails.add(1);
             tracing::warn!(%error, "the trash waits for the next turn");
         }
     }
 }
 
 async fn turn(
-    service: &Service,
+    context: &Context,
+    preparer: &Preparer,
     schedule: Schedule,
     stop: &CancellationToken,
 ) -> Result<(), Stopped> {
     let mut next = Some(Vec::new());
     while let Some(start) = next.take() {
-        let (buckets, further) = service.look(|ns| trash::buckets(ns, &start, BUCKETS_PER_PAGE))?;
+        let (buckets, further) =
+            context.tables.look(|ns| trash::buckets(ns, &start, BUCKETS_PER_PAGE))?;
         next = further;
         for (volume, bucket) in buckets {
             if stop.is_cancelled() {
                 return Ok(());
             }
-            service.metrics.trash.list_status.add(1);
-            match service.look(|ns| trash::roots(ns, &volume, &bucket)) {
+            context.metrics.trash.list_status.add(1);
+            match context.tables.look(|ns| trash::roots(ns, &volume, &bucket)) {
                 Ok(roots) => {
                     for root in roots {
-                        service.metrics.trash.roots_enqueued.add(1);
-                        empty(service, schedule, &root).await;
+                        context.metrics.trash.roots_enqueued.add(1);
+                        empty(context, preparer, schedule, &root).await;
                     }
                 }
                 // The bucket may have gone meanwhile.
@@ -125,8 +127,8 @@ async fn turn(
 }
 
 /// One user's trash in one bucket. What fails is told and left for the next turn.
-async fn empty(service: &Service, schedule: Schedule, root: &Root) {
-    let metrics = &service.metrics.trash;
+async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root: &Root) {
+    let metrics = &context.metrics.trash;
     metrics.roots_processed.add(1);
     let planned = {
         let now = now_ms();
@@ -135,7 +137,7 @@ async fn empty(service: &Service, schedule: Schedule, root: &Root) {
             time_of: &time_of,
             checkpoint: &name_of(now),
         };
-        service.look(|ns| trash::steps(ns, root, times))
+        context.tables.look(|ns| trash::steps(ns, root, times))
     };
     let (steps, unknown) = match planned {
         Ok(planned) => planned,
@@ -155,7 +157,7 @@ async fn empty(service: &Service, schedule: Schedule, root: &Root) {
             Step::Rename { .. } => &metrics.renames,
         };
         all.add(1);
-        match carry_out(service, root, &step).await {
+        match carry_out(context, preparer, root, &step).await {
             Ok(()) => tracing::info!(?root, ?step, "the trash was emptied"),
             Err(error) => {
                 metrics.fails.add(1);
@@ -165,12 +167,17 @@ async fn empty(service: &Service, schedule: Schedule, root: &Root) {
     }
 }
 
-async fn carry_out(service: &Service, root: &Root, step: &Step) -> Result<(), Stopped> {
+async fn carry_out(
+    context: &Context,
+    preparer: &Preparer,
+    root: &Root,
+    step: &Step,
+) -> Result<(), Stopped> {
     loop {
-        let next = service.look(|ns| trash::next_request(ns, root, step))?;
+        let next = context.tables.look(|ns| trash::next_request(ns, root, step))?;
         let Some(request) = next else { return Ok(()) };
-        count(service, &request);
-        let reply = service.write_as_self(request).await?;
+        count(context, &request);
+        let reply = write_as_self(context, preparer, request).await?;
         // Without progress the same request would come again.
         if reply.status != i32::from(Status::Ok) {
             let message = reply.message.clone().unwrap_or_default();
@@ -179,8 +186,8 @@ async fn carry_out(service: &Service, root: &Root, step: &Step) -> Result<(), St
     }
 }
 
-fn count(service: &Service, request: &OmRequest) {
-    let metrics = &service.metrics.trash;
+fn count(context: &Context, request: &OmRequest) {
+    let metrics = &context.metrics.trash;
     metrics.write_requests.add(1);
     if request.delete_key_request.is_some() {
         metrics.atomic_deletes.add(1);
@@ -195,23 +202,22 @@ fn count(service: &Service, request: &OmRequest) {
     metrics.files_renames.add(renamed as u64);
 }
 
-impl Service {
-    /// A write as a client of the OM's own user would ask for it.
-    ///
-    /// # Errors
-    /// Not the ready leader; a refusal is in the reply.
-    async fn write_as_self(&self, mut request: OmRequest) -> Result<OmResponse, Stopped> {
-        let user = crate::users::process_user();
-        request.user_info = Some(Box::new(om_proto::UserInfo {
-            user_name: Some(user.clone()),
-            ..om_proto::UserInfo::default()
-        }));
-        request.version = Some(CLIENT_VERSION);
-        if let Err(refusal) = self.prepare(&user, &user, &mut request).await {
-            return Err(Stopped::Refused(refusal.to_string()));
-        }
-        Ok(self.write_own(request).await?)
+/// A write as a client of the OM's own user would send it. A rejection by apply is in the response.
+async fn write_as_self(
+    context: &Context,
+    preparer: &Preparer,
+    mut request: OmRequest,
+) -> Result<OmResponse, Stopped> {
+    let user = crate::users::process_user();
+    request.user_info = Some(Box::new(om_proto::UserInfo {
+        user_name: Some(user.clone()),
+        ..om_proto::UserInfo::default()
+    }));
+    request.version = Some(CLIENT_VERSION);
+    if let Err(error) = preparer.prepare(&user, &user, &mut request).await {
+        return Err(Stopped::Refused(error.to_string()));
     }
+    Ok(context.raft.write_own(request).await?)
 }
 
 impl From<Failure> for Stopped {

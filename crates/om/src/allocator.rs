@@ -1,0 +1,94 @@
+//! Block allocation on the leader: the pool, blocks reserved for small keys, and the sessions that write.
+
+use hdds_client::scm::{ScmBlockClient, ScmError};
+use om_core::OmError;
+use om_core::command::BlocksWanted;
+use om_proto::{KeyLocation, OmRequest, Status};
+
+use crate::abort::Writers;
+use crate::blocks::BlockPool;
+use crate::reserved_blocks::{Reserved, ReservedBlocks};
+use crate::settings::Settings;
+
+/// What the leader knows about blocks that are not committed yet. None of it is replicated.
+pub(crate) struct BlockAllocator {
+    pub pool: BlockPool,
+    /// Handed out before their keys.
+    pub reserved: ReservedBlocks,
+    pub writers: Writers,
+}
+
+impl BlockAllocator {
+    pub fn new(settings: &Settings, scm: ScmBlockClient) -> Self {
+        Self {
+            pool: BlockPool::new(scm, &settings.service, settings.rules.agreed.block_bytes),
+            reserved: ReservedBlocks::default(),
+            writers: Writers::default(),
+        }
+    }
+
+    /// Notes the blocks that a prepared request commits, and the session that it ends.
+    pub fn note_commit(&self, request: &OmRequest) {
+        if let Some(commit) = &request.commit_key_request {
+            self.pool.committed(&commit.key_args.key_locations);
+        }
+        if let Some(session) = session_that_ends(request) {
+            self.pool.ended(session);
+        }
+    }
+
+    /// The blocks that a prepared request needs.
+    pub async fn allocate(
+        &self,
+        request: &OmRequest,
+        wanted: &BlocksWanted,
+    ) -> Result<Vec<KeyLocation>, OmError> {
+        let session = session_that_writes(request).unwrap_or(0);
+        self.pool.take(wanted, session).await.map_err(allocation_error)
+    }
+}
+
+/// The location of a reserved block, if it is all that a request needs.
+pub(crate) fn reserved_location(
+    reserved: &Reserved,
+    wanted: Option<&BlocksWanted>,
+) -> Result<KeyLocation, OmError> {
+    if wanted.is_some_and(|wanted| wanted.count == 1 && wanted.replication == reserved.replication)
+    {
+        return Ok(reserved.location.clone());
+    }
+    let message = "The reserved block does not fit the key: open it first";
+    Err(OmError::new(Status::KeyNotFound, message))
+}
+
+/// What a client gets when SCM allocates no block. `SCM_IN_SAFE_MODE` is the only status on which Java clients wait and
+/// retry, so it also stands for a missing pipeline, and the message names the cause.
+fn allocation_error(error: ScmError) -> OmError {
+    let is_no_pipeline = error.is_no_pipeline();
+    match error {
+        ScmError::Refused { message, .. } if is_no_pipeline => {
+            OmError::new(Status::ScmInSafeMode, message)
+        }
+        _ if error.is_safe_mode() => OmError::new(Status::ScmInSafeMode, error.to_string()),
+        _ => OmError::new(Status::InternalError, error.to_string()),
+    }
+}
+
+/// The session of a new key.
+pub(crate) fn session_that_opens(request: &OmRequest) -> Option<u64> {
+    let key = request.create_key_request.as_ref().and_then(|create| create.client_id);
+    key.or_else(|| request.create_file_request.as_ref().and_then(|create| create.client_id))
+}
+
+/// The session that gets blocks.
+fn session_that_writes(request: &OmRequest) -> Option<u64> {
+    let more = request.allocate_block_request.as_ref().map(|allocate| allocate.client_id);
+    more.or_else(|| session_that_opens(request))
+}
+
+/// The session that writes nothing more after this request.
+pub(crate) fn session_that_ends(request: &OmRequest) -> Option<u64> {
+    let key = request.commit_key_request.as_ref().filter(|commit| !commit.hsync());
+    let part = request.commit_multi_part_upload_request.as_ref();
+    key.map(|commit| commit.client_id).or_else(|| part.map(|commit| commit.client_id))
+}

@@ -1,0 +1,171 @@
+//! The parts of a running Ozone Manager, and how they are put together.
+//!
+//! ```text
+//!  RaftHandle      who leads; entries into the log          Tables          reads of the namespace
+//!  BlockAllocator  blocks that are not committed yet        AccessControl   callers, administrators, tokens
+//!  Membership      the other OMs                            Preparer        a write before it is logged
+//! ```
+//! Only the handlers of client requests get all of them. Background services, the administrators' protocols and the
+//! HTTP endpoints get the parts that they use.
+
+use std::sync::{Arc, OnceLock};
+
+use hadoop_auth::NameRules;
+use hdds_client::addresses::{self, ScmPort};
+use hdds_client::scm::{ScmBlockClient, ScmClient};
+use ozone_config::Configuration;
+use ozone_daemon::audit::AuditLog;
+use ozone_http::{Ports, digests};
+
+use crate::allocator::BlockAllocator;
+use crate::encryption::KeyProvider;
+use crate::ids::UniqueIds;
+use crate::locations::{Locations, Topology};
+use crate::metrics::OmMetrics;
+use crate::prepare::Preparer;
+use crate::quota_repair::QuotaRepair;
+use crate::raft_handle::RaftHandle;
+use crate::ring::change::Membership;
+use crate::security::{AccessControl, Secured, Security, Tokens};
+use crate::service::Context;
+use crate::service_list::ServiceList;
+use crate::settings::Settings;
+use crate::snapshots::Snapshots;
+use crate::storage::Storage;
+use crate::tables::Tables;
+use crate::upgrade::Upgrade;
+use crate::users;
+
+/// What the requests of clients work with.
+pub(crate) struct Service {
+    pub settings: Arc<Settings>,
+    pub raft: Arc<RaftHandle>,
+    pub tables: Arc<Tables>,
+    pub blocks: Arc<BlockAllocator>,
+    pub access: Arc<AccessControl>,
+    pub membership: Arc<Membership>,
+    pub preparer: Arc<Preparer>,
+    pub upgrade: Arc<Upgrade>,
+    pub service_list: Arc<ServiceList>,
+    pub quota_repair: Arc<QuotaRepair>,
+    pub locations: Locations,
+    pub topology: Topology,
+    pub scm: ScmClient,
+    pub metrics: Arc<OmMetrics>,
+    pub audit: Option<Arc<AuditLog>>,
+}
+
+/// What is open before there is a [`Service`].
+pub(crate) struct Opened<'a> {
+    pub settings: Arc<Settings>,
+    pub storage: &'a Storage,
+    pub raft: Arc<RaftHandle>,
+    pub security: Option<Arc<Security>>,
+    pub scm_blocks: ScmBlockClient,
+    pub http_ports: &'a Ports,
+}
+
+impl Service {
+    /// # Errors
+    /// A setting is malformed, or the audit log cannot be opened.
+    pub fn new(conf: &Configuration, opened: &Opened<'_>) -> anyhow::Result<Self> {
+        let (settings, raft) = (&opened.settings, &opened.raft);
+        let (tables, access) = (opened.tables(), opened.access_control(conf)?);
+        let (membership, metrics) = (opened.membership(conf), Arc::new(OmMetrics::default()));
+        let blocks = Arc::new(BlockAllocator::new(settings, opened.scm_blocks.clone()));
+        let upgrade = opened.storage.installer.upgrade.clone();
+        let scm = ScmClient::from_conf(conf, &users::process_user())?;
+        let (entries_max, ttl) = (settings.location_cache_entries, settings.location_cache_ttl);
+        Ok(Self {
+            preparer: Arc::new(Preparer {
+                settings: settings.clone(),
+                tables: tables.clone(),
+                upgrade: upgrade.clone(),
+                membership: membership.clone(),
+                access: access.clone(),
+                blocks: blocks.clone(),
+                key_provider: KeyProvider::new(&settings.encryption).map(Arc::new),
+            }),
+            quota_repair: Arc::new(QuotaRepair::new(Context {
+                settings: settings.clone(),
+                raft: raft.clone(),
+                tables: tables.clone(),
+                metrics: metrics.clone(),
+            })),
+            service_list: opened.service_list(conf)?,
+            locations: Locations::new(scm.clone(), entries_max, ttl),
+            topology: Topology::read(conf)?,
+            audit: AuditLog::open(conf, "om", "OMAudit", &settings.rpc.host)?,
+            settings: settings.clone(),
+            raft: raft.clone(),
+            tables,
+            blocks,
+            access,
+            membership,
+            upgrade,
+            scm,
+            metrics,
+        })
+    }
+
+    /// The parts that every background service gets.
+    pub fn context(&self) -> Context {
+        Context {
+            settings: self.settings.clone(),
+            raft: self.raft.clone(),
+            tables: self.tables.clone(),
+            metrics: self.metrics.clone(),
+        }
+    }
+}
+
+impl Opened<'_> {
+    fn tables(&self) -> Arc<Tables> {
+        Arc::new(Tables {
+            current: self.storage.installer.tables.clone(),
+            buffer: self.storage.buffer.clone(),
+            snapshots: Snapshots::new(&self.settings.directory),
+            levels: self.raft.levels.clone(),
+            directory: self.settings.directory.clone(),
+        })
+    }
+
+    fn access_control(&self, conf: &Configuration) -> anyhow::Result<Arc<AccessControl>> {
+        let secure = |security: Arc<Security>| -> anyhow::Result<Secured> {
+            let (secrets, names) = (security.secrets.known().clone(), NameRules::read(conf)?);
+            let tables = self.storage.installer.tables.clone();
+            let tokens = Arc::new(Tokens::new(tables, secrets, names, &self.settings.service));
+            Ok(Secured { security, tokens })
+        };
+        Ok(Arc::new(AccessControl {
+            settings: self.settings.clone(),
+            groups: self.storage.groups.clone(),
+            ids: UniqueIds::default(),
+            secured: self.security.clone().map(secure).transpose()?,
+        }))
+    }
+
+    fn membership(&self, conf: &Configuration) -> Arc<Membership> {
+        Arc::new(Membership {
+            settings: self.settings.clone(),
+            conf: conf.clone(),
+            raft: self.raft.clone(),
+            pages: self.storage.installer.pages.clone(),
+            ours: digests::Ours::default(),
+        })
+    }
+
+    fn service_list(&self, conf: &Configuration) -> anyhow::Result<Arc<ServiceList>> {
+        let (settings, ports) = (&self.settings, self.http_ports);
+        let scms = addresses::scm_nodes(conf)?;
+        let scm_addresses = scms.iter().map(|node| node.require(ScmPort::Client));
+        Ok(Arc::new(ServiceList {
+            settings: settings.clone(),
+            raft: self.raft.clone(),
+            scm_addresses: scm_addresses.collect::<Result<_, _>>()?,
+            rpc_port: OnceLock::new(),
+            http_port: ports.plain_address().map_or(settings.http.port, |open| open.port()),
+            https_port: ports.secure_address().map_or(settings.https.port, |open| open.port()),
+        }))
+    }
+}

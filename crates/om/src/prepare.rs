@@ -1,0 +1,73 @@
+//! What the leader does with a write before it is logged: checks, names, ids, time, data keys, blocks.
+
+use std::sync::Arc;
+
+use om_core::{Failure, OmError, command};
+use om_proto::OmRequest;
+
+use crate::allocator::{self, BlockAllocator};
+use crate::encryption::KeyProvider;
+use crate::raft_handle::{kind_of, stamp_layout_version};
+use crate::reserved_blocks::Reserved;
+use crate::ring::agreement;
+use crate::ring::change::Membership;
+use crate::security::AccessControl;
+use crate::settings::Settings;
+use crate::tables::Tables;
+use crate::upgrade::Upgrade;
+use crate::vault;
+
+/// Prepares the writes of clients, and those of the trash emptier.
+pub(crate) struct Preparer {
+    pub settings: Arc<Settings>,
+    pub tables: Arc<Tables>,
+    pub upgrade: Arc<Upgrade>,
+    pub membership: Arc<Membership>,
+    pub access: Arc<AccessControl>,
+    pub blocks: Arc<BlockAllocator>,
+    /// For encrypted buckets, if one is configured.
+    pub key_provider: Option<Arc<KeyProvider>>,
+}
+
+impl Preparer {
+    /// Makes a request ready for the log.
+    pub async fn prepare(
+        &self,
+        user: &str,
+        principal: &str,
+        request: &mut OmRequest,
+    ) -> Result<(), OmError> {
+        self.prepare_with(user, principal, request, None).await
+    }
+
+    /// The same with a block that the client has already.
+    pub async fn prepare_with(
+        &self,
+        user: &str,
+        principal: &str,
+        request: &mut OmRequest,
+        reserved: Option<&Reserved>,
+    ) -> Result<(), OmError> {
+        stamp_layout_version(request);
+        self.upgrade.check(request)?;
+        agreement::check_members(&self.membership, &self.tables, request).await?;
+        let caller = self.access.sender(request, user, principal);
+        let wanted = self.tables.look(|ns| command::prepare(request, ns, &caller));
+        let wanted = wanted.map_err(Failure::into_error)?;
+        self.upgrade.prepared.check(kind_of(request))?;
+        if let Some(provider) = &self.key_provider {
+            provider.provide_keys(&self.tables, request).await?;
+        }
+        vault::seal(&self.settings.rules, request)?;
+        self.blocks.note_commit(request);
+        if let Some(reserved) = reserved {
+            let location = allocator::reserved_location(reserved, wanted.as_ref())?;
+            command::provide(request, vec![location]);
+        } else if let Some(wanted) = wanted {
+            let mut blocks = self.blocks.allocate(request, &wanted).await?;
+            self.access.let_write(user, &mut blocks);
+            command::provide(request, blocks);
+        }
+        Ok(())
+    }
+}

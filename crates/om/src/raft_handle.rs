@@ -1,0 +1,258 @@
+//! The Raft group of the OMs as its users see it: who leads, and how an entry gets into the log.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+
+use anyhow::Context;
+use bytes::Bytes;
+use hadoop_rpc::server::RpcError;
+use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Role};
+use om_core::{OmError, command};
+use om_proto::{LayoutVersion, OmRequest, OmResponse, Status, Type};
+use prost::Message;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::double_buffer::DoubleBuffer;
+use crate::ring::feature_level::FeatureLevels;
+use crate::service::Stopped;
+use crate::settings::Settings;
+use crate::submit::encode;
+use crate::upgrade::Upgrade;
+
+const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderException";
+const NOT_READY: &str = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
+
+/// This OM's member of the Raft group.
+pub(crate) struct RaftHandle {
+    pub server: MultiRaft,
+    pub group: GroupId,
+    pub leadership: watch::Receiver<Leadership>,
+    /// The settings and the feature level that this OM stamps on its entries.
+    pub levels: Arc<FeatureLevels>,
+    node: String,
+    upgrade: Arc<Upgrade>,
+    buffer: Arc<DoubleBuffer>,
+    /// Client id of the OM's own writes in the log.
+    own_client: Uuid,
+    own_calls: AtomicU64,
+}
+
+impl RaftHandle {
+    /// # Errors
+    /// `server` has not opened the group.
+    pub fn new(
+        settings: &Settings,
+        server: MultiRaft,
+        group: GroupId,
+        upgrade: Arc<Upgrade>,
+        buffer: Arc<DoubleBuffer>,
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
+            leadership: server.leadership(group).context("the OM's Raft group is not open")?,
+            levels: Arc::new(FeatureLevels::restore(settings, peer_ids(&server, group))),
+            node: settings.node.clone(),
+            own_client: Uuid::new_v4(),
+            own_calls: AtomicU64::new(1),
+            server,
+            group,
+            upgrade,
+            buffer,
+        })
+    }
+
+    /// The current Raft term.
+    pub fn term(&self) -> u64 {
+        self.leadership.borrow().term
+    }
+
+    /// Node ids of the members.
+    pub fn peer_ids(&self) -> Vec<String> {
+        peer_ids(&self.server, self.group)
+    }
+
+    /// Raft address of a peer, for "not the leader" messages.
+    fn address_of(&self, peer: &PeerId) -> String {
+        let peers = self.server.info(self.group).map(|info| info.peers).unwrap_or_default();
+        let found = peers.into_iter().find(|other| other.id == peer.to_string().as_bytes());
+        found.map(|peer| peer.address).unwrap_or_default()
+    }
+
+    /// Only the ready leader serves clients (`OzoneManagerRatisServer.checkLeaderStatus`).
+    pub fn check_leader(&self) -> Result<(), RpcError> {
+        let (role, leader) = {
+            let leadership = self.leadership.borrow();
+            (leadership.role, leadership.leader.clone())
+        };
+        let node = &self.node;
+        match role {
+            Role::Leader { ready: true } => Ok(()),
+            Role::Leader { ready: false } => Err(RpcError::new(
+                NOT_READY,
+                format!("{node} is Leader but not ready to process request yet."),
+            )),
+            _ => Err(match leader {
+                Some(leader) => {
+                    let address = self.address_of(&leader);
+                    not_leader(node, Some(&format!("OM:{leader}[{address}]")))
+                }
+                None => not_leader(node, None),
+            }),
+        }
+    }
+
+    /// Whether background services may write: this OM is the ready leader, and not prepared for an upgrade.
+    pub fn accepts_writes(&self) -> bool {
+        self.check_leader().is_ok() && self.upgrade.prepared.check(Type::UnknownCommand).is_ok()
+    }
+
+    /// Waits on the leader until everything that was committed before the call is applied.
+    pub async fn read_barrier(&self) -> Result<(), RpcError> {
+        let read = self.server.read_barrier(self.group).await;
+        read.map(drop).map_err(|error| self.rpc_error(&error))
+    }
+
+    /// Transfers leadership for as long as `om.db` takes no rows: this OM would reject every write.
+    pub async fn give_way_without_disk(self: Arc<Self>, stop: CancellationToken) {
+        let is_unfit = || self.buffer.check().is_err();
+        stop.run_until_cancelled(self.server.give_way_while(self.group, is_unfit)).await;
+    }
+
+    /// The exception that makes clients fail over meanwhile, if another member can lead.
+    pub fn giving_way(&self, reason: &str) -> Option<RpcError> {
+        let message = format!("{} {reason}", not_leader_message(&self.node, None));
+        self.server.has_other_voters(self.group).then(|| RpcError::new(NOT_LEADER, message))
+    }
+
+    /// Client id and a new call id for an entry of the OM itself.
+    pub fn own_call(&self) -> ([u8; 16], u64) {
+        (*self.own_client.as_bytes(), self.own_calls.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// A write of the OM itself.
+    ///
+    /// # Errors
+    /// Not the ready leader; a rejection is in the response.
+    pub async fn write_own(&self, mut request: OmRequest) -> Result<OmResponse, RpcError> {
+        self.check_leader()?;
+        self.buffer.check().map_err(RpcError::io)?;
+        request.client_id = format!("om-{}", self.own_client);
+        stamp_layout_version(&mut request);
+        let (client, call) = self.own_call();
+        let bytes = self.propose(client, call, Box::new(request)).await?;
+        OmResponse::decode(bytes).map_err(|error| {
+            RpcError::new("java.io.IOException", format!("own reply does not decode: {error}"))
+        })
+    }
+
+    /// A write of the OM itself whose rejection is an error.
+    pub async fn must_write(&self, request: OmRequest) -> Result<(), Stopped> {
+        let reply = self.write_own(request).await?;
+        if reply.status == i32::from(Status::Ok) {
+            return Ok(());
+        }
+        Err(Stopped::Refused(reply.message.unwrap_or_default()))
+    }
+
+    /// Logs a prepared request, and returns its response once it is applied.
+    pub async fn propose(
+        &self,
+        client: [u8; 16],
+        call: u64,
+        mut request: Box<OmRequest>,
+    ) -> Result<Bytes, RpcError> {
+        let stamp = self.levels.stamp();
+        request.agreed = Some(match &request.agreed {
+            Some(extension) => [&stamp[..], &extension[..]].concat().into(),
+            None => stamp,
+        });
+        let message = Bytes::from(request.encode_to_vec());
+        let kind = kind_of(&request);
+        let context: multiraft::Context = request;
+        let request = ClientRequest { client, call, message, context: Some(context) };
+        let mut write = pin!(self.server.write(self.group, request));
+        // The first poll gives the write its place in the log.
+        let first = poll_fn(|task| {
+            Poll::Ready(self.upgrade.prepared.pass(kind, || write.as_mut().poll(task)))
+        });
+        let outcome = match first.await {
+            Ok(Poll::Ready(outcome)) => outcome,
+            Ok(Poll::Pending) => write.await,
+            Err(refusal) => return Ok(refused(kind, refusal)),
+        };
+        if kind == Type::Prepare && outcome.is_err() {
+            self.upgrade.prepared.reopen();
+        }
+        match outcome {
+            Ok(reply) => Ok(reply.message),
+            Err(RaftError::StateMachine(error)) => {
+                Ok(refused(kind, OmError::new(Status::InternalError, error.message)))
+            }
+            Err(error) => Err(self.rpc_error(&error)),
+        }
+    }
+
+    /// The exception for clients while the state of the leader is being installed.
+    pub fn installing(&self) -> RpcError {
+        not_leader(&self.node, None)
+    }
+
+    /// The exception that a client of the OM understands (`createOmResponseImpl`).
+    fn rpc_error(&self, error: &RaftError) -> RpcError {
+        let node = &self.node;
+        match error {
+            RaftError::NotLeader { leader, .. } => {
+                let suggested = leader.as_ref().map(|leader| {
+                    let id = String::from_utf8_lossy(&leader.id);
+                    format!("OM:{id}[{}]", leader.address)
+                });
+                not_leader(node, suggested.as_deref())
+            }
+            RaftError::LeaderNotReady(_) => RpcError::new(NOT_READY, error.to_string()),
+            RaftError::SteppingDown(_) | RaftError::AlreadyClosed(_) => {
+                RpcError::new(NOT_LEADER, error.to_string())
+            }
+            _ => RpcError::new("java.io.IOException", error.to_string()),
+        }
+    }
+}
+
+fn peer_ids(server: &MultiRaft, group: GroupId) -> Vec<String> {
+    let peers = server.info(group).map(|info| info.peers).unwrap_or_default();
+    peers.iter().map(|peer| String::from_utf8_lossy(&peer.id).into_owned()).collect()
+}
+
+/// Records the layout version that the leader works with; every member dispatches by it.
+pub(crate) fn stamp_layout_version(request: &mut OmRequest) {
+    let version = crate::init::LAYOUT_VERSION.into();
+    request.layout_version = Some(Box::new(LayoutVersion { version }));
+}
+
+/// The type of a request; [`Type::UnknownCommand`] for an unknown number.
+pub(crate) fn kind_of(request: &OmRequest) -> Type {
+    Type::try_from(request.cmd_type).unwrap_or(Type::UnknownCommand)
+}
+
+/// The response to a write that did not enter the log.
+fn refused(kind: Type, error: OmError) -> Bytes {
+    let mut reply = OmResponse { cmd_type: kind.into(), ..OmResponse::default() };
+    command::refuse(&mut reply, error);
+    encode(&reply)
+}
+
+fn not_leader(node: &str, suggested: Option<&str>) -> RpcError {
+    RpcError::new(NOT_LEADER, not_leader_message(node, suggested))
+}
+
+fn not_leader_message(node: &str, suggested: Option<&str>) -> String {
+    match suggested {
+        Some(leader) => {
+            format!("OM:{node} is not the leader. Suggested leader is {leader}.")
+        }
+        None => format!("OM:{node} is not the leader. Could not determine the leader node."),
+    }
+}

@@ -1,0 +1,70 @@
+//! Who a caller is, whether they are an administrator, and the tokens that they get.
+
+use std::sync::Arc;
+
+use hadoop_rpc::server::CallContext;
+use om_core::OmError;
+use om_core::command::Caller;
+use om_proto::{KeyLocation, OmRequest, Status};
+
+use super::{Security, Tokens};
+use crate::ids::UniqueIds;
+use crate::settings::Settings;
+use crate::users::Groups;
+
+/// What only a secure cluster has.
+pub(crate) struct Secured {
+    pub security: Arc<Security>,
+    pub tokens: Arc<Tokens>,
+}
+
+/// The security of requests, in a secure cluster and in an open one.
+pub(crate) struct AccessControl {
+    pub settings: Arc<Settings>,
+    pub groups: Arc<Groups>,
+    /// Each caller gets one.
+    pub ids: UniqueIds,
+    pub secured: Option<Secured>,
+}
+
+impl AccessControl {
+    /// The caller of a request that a client sent.
+    pub fn sender<'a>(
+        &'a self,
+        request: &OmRequest,
+        user: &'a str,
+        principal: &'a str,
+    ) -> Caller<'a> {
+        let is_judged = request.s3_authentication.as_ref().is_some_and(|signed| signed.proven());
+        Caller { principal, is_judged, ..self.caller(user) }
+    }
+
+    pub fn caller<'a>(&'a self, user: &'a str) -> Caller<'a> {
+        Caller {
+            user,
+            principal: user,
+            is_judged: false,
+            rules: &self.settings.rules,
+            groups: &*self.groups,
+            now: crate::ids::now_ms(),
+            unique_id: self.ids.next(),
+            random: crate::ids::random_bytes,
+        }
+    }
+
+    pub fn check_admin(&self, context: &CallContext, operation: &str) -> Result<(), OmError> {
+        let rules = &self.settings.rules;
+        if !rules.acls_enforced || rules.is_admin(&self.caller(&context.user)) {
+            return Ok(());
+        }
+        let message = format!("Only Ozone admins are allowed to {operation}");
+        Err(OmError::new(Status::PermissionDenied, message))
+    }
+
+    /// Adds block tokens with which `user` can write, if the cluster is secure.
+    pub fn let_write(&self, user: &str, blocks: &mut [KeyLocation]) {
+        if let Some(secured) = &self.secured {
+            secured.security.let_write(user, blocks);
+        }
+    }
+}

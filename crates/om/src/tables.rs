@@ -1,0 +1,54 @@
+//! The tables of the namespace as their readers see them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context;
+use om_core::{Agreed, Namespace};
+use ozone_daemon::archive::Copy;
+use ozone_db::DbError;
+
+use crate::current::CurrentTables;
+use crate::database;
+use crate::double_buffer::DoubleBuffer;
+use crate::ring::feature_level::FeatureLevels;
+use crate::service::Stopped;
+use crate::snapshots::Snapshots;
+
+/// Read access to `om.db` and to the rows that are applied but not flushed yet.
+pub(crate) struct Tables {
+    pub current: CurrentTables,
+    pub buffer: Arc<DoubleBuffer>,
+    pub snapshots: Snapshots,
+    pub levels: Arc<FeatureLevels>,
+    /// Holds `om.db`.
+    pub directory: PathBuf,
+}
+
+impl Tables {
+    /// The settings and the feature level by which the tables are read.
+    pub fn agreed(&self) -> Agreed {
+        self.levels.agreed()
+    }
+
+    /// Reads the namespace as it is now.
+    pub fn look<T>(&self, look: impl FnOnce(&Namespace<'_>) -> T) -> T {
+        look(&Namespace::new(&self.current.get(), &self.agreed()))
+    }
+
+    /// As [`Self::look`] for a scan, which must not block the async runtime.
+    pub async fn plan<T: Send + 'static>(
+        self: &Arc<Self>,
+        look: impl FnOnce(&Namespace<'_>) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let tables = self.clone();
+        Ok(tokio::task::spawn_blocking(move || tables.look(look)).await??)
+    }
+
+    /// A checkpoint of `om.db` with every write that was acknowledged before the call. Blocks on the disk.
+    pub fn checkpoint(&self) -> anyhow::Result<Copy> {
+        self.buffer.flush_all()?;
+        let tables = self.current.open().context("the state of the leader is being installed")?;
+        Copy::make(&database::path(&self.directory), |path| Ok(tables.store().checkpoint(path)?))
+    }
+}
