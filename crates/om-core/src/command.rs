@@ -37,7 +37,7 @@ use crate::error::{Failure, OmError};
 use crate::extension::Extension;
 use crate::limits;
 use crate::namespace::{At, Namespace};
-use crate::request_type::{self, Route};
+use crate::request_type::{self, Route, writes};
 use crate::reserved::ReservationChange;
 use crate::rights;
 use crate::rules::Rules;
@@ -208,54 +208,6 @@ impl Answer {
     }
 }
 
-/// The requests that go through the log, with their fields.
-macro_rules! writes {
-    ($with:ident) => {
-        $with! {
-            CreateVolume create_volume_request,
-            SetVolumeProperty set_volume_property_request,
-            DeleteVolume delete_volume_request,
-            CreateBucket create_bucket_request,
-            SetBucketProperty set_bucket_property_request,
-            DeleteBucket delete_bucket_request,
-            CreateKey create_key_request,
-            AllocateBlock allocate_block_request,
-            CommitKey commit_key_request,
-            RenameKey rename_key_request,
-            RenameKeys rename_keys_request,
-            DeleteKey delete_key_request,
-            DeleteKeys delete_keys_request,
-            PurgeKeys purge_keys_request,
-            DeleteOpenKeys delete_open_keys_request,
-            CreateFile create_file_request,
-            CreateDirectory create_directory_request,
-            PurgeDirectories purge_directories_request,
-            SetTimes set_times_request,
-            RecoverLease recover_lease_request,
-            InitiateMultiPartUpload initiate_multi_part_upload_request,
-            CommitMultiPartUpload commit_multi_part_upload_request,
-            CompleteMultiPartUpload complete_multi_part_upload_request,
-            AbortMultiPartUpload abort_multi_part_upload_request,
-            AbortExpiredMultiPartUploads multipart_uploads_expired_abort_request,
-            AddAcl add_acl_request,
-            RemoveAcl remove_acl_request,
-            SetAcl set_acl_request,
-            PutObjectTagging put_object_tagging_request,
-            DeleteObjectTagging delete_object_tagging_request,
-            EchoRpc echo_rpc_request,
-            SetS3Secret set_s3_secret_request,
-            RevokeS3Secret revoke_s3_secret_request,
-            SetUserPolicy set_user_policy_request,
-            QuotaRepair quota_repair_request,
-            DeleteVersions delete_versions_request,
-            SetKeyProperties set_key_properties_request,
-            Prepare prepare_request,
-            CancelPrepare cancel_prepare_request,
-            FinalizeUpgrade finalize_upgrade_request,
-        }
-    };
-}
-
 /// Whether a request is served without the log (`OmUtils.isReadOnly`).
 pub fn is_read(request: &OmRequest) -> bool {
     match Type::try_from(request.cmd_type) {
@@ -314,7 +266,8 @@ fn prepare_one(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Option<BlocksWanted>, Failure> {
-    if request.cmd_type == i32::from(Type::GetS3Secret) {
+    let route = request_type::of(request.cmd_type()).route;
+    if route == Route::SecretWrite {
         let name = Type::GetS3Secret.as_str_name();
         let get = body(request.get_s3_secret_request.as_deref_mut(), name)?;
         if server::s3_secret::prepare_get(get, ns, caller)? {
@@ -323,11 +276,11 @@ fn prepare_one(
         }
         return Ok(None);
     }
-    if tenant::is_write(request.cmd_type()) {
+    if route == Route::TenantWrite {
         return tenant::prepare(request, ns, caller).map(|()| None);
     }
     macro_rules! prepare_one {
-        ($($kind:ident $field:ident,)*) => {
+        ($($kind:ident $field:ident $(.$args:ident)? $([$($property:tt)*])?,)*) => {
             match Type::try_from(request.cmd_type) {
                 $(Ok(Type::$kind) => body(request.$field.as_deref_mut(), stringify!($kind))?
                     .prepare(ns, caller),)*
@@ -341,7 +294,7 @@ fn prepare_one(
 /// See [`Write::provide`].
 pub fn provide(request: &mut OmRequest, blocks: Vec<KeyLocation>) {
     macro_rules! provide_one {
-        ($($kind:ident $field:ident,)*) => {
+        ($($kind:ident $field:ident $(.$args:ident)? $([$($property:tt)*])?,)*) => {
             match Type::try_from(request.cmd_type) {
                 $(Ok(Type::$kind) => {
                     if let Some(body) = request.$field.as_deref_mut() {
@@ -407,7 +360,7 @@ fn apply_to(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(),
         return applied;
     }
     macro_rules! apply_one {
-        ($($kind:ident $field:ident,)*) => {
+        ($($kind:ident $field:ident $(.$args:ident)? $([$($property:tt)*])?,)*) => {
             match Type::try_from(request.cmd_type) {
                 $(Ok(Type::$kind) => body(request.$field.take().map(|body| *body), stringify!($kind))?
                     .apply(tx),)*

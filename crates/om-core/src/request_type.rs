@@ -2,7 +2,10 @@
 //!
 //! The permissions that a type needs are in [`crate::rights`].
 
-use om_proto::Type as T;
+use om_proto::{KeyArgs, OmRequest, Type as T};
+
+/// Types from this number on are Ozonide's own.
+const OWN_TYPES_FROM: i32 = 1000;
 
 /// The way of a request through the OM.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -11,16 +14,44 @@ pub enum Route {
     Read,
     /// Answered by the leader from the state of the server.
     Administration,
-    /// Prepared, logged and applied.
+    /// Prepared, logged and applied by the [`crate::command::Write`] of its body: the rows of `writes!`.
     Write,
     /// The same by [`crate::command::tenant`], since its entry may have two bodies.
     TenantWrite,
+    /// The same for `GetS3Secret`.
+    SecretWrite,
     /// Rejected. Java Ozone logs it, and a member that meets such an entry stops.
     JavaOnly,
     /// Rejected as not supported.
     Unsupported,
     /// Rejected as unknown, by Java Ozone too.
     Unknown,
+}
+
+/// What the leader must know of the other members before it logs an entry. Java Ozone stops at a type that it lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Members {
+    /// Nothing: Java Ozone applies it too.
+    Any,
+    /// Each was seen to run Ozonide, and may be down now.
+    OzonideSeen,
+    /// Each responds now and runs Ozonide.
+    OzonideNow,
+}
+
+/// The layout features that restrict requests until an upgrade is finalized (`OMLayoutFeature`), by layout version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LayoutFeature {
+    /// `INITIAL_VERSION`.
+    Initial = 0,
+    /// `ERASURE_CODED_STORAGE_SUPPORT`.
+    ErasureCoding = 1,
+    /// `BUCKET_LAYOUT_SUPPORT`.
+    BucketLayouts = 2,
+    /// `MULTITENANCY_SCHEMA`.
+    MultiTenancy = 3,
+    /// `HBASE_SUPPORT`: hsync and lease recovery.
+    HBase = 7,
 }
 
 /// The properties of a type of request.
@@ -30,59 +61,135 @@ pub struct RequestType {
     pub route: Route,
     /// It reads many rows before it is answered or logged, and so must not hold up its connection.
     pub is_slow: bool,
+    /// Which members can apply it.
+    pub members: Members,
+    /// The layout feature that introduced it.
+    pub since: LayoutFeature,
 }
 
-/// The table.
-pub fn of(kind: T) -> RequestType {
-    use Route::{Administration, JavaOnly, Read, TenantWrite, Unknown, Unsupported, Write};
-    let quick = |route| RequestType { route, is_slow: false };
-    let slow = |route| RequestType { route, is_slow: true };
-    #[expect(clippy::match_same_arms, reason = "the rows are grouped by subject")]
-    #[rustfmt::skip]
-    let row = match kind {
-        // Volumes and buckets.
-        T::InfoVolume | T::InfoBucket | T::CheckVolumeAccess | T::GetS3VolumeContext
-        | T::GetAcl => quick(Read),
-        T::ListVolume | T::ListBuckets => slow(Read),
-        T::CreateVolume | T::SetVolumeProperty | T::DeleteVolume | T::CreateBucket
-        | T::SetBucketProperty | T::AddAcl | T::RemoveAcl | T::SetAcl
-        | T::QuotaRepair => quick(Write),
-        T::DeleteBucket => slow(Write),
-        // Keys, files and uploads.
-        T::LookupKey | T::GetKeyInfo | T::GetFileStatus | T::LookupFile | T::GetObjectTagging
-        | T::ListMultiPartUploadParts | T::ListTrash => quick(Read),
-        T::ListKeys | T::ListKeysLight | T::ListVersions | T::ListStatus | T::ListStatusLight
-        | T::ListMultipartUploads | T::ListOpenFiles => slow(Read),
-        T::CreateKey | T::AllocateBlock | T::CommitKey | T::RenameKey | T::DeleteKey | T::CreateFile
-        | T::CreateDirectory | T::SetTimes | T::RecoverLease | T::PutObjectTagging
-        | T::DeleteObjectTagging | T::SetKeyProperties | T::InitiateMultiPartUpload
-        | T::CommitMultiPartUpload | T::CompleteMultiPartUpload
-        | T::AbortMultiPartUpload => quick(Write),
-        T::DeleteKeys | T::RenameKeys | T::DeleteVersions => slow(Write),
-        // Background services.
-        T::PurgeKeys | T::PurgeDirectories | T::DeleteOpenKeys
-        | T::AbortExpiredMultiPartUploads => quick(Write),
-        // Users and tenants. In a secure cluster the server logs the requests about delegation
-        // tokens.
-        T::SignForS3 | T::ListS3Users | T::ListTenant | T::TenantGetUserInfo | T::TenantListUser
-        | T::RangerBgSync | T::SetRangerServiceVersion | T::GetDelegationToken
-        | T::RenewDelegationToken | T::CancelDelegationToken => quick(Read),
-        T::GetS3Secret | T::SetS3Secret | T::RevokeS3Secret | T::SetUserPolicy => quick(Write),
-        T::CreateTenant | T::DeleteTenant | T::TenantAssignUserAccessId
-        | T::TenantRevokeUserAccessId | T::TenantAssignAdmin
-        | T::TenantRevokeAdmin => quick(TenantWrite),
-        // The server itself. `EchoRpc` can ask to be a write.
-        T::ServiceList | T::PrepareStatus | T::EchoRpc => quick(Read),
-        T::Prepare | T::CancelPrepare | T::FinalizeUpgrade => quick(Write),
-        T::RefetchSecretKey | T::TransferLeadership | T::SetSafeMode | T::GetQuotaRepairStatus
-        | T::StartQuotaRepair | T::FinalizeUpgradeProgress | T::DbUpdates => quick(Administration),
-        // Snapshots.
-        T::ListSnapshot | T::GetSnapshotInfo => quick(Read),
-        T::CreateSnapshot | T::DeleteSnapshot | T::RenameSnapshot | T::SnapshotMoveDeletedKeys
-        | T::SnapshotMoveTableKeys | T::SnapshotPurge => quick(JavaOnly),
-        T::SetSnapshotProperty | T::SnapshotDiff | T::SubmitSnapshotDiff | T::CancelSnapshotDiff
-        | T::ListSnapshotDiffJobs | T::PrintCompactionLogDag => quick(Unsupported),
-        T::UnknownCommand | T::RecoverTrash | T::PurgePaths => quick(Unknown),
+const fn quick(route: Route) -> RequestType {
+    RequestType { route, is_slow: false, members: Members::Any, since: LayoutFeature::Initial }
+}
+
+const fn slow(route: Route) -> RequestType {
+    RequestType { is_slow: true, ..quick(route) }
+}
+
+/// The table of writes, from which [`of`] and the dispatch in [`crate::command`] are generated. A row has the type, the
+/// field of its body, the field in that which may name the replication config of a key, and the properties that differ
+/// from those of a quick write.
+macro_rules! writes {
+    ($with:ident) => {
+        $with! {
+            // Volumes and buckets.
+            CreateVolume create_volume_request,
+            SetVolumeProperty set_volume_property_request,
+            DeleteVolume delete_volume_request,
+            CreateBucket create_bucket_request,
+            SetBucketProperty set_bucket_property_request,
+            DeleteBucket delete_bucket_request [is_slow: true],
+            AddAcl add_acl_request,
+            RemoveAcl remove_acl_request,
+            SetAcl set_acl_request,
+            QuotaRepair quota_repair_request,
+            // Keys and files.
+            CreateKey create_key_request.key_args,
+            CreateFile create_file_request.key_args,
+            CreateDirectory create_directory_request.key_args,
+            AllocateBlock allocate_block_request.key_args,
+            CommitKey commit_key_request.key_args,
+            RenameKey rename_key_request,
+            RenameKeys rename_keys_request [is_slow: true],
+            DeleteKey delete_key_request,
+            DeleteKeys delete_keys_request [is_slow: true],
+            SetTimes set_times_request,
+            RecoverLease recover_lease_request [since: LayoutFeature::HBase],
+            PutObjectTagging put_object_tagging_request,
+            DeleteObjectTagging delete_object_tagging_request,
+            DeleteVersions delete_versions_request [is_slow: true, members: Members::OzonideSeen],
+            SetKeyProperties set_key_properties_request [members: Members::OzonideSeen],
+            // Multipart uploads.
+            InitiateMultiPartUpload initiate_multi_part_upload_request.key_args,
+            CommitMultiPartUpload commit_multi_part_upload_request.key_args,
+            CompleteMultiPartUpload complete_multi_part_upload_request.key_args,
+            AbortMultiPartUpload abort_multi_part_upload_request,
+            // Background services.
+            PurgeKeys purge_keys_request,
+            PurgeDirectories purge_directories_request,
+            DeleteOpenKeys delete_open_keys_request,
+            AbortExpiredMultiPartUploads multipart_uploads_expired_abort_request,
+            // Users.
+            SetS3Secret set_s3_secret_request,
+            RevokeS3Secret revoke_s3_secret_request,
+            SetUserPolicy set_user_policy_request [members: Members::OzonideNow],
+            // The server itself. `EchoRpc` is a write only if it asks to be one.
+            EchoRpc echo_rpc_request [route: Route::Read],
+            Prepare prepare_request,
+            CancelPrepare cancel_prepare_request,
+            FinalizeUpgrade finalize_upgrade_request,
+        }
     };
-    row
+}
+pub(crate) use writes;
+
+/// The properties of a type: the table of writes, and that of all other types.
+pub const fn of(kind: T) -> RequestType {
+    use Route::{Administration, JavaOnly, Read, SecretWrite, TenantWrite, Unknown, Unsupported};
+    macro_rules! table {
+        ($($kind:ident $field:ident $(.$args:ident)? $([$($name:ident: $value:expr),+])?,)*) => {
+            match kind {
+                $(T::$kind => RequestType { $($($name: $value,)+)? ..quick(Route::Write) },)*
+                // Volumes and buckets.
+                T::InfoVolume | T::InfoBucket | T::CheckVolumeAccess | T::GetS3VolumeContext
+                | T::GetAcl => quick(Read),
+                T::ListVolume | T::ListBuckets => slow(Read),
+                // Keys, files and uploads.
+                T::LookupKey | T::GetKeyInfo | T::GetFileStatus | T::LookupFile | T::GetObjectTagging
+                | T::ListMultiPartUploadParts | T::ListTrash => quick(Read),
+                T::ListKeys | T::ListKeysLight | T::ListVersions | T::ListStatus | T::ListStatusLight
+                | T::ListMultipartUploads | T::ListOpenFiles => slow(Read),
+                // Users and tenants. In a secure cluster the server logs the requests about delegation
+                // tokens.
+                T::SignForS3 | T::ListS3Users | T::ListTenant | T::TenantGetUserInfo | T::TenantListUser
+                | T::RangerBgSync | T::SetRangerServiceVersion | T::GetDelegationToken
+                | T::RenewDelegationToken | T::CancelDelegationToken => quick(Read),
+                T::GetS3Secret => quick(SecretWrite),
+                T::CreateTenant | T::DeleteTenant | T::TenantAssignUserAccessId
+                | T::TenantRevokeUserAccessId | T::TenantAssignAdmin | T::TenantRevokeAdmin
+                => RequestType { since: LayoutFeature::MultiTenancy, ..quick(TenantWrite) },
+                // The server itself.
+                T::ServiceList | T::PrepareStatus => quick(Read),
+                T::RefetchSecretKey | T::TransferLeadership | T::SetSafeMode | T::GetQuotaRepairStatus
+                | T::StartQuotaRepair | T::FinalizeUpgradeProgress | T::DbUpdates => quick(Administration),
+                // Snapshots.
+                T::ListSnapshot | T::GetSnapshotInfo => quick(Read),
+                T::CreateSnapshot | T::DeleteSnapshot | T::RenameSnapshot | T::SnapshotMoveDeletedKeys
+                | T::SnapshotMoveTableKeys | T::SnapshotPurge => quick(JavaOnly),
+                T::SetSnapshotProperty | T::SnapshotDiff | T::SubmitSnapshotDiff | T::CancelSnapshotDiff
+                | T::ListSnapshotDiffJobs | T::PrintCompactionLogDag => quick(Unsupported),
+                T::UnknownCommand | T::RecoverTrash | T::PurgePaths => quick(Unknown),
+            }
+        };
+    }
+    writes!(table)
+}
+
+/// A write that Java Ozone lacks does not compile unless its row restricts the members.
+const _: () = {
+    macro_rules! assert_members {
+        ($($kind:ident $field:ident $(.$args:ident)? $([$($property:tt)*])?,)*) => {
+            $(assert!(matches!(of(T::$kind).members, Members::Any) == ((T::$kind as i32) < OWN_TYPES_FROM));)*
+        };
+    }
+    writes!(assert_members);
+};
+
+/// The arguments of a request that may name the replication config of a key.
+pub fn replicated_keys(request: &OmRequest) -> impl Iterator<Item = &KeyArgs> {
+    macro_rules! key_args {
+        ($($kind:ident $field:ident $(.$args:ident)? $([$($property:tt)*])?,)*) => {
+            [$($(request.$field.as_ref().map(|body| &body.$args),)?)*]
+        };
+    }
+    writes!(key_args).into_iter().flatten()
 }

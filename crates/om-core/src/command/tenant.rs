@@ -11,15 +11,9 @@ use om_proto::{OmRequest, Status, Type};
 use super::{Caller, Transaction, body};
 use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
-use crate::request_type::{self, Route};
 use crate::{tables, tenants};
 
 pub(super) use list::read;
-
-/// Whether a request changes tenants.
-pub fn is_write(kind: Type) -> bool {
-    request_type::of(kind).route == Route::TenantWrite
-}
 
 /// Some of these entries have two bodies, so each verb gets the whole request.
 pub(super) fn prepare(

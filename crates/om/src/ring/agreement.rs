@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use om_core::OmError;
+use om_core::request_type::{self, Members};
 use om_core::versions::Versioning;
 use om_proto::{OmRequest, Status};
 use ozone_daemon::outvoted;
@@ -10,6 +11,7 @@ use ozone_http::digests::{self, Other};
 use tokio_util::sync::CancellationToken;
 
 use super::change::Membership;
+use crate::settings::Settings;
 use crate::tables::Tables;
 
 fn others(membership: &Membership) -> Vec<Other> {
@@ -23,34 +25,42 @@ fn others(membership: &Membership) -> Vec<Other> {
         .collect()
 }
 
-/// Whether a request says if a bucket keeps versions.
-fn is_about_versions(request: &OmRequest) -> bool {
+/// Whether a request sets a property of a bucket that only Ozonide acts on: versioning, or lifecycle rules.
+fn sets_own_property(request: &OmRequest) -> bool {
     let set = request.set_bucket_property_request.as_ref();
     let set = set.and_then(|body| body.bucket_args.as_ref()).map(|args| &args.metadata);
     let made = request.create_bucket_request.as_ref().map(|body| &body.bucket_info.metadata);
-    if request.set_user_policy_request.is_some() {
-        return true;
-    }
-    let mut given = set.into_iter().chain(made).flatten();
-    // Rules end versions by a request that only we know.
     let names = [om_proto::s3::VERSIONING, s3_lifecycle::PROPERTY];
-    given.any(|pair| names.contains(&pair.key.as_str()))
+    set.into_iter().chain(made).flatten().any(|pair| names.contains(&pair.key.as_str()))
 }
 
-/// Whether a request is one that only we know, for a bucket that is no proof yet that all members do.
-fn is_unproven(tables: &Tables, request: &OmRequest) -> bool {
+/// Whether a request is about a bucket that has versioning, which all members have accepted, or that does not exist.
+fn is_settled_by_bucket(tables: &Tables, request: &OmRequest) -> bool {
     let deleted = request.delete_versions_request.as_ref();
     let deleted = deleted.map(|body| (&body.volume_name, &body.bucket_name));
     let changed = request.set_key_properties_request.as_ref();
     let changed = changed.map(|body| (&body.key_args.volume_name, &body.key_args.bucket_name));
-    [deleted, changed].into_iter().flatten().any(|(volume, bucket)| {
-        let found = tables.look(|ns| ns.resolve(volume, bucket));
-        found.is_ok_and(|bucket| bucket.versioning == Versioning::Off)
-    })
+    let mut buckets = deleted.into_iter().chain(changed).peekable();
+    buckets.peek().is_some()
+        && buckets.all(|(volume, bucket)| {
+            let found = tables.look(|ns| ns.resolve(volume, bucket));
+            !found.is_ok_and(|bucket| bucket.versioning == Versioning::Off)
+        })
 }
 
-/// Refuses what a member may not know how to do. One of Java Ozone would give up the versions that the others keep, and it ends at
-/// an entry of the log that it cannot read, at each start again.
+/// What must be known of the members for this request: what its type needs, unless its content needs more or less.
+fn required(settings: &Settings, tables: &Tables, request: &OmRequest) -> Members {
+    // A Java member would take an encrypted secret for the secret itself.
+    let is_sealed = settings.rules.vault.is_some() && crate::vault::has_secret(request);
+    match request_type::of(request.cmd_type()).members {
+        _ if is_sealed || sets_own_property(request) => Members::OzonideNow,
+        Members::OzonideSeen if is_settled_by_bucket(tables, request) => Members::Any,
+        members => members,
+    }
+}
+
+/// Rejects what a member may be unable to apply. Java Ozone would reclaim the versions that the others keep, and it stops
+/// at a log entry that it cannot read, at every start.
 ///
 /// # Errors
 /// `NOT_SUPPORTED_OPERATION`.
@@ -59,15 +69,12 @@ pub(crate) async fn check_members(
     tables: &Tables,
     request: &OmRequest,
 ) -> Result<(), OmError> {
-    // A Java member would take an encrypted secret for the secret itself.
-    let is_sealed = membership.settings.rules.vault.is_some() && crate::vault::has_secret(request);
-    let is_lasting = is_about_versions(request) || is_sealed;
-    if !is_lasting && !is_unproven(tables, request) {
+    let required = required(&membership.settings, tables, request);
+    if required == Members::Any {
         return Ok(());
     }
     let mut doubtful = others(membership);
-    // What is done every day goes on while a member is down.
-    doubtful.retain(|other| is_lasting || !membership.ours.has(other));
+    doubtful.retain(|other| required == Members::OzonideNow || !membership.ours.has(other));
     let silent = Box::pin(digests::silent(&membership.pages, doubtful, &membership.ours)).await;
     if silent.is_empty() {
         return Ok(());

@@ -2,13 +2,10 @@
 //! directory may still go back, could not read (`RequestFeatureValidator`, `OMLayoutFeatureAspect`).
 
 use om_core::OmError;
-use om_proto::{BucketLayoutProto, KeyArgs, OmRequest, Status, Type};
+use om_core::request_type::{self, LayoutFeature};
+use om_proto::{BucketLayoutProto, OmRequest, Status, Type};
 
-/// Layout versions that brought a feature (`OMLayoutFeature`).
-const ERASURE_CODING: u32 = 1;
-const BUCKET_LAYOUTS: u32 = 2;
-const TENANTS: u32 = 3;
-const LEASES: u32 = 7;
+use super::finalization::FEATURES;
 
 /// Refuses what a directory of the version `layout` does not know yet. New buckets get the layout that
 /// it knows.
@@ -16,10 +13,15 @@ const LEASES: u32 = 7;
 /// # Errors
 /// NOT_SUPPORTED_OPERATION_PRIOR_FINALIZATION.
 pub(super) fn check(request: &mut OmRequest, layout: u32) -> Result<(), OmError> {
-    if layout < ERASURE_CODING && is_erasure_coded(request) {
+    let lacks = |feature: LayoutFeature| layout < feature as u32;
+    let since = request_type::of(request.cmd_type()).since;
+    if lacks(since) {
+        return Err(too_new(request.cmd_type(), since, layout));
+    }
+    if lacks(LayoutFeature::ErasureCoding) && is_erasure_coded(request) {
         return Err(refusal("Erasure Coded Storage", "an Erasure Coded replication type"));
     }
-    if layout < BUCKET_LAYOUTS
+    if lacks(LayoutFeature::BucketLayouts)
         && let Some(create) = &mut request.create_bucket_request
     {
         let legacy = i32::from(BucketLayoutProto::Legacy);
@@ -27,28 +29,31 @@ pub(super) fn check(request: &mut OmRequest, layout: u32) -> Result<(), OmError>
             return Err(refusal("Bucket Layout", "a non LEGACY bucket type"));
         }
     }
-    if layout < TENANTS && om_core::command::tenant::is_write(request.cmd_type()) {
-        return Err(refusal("Multi-Tenancy", "a tenant"));
-    }
-    if layout < LEASES {
-        if let Some(commit) = &request.commit_key_request {
-            if commit.hsync() {
-                return Err(refusal("hsync", "an hsync field"));
-            }
-            if commit.recovery() {
-                return Err(refusal("HBase", "an recovery field"));
-            }
+    if lacks(LayoutFeature::HBase)
+        && let Some(commit) = &request.commit_key_request
+    {
+        if commit.hsync() {
+            return Err(refusal("hsync", "an hsync field"));
         }
-        if request.cmd_type == i32::from(Type::RecoverLease) {
-            let message = format!(
-                "Operation OMRecoverLeaseRequest.preExecute(..) cannot be invoked before finalization. It \
-                 belongs to the layout feature HBASE_SUPPORT, whose layout version is {LEASES}. Current \
-                 Layout version is {layout}"
-            );
-            return Err(OmError::new(Status::NotSupportedOperationPriorFinalization, message));
+        if commit.recovery() {
+            return Err(refusal("HBase", "an recovery field"));
         }
     }
     Ok(())
+}
+
+/// Rejects a type of request that `feature` introduced, in the words of Java Ozone.
+fn too_new(kind: Type, feature: LayoutFeature, layout: u32) -> OmError {
+    if feature == LayoutFeature::MultiTenancy {
+        return refusal("Multi-Tenancy", "a tenant");
+    }
+    let (version, kind) = (feature as usize, kind.as_str_name());
+    let message = format!(
+        "Operation OM{kind}Request.preExecute(..) cannot be invoked before finalization. It belongs to \
+         the layout feature {}, whose layout version is {version}. Current Layout version is {layout}",
+        FEATURES[version]
+    );
+    OmError::new(Status::NotSupportedOperationPriorFinalization, message)
 }
 
 fn refusal(feature: &str, found: &str) -> OmError {
@@ -60,23 +65,13 @@ fn refusal(feature: &str, found: &str) -> OmError {
 }
 
 fn is_erasure_coded(request: &OmRequest) -> bool {
-    let keys: [Option<&KeyArgs>; 8] = [
-        request.create_key_request.as_ref().map(|body| &body.key_args),
-        request.create_file_request.as_ref().map(|body| &body.key_args),
-        request.create_directory_request.as_ref().map(|body| &body.key_args),
-        request.allocate_block_request.as_ref().map(|body| &body.key_args),
-        request.commit_key_request.as_ref().map(|body| &body.key_args),
-        request.initiate_multi_part_upload_request.as_ref().map(|body| &body.key_args),
-        request.commit_multi_part_upload_request.as_ref().map(|body| &body.key_args),
-        request.complete_multi_part_upload_request.as_ref().map(|body| &body.key_args),
-    ];
     let created = request.create_bucket_request.as_ref();
     let changed = request.set_bucket_property_request.as_ref();
     let buckets = [
         created.and_then(|body| body.bucket_info.default_replication_config.as_ref()),
         changed.and_then(|body| body.bucket_args.as_ref()?.default_replication_config.as_ref()),
     ];
-    keys.into_iter().flatten().any(|key| key.ec_replication_config.is_some())
+    request_type::replicated_keys(request).any(|key| key.ec_replication_config.is_some())
         || buckets.into_iter().flatten().any(|config| config.ec_replication_config.is_some())
 }
 
@@ -85,6 +80,19 @@ mod tests {
     use om_proto::{CommitKeyRequest, CreateBucketRequest};
 
     use super::*;
+
+    #[test]
+    fn a_type_of_request_is_rejected_below_the_layout_version_that_introduced_it() {
+        for (kind, since, feature) in
+            [(Type::CreateTenant, 3, "Multi-Tenancy"), (Type::RecoverLease, 7, "HBASE_SUPPORT")]
+        {
+            let mut request = OmRequest { cmd_type: kind.into(), ..OmRequest::default() };
+            let error = check(&mut request, since - 1).unwrap_err();
+            assert_eq!(error.status, Status::NotSupportedOperationPriorFinalization);
+            assert!(error.message.unwrap().contains(feature), "{kind:?}");
+            check(&mut request, since).unwrap();
+        }
+    }
 
     #[test]
     fn before_an_upgrade_is_finalized_nothing_is_written_that_the_old_version_cannot_read() {

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::init::{self, LAYOUT_VERSION};
 
 /// Features by the layout version that brought them (`OMLayoutFeature`).
-const FEATURES: [&str; LAYOUT_VERSION as usize + 1] = [
+pub(super) const FEATURES: [&str; LAYOUT_VERSION as usize + 1] = [
     "INITIAL_VERSION",
     "ERASURE_CODED_STORAGE_SUPPORT",
     "BUCKET_LAYOUT_SUPPORT",
