@@ -3,6 +3,7 @@
 //! [`Operation::keeps`] is the table; a test holds `docs/s3-versions.md` to it. Below
 //! [`crate::FeatureLevel::OBJECT_MODEL`] every overwrite is an [`Operation::OverwriteOwn`], as in Java Ozone.
 
+use om_proto::object::ETAG;
 use om_proto::s3::{COMMIT_TIME, Property, VERSION_ID, VERSION_PLACE};
 use om_proto::{KeyArgs, KeyInfo, OzoneAclInfo};
 
@@ -11,7 +12,6 @@ use crate::key;
 use crate::layout::Bucket;
 use crate::versions::Versioning;
 
-const ETAG: &str = "ETag";
 /// A key that was committed within this time of its creation needs no [`COMMIT_TIME`] until a lifecycle rule exists.
 const COMMIT_TIME_SLACK_MS: u64 = 60 * 60 * 1000;
 

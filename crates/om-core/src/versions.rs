@@ -13,10 +13,10 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use om_proto::object_lock::{Configuration, Mode, Period};
+use om_proto::object_lock::{Configuration, LegalHold, Lock, Period, Retention};
 use om_proto::s3::{
-    COMMIT_TIME, DELETE_MARKER, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, NULL_VERSION, OBJECT_LOCK,
-    VERSION_ID, VERSION_PLACE, VERSIONING, VERSIONS_ON, VERSIONS_SUSPENDED,
+    COMMIT_TIME, DELETE_MARKER, NULL_VERSION, OBJECT_LOCK, VERSION_ID, VERSION_PLACE, VERSIONING,
+    VERSIONS_ON, VERSIONS_SUSPENDED,
 };
 use om_proto::{BucketInfo, KeyInfo, KeyVersion, Status};
 
@@ -162,14 +162,14 @@ pub(crate) fn stamp(
         return;
     }
     if let Some(before) = before {
-        let own = [OWN_PROPERTIES.as_slice(), &[LOCK_MODE, LOCK_UNTIL]].concat();
+        let own = [OWN_PROPERTIES.as_slice(), &Lock::RETENTION_PROPERTIES].concat();
         let kept = before.metadata.iter().filter(|pair| own.contains(&pair.key.as_str()));
         key.metadata.extend(kept.cloned());
         return;
     }
     let name = if versioning == Versioning::On { VERSION_ID } else { VERSION_PLACE };
     key::set_metadata(key, name, &format!("{:016x}", at.index));
-    if key::metadata(key, LOCK_MODE).is_none()
+    if !Lock::of(key).has_mode()
         && let Some((mode, period)) = property(&bucket.info, OBJECT_LOCK)
             .and_then(Configuration::parse)
             .and_then(|lock| lock.default_retention)
@@ -180,8 +180,9 @@ pub(crate) fn stamp(
             }
             period => period,
         };
-        key::set_metadata(key, LOCK_MODE, mode.as_str());
-        key::set_metadata(key, LOCK_UNTIL, &period.end(now).to_string());
+        for (name, value) in Retention::properties(Some(Retention::new(mode, period.end(now)))) {
+            key::set_metadata(key, name, &value.unwrap_or_default());
+        }
     }
 }
 
@@ -430,48 +431,41 @@ impl Removal {
     }
 }
 
-/// The lock of a version as long as it holds: its mode, and until when.
-fn lock(version: &KeyInfo, now: u64) -> Option<(&str, u64)> {
-    let until = key::metadata(version, LOCK_UNTIL)?.parse().ok().filter(|until| *until > now)?;
-    Some((key::metadata(version, LOCK_MODE)?, until))
-}
-
-/// Refuses to give up what is locked.
+/// Denies deleting or changing a version that Object Lock protects.
 ///
 /// # Errors
 /// PERMISSION_DENIED.
 pub fn check_unlocked(version: &KeyInfo, may_bypass: bool, now: u64) -> Result<(), OmError> {
-    let name = &version.key_name;
-    if key::metadata(version, LEGAL_HOLD) == Some("ON") {
+    let (name, lock) = (&version.key_name, Lock::of(version));
+    if lock.legal_hold() == Some(LegalHold::On) {
         let message = format!("{name} is under a legal hold");
         return Err(OmError::new(Status::PermissionDenied, message));
     }
-    match lock(version, now) {
-        Some((mode, until)) if Mode::parse(mode) != Some(Mode::Governance) || !may_bypass => {
-            let message = format!("{name} is locked ({mode}) until {until} ms since 1970");
+    let Some(retention) = lock.binding_retention(now, may_bypass) else { return Ok(()) };
+    let (mode, until) = (retention.mode.as_str(), retention.until);
+    let message = format!("{name} is locked ({mode}) until {until} ms since 1970");
+    Err(OmError::new(Status::PermissionDenied, message))
+}
+
+/// Denies giving a version the lock `new` if that weakens its retention.
+///
+/// # Errors
+/// PERMISSION_DENIED.
+pub fn check_retention_kept(
+    version: &KeyInfo,
+    new: &Lock<'_>,
+    may_bypass: bool,
+    now: u64,
+) -> Result<(), OmError> {
+    let (name, old) = (&version.key_name, Lock::of(version));
+    match old.binding_retention(now, may_bypass) {
+        Some(retention) if !new.extends(&old) => {
+            let mode = retention.mode.as_str();
+            let message = format!("the retention of {name} ({mode}) can only be extended");
             Err(OmError::new(Status::PermissionDenied, message))
         }
         _ => Ok(()),
     }
-}
-
-/// Refuses to make the lock of a version weaker than it is.
-///
-/// # Errors
-/// PERMISSION_DENIED.
-pub fn check_lock(
-    version: &KeyInfo,
-    (mode, until): (Option<&str>, Option<u64>),
-    may_bypass: bool,
-    now: u64,
-) -> Result<(), OmError> {
-    let Some((old_mode, old_until)) = lock(version, now) else { return Ok(()) };
-    let is_kept = mode == Some(old_mode) && until.is_some_and(|until| until >= old_until);
-    if is_kept || (Mode::parse(old_mode) == Some(Mode::Governance) && may_bypass) {
-        return Ok(());
-    }
-    let message = format!("the lock of {} ({old_mode}) can only be made longer", version.key_name);
-    Err(OmError::new(Status::PermissionDenied, message))
 }
 
 /// Refuses to have a bucket keep versions that cannot.

@@ -7,6 +7,8 @@ use hdds_proto::hdds::KeyValue;
 
 use crate::{KeyInfo, KeyLocation};
 
+/// Of an object or a part: its ETag, without quotes.
+pub const ETAG: &str = "ETag";
 /// Of a multipart object: the numbers and stored sizes of its parts, such as `1-9:5242880 12:17`.
 /// `CompleteMultipartUpload` stores only properties with the prefix [`crate::s3::CHECKSUM`], in every released version.
 pub const PART_SIZES: &str = "x-amz-checksum-Part-Sizes";
@@ -31,7 +33,6 @@ pub const FIRST_BLOCK_OFFSET: &str = "First-Block-Offset";
 /// The offset of a range that is the end of an object.
 pub const SUFFIX: u64 = u64::MAX;
 
-const ETAG: &str = "ETag";
 /// A key of at most so many bytes keeps all its blocks: the gateway may read it whole to verify a range.
 pub const WHOLE_BYTES_MAX: u64 = 1 << 20;
 const PART_NUMBER_MAX: u32 = 10_000;
@@ -72,7 +73,7 @@ pub fn decode_parts(text: &str, etag: &str, stored_size: u64) -> Option<Vec<Part
     (total == stored_size && is_multipart_etag(etag)).then_some(parts)
 }
 
-fn property<'a>(key: &'a KeyInfo, name: &str) -> Option<&'a str> {
+pub(crate) fn property<'a>(key: &'a KeyInfo, name: &str) -> Option<&'a str> {
     key.metadata.iter().find(|pair| pair.key == name)?.value.as_deref()
 }
 

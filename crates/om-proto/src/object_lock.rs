@@ -4,7 +4,8 @@ use std::fmt;
 
 use chrono::{DateTime, Months};
 
-use crate::s3::{COMPLIANCE, GOVERNANCE};
+use crate::KeyInfo;
+use crate::s3::{COMPLIANCE, GOVERNANCE, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// The first word of [`Configuration`].
@@ -32,6 +33,120 @@ impl Mode {
             Self::Governance => GOVERNANCE,
             Self::Compliance => COMPLIANCE,
         }
+    }
+}
+
+/// The retention of a version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Retention {
+    /// Who can bypass it.
+    pub mode: Mode,
+    /// The retain-until date, in milliseconds since 1970.
+    pub until: u64,
+}
+
+impl Retention {
+    /// In this mode, until this time.
+    pub fn new(mode: Mode, until: u64) -> Self {
+        Self { mode, until }
+    }
+
+    /// The properties that store a retention; without values, those that remove it.
+    pub fn properties(retention: Option<Self>) -> [(&'static str, Option<String>); 2] {
+        [
+            (LOCK_MODE, retention.map(|retention| retention.mode.as_str().to_owned())),
+            (LOCK_UNTIL, retention.map(|retention| retention.until.to_string())),
+        ]
+    }
+}
+
+/// The status of a legal hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum LegalHold {
+    /// The version cannot be deleted.
+    On,
+    /// The hold is released.
+    Off,
+}
+
+impl LegalHold {
+    /// From its name in S3.
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::On, Self::Off].into_iter().find(|status| status.as_str() == text)
+    }
+
+    /// Its name in S3.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::On => "ON",
+            Self::Off => "OFF",
+        }
+    }
+
+    /// The property that stores it.
+    pub fn property(self) -> (&'static str, String) {
+        (LEGAL_HOLD, self.as_str().to_owned())
+    }
+}
+
+/// The Object Lock of a version.
+///
+/// Clients of Ozone's API can store any text in its properties, and every release must decide alike about such a version:
+/// an unknown mode protects like COMPLIANCE, and a date or legal hold that does not parse protects nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Lock<'a> {
+    mode: Option<&'a str>,
+    until: Option<u64>,
+    legal_hold: Option<LegalHold>,
+}
+
+impl<'a> Lock<'a> {
+    /// The properties that store the retention.
+    pub const RETENTION_PROPERTIES: [&'static str; 2] = [LOCK_MODE, LOCK_UNTIL];
+    /// All properties that store a lock.
+    pub const PROPERTIES: [&'static str; 3] = [LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
+
+    /// From the properties of a version, which `property` looks up by name.
+    pub fn read(property: impl Fn(&str) -> Option<&'a str>) -> Self {
+        Self {
+            mode: property(LOCK_MODE),
+            until: property(LOCK_UNTIL).and_then(|until| until.parse().ok()),
+            legal_hold: property(LEGAL_HOLD).and_then(LegalHold::parse),
+        }
+    }
+
+    /// That of a stored version.
+    pub fn of(version: &'a KeyInfo) -> Self {
+        Self::read(|name| crate::object::property(version, name))
+    }
+
+    /// Whether it names a retention mode, so that the default retention of the bucket does not apply.
+    pub fn has_mode(&self) -> bool {
+        self.mode.is_some()
+    }
+
+    /// Its retention, which may have ended.
+    pub fn retention(&self) -> Option<Retention> {
+        let mode = Mode::parse(self.mode?).unwrap_or(Mode::Compliance);
+        Some(Retention { mode, until: self.until? })
+    }
+
+    /// Its legal hold, if one was ever set.
+    pub fn legal_hold(&self) -> Option<LegalHold> {
+        self.legal_hold
+    }
+
+    /// The retention that binds a caller at the time `now`. `may_bypass` is the permission to bypass GOVERNANCE.
+    pub fn binding_retention(&self, now: u64, may_bypass: bool) -> Option<Retention> {
+        let is_bypassed = |retention: &Retention| may_bypass && retention.mode == Mode::Governance;
+        self.retention().filter(|retention| retention.until > now && !is_bypassed(retention))
+    }
+
+    /// Whether its retention has the mode of `before` and ends no earlier.
+    pub fn extends(&self, before: &Lock<'_>) -> bool {
+        self.mode == before.mode && self.until >= before.until
     }
 }
 

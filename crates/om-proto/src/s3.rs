@@ -75,7 +75,7 @@ impl Property {
             "Canned-ACL" => Some(Self::S3Acl),
             LOCK_MODE | LOCK_UNTIL | LEGAL_HOLD => Some(Self::Lock),
             _ if begins(&["x-amz-checksum-parts", "x-amz-checksum-Part-"]) => Some(Self::Parts),
-            _ if name == "ETag" || name.starts_with(CHECKSUM) => Some(Self::Checksums),
+            _ if name == crate::object::ETAG || name.starts_with(CHECKSUM) => Some(Self::Checksums),
             _ if begins(&["Server-Side-Encryption", "Encryption-", "Customer-Key-"]) => {
                 Some(Self::Encryption)
             }

@@ -25,6 +25,7 @@ pub mod set_times;
 pub(crate) mod stored;
 pub mod tags;
 
+use om_proto::object::ETAG;
 use om_proto::{KeyArgs, KeyInfo, Status};
 
 use crate::command::Caller;
@@ -87,7 +88,7 @@ pub(crate) fn check_etag(
     let Some(existing) = existing else {
         return Err(OmError::new(Status::KeyNotFound, "Key not found for If-Match"));
     };
-    match key::metadata(existing, "ETag") {
+    match key::metadata(existing, ETAG) {
         None => Err(OmError::new(Status::EtagNotAvailable, "Key does not have an ETag")),
         Some(etag) if etag != expected => Err(OmError::new(Status::EtagMismatch, "ETag mismatch")),
         Some(_) => Ok(()),

@@ -17,6 +17,7 @@ pub mod initiate;
 pub mod list_parts;
 pub mod list_uploads;
 
+use om_proto::object::ETAG;
 use om_proto::{KeyArgs, KeyInfo, MultipartKeyInfo, Status};
 
 use crate::command::Caller;
@@ -29,9 +30,6 @@ use crate::parts;
 use crate::quota;
 use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::tables;
-
-/// Metadata that holds the digest of a part, or of a completed key.
-pub(crate) const ETAG: &str = "ETag";
 
 /// Follows links, normalises the name and stamps the time.
 fn prepare(args: &mut KeyArgs, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Bucket, Failure> {

@@ -132,7 +132,7 @@ impl Key {
                     info.ec_replication_config.as_ref(),
                 ),
                 is_file: is_file(info.is_file, &info.key_name),
-                etag: metadata.get("ETag").cloned(),
+                etag: metadata.get(om_proto::object::ETAG).cloned(),
                 name: info.key_name,
             },
             metadata,

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{Extensions, HeaderMap, HeaderValue};
+use om_proto::object::ETAG;
 use om_proto::s3::{CHECKSUM, VERSIONING};
 use ozone_client::OzoneClient;
 use ozone_client::key::{Condition, Key, KeySummary, NewKey, gdpr};
@@ -12,7 +13,7 @@ use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::data::{Object, ObjectWriter, Written};
-use crate::api::properties::{self, ETAG};
+use crate::api::properties;
 use crate::api::tags::tags_of;
 use crate::api::{storage, uploads, versions};
 use crate::authz::admission::OBJECT_ACL;

@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use md5::{Digest, Md5};
+use om_proto::object::ETAG;
 use om_proto::object::{self, OF_UPLOAD};
 use om_proto::s3::NULL_VERSION;
 use ozone_client::OzoneClient;
@@ -13,7 +14,6 @@ use ozone_client::key::{Key, KeyPart, KeyReader, KeyWriter};
 use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::api::properties::ETAG;
 use crate::api::summary;
 use crate::http::checksums::{self, Summed, Sums};
 use crate::http::errors;

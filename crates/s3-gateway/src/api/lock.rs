@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, FixedOffset, SecondsFormat, Utc};
 use http::{HeaderMap, HeaderValue};
-use om_proto::object_lock::{Configuration, Mode, Period};
-use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK, VERSIONING, VERSIONS_ON};
+use om_proto::object_lock::{Configuration, LegalHold, Lock, Mode, Period, Retention};
+use om_proto::s3::{OBJECT_LOCK, VERSIONING, VERSIONS_ON};
 use ozone_client::key::versions::Changes;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
@@ -36,17 +36,21 @@ fn parsed(date: &str) -> S3Result<DateTime<FixedOffset>> {
     })
 }
 
-/// Milliseconds since 1970 of a date that has not come yet.
-fn future(date: DateTime<FixedOffset>) -> S3Result<String> {
+/// A retention until a date, which must be in the future.
+fn retention(mode: Mode, date: DateTime<FixedOffset>) -> S3Result<Retention> {
     if date < Utc::now() {
         let text = "the date until which a version is locked must be in the future";
         return Err(refusal(S3ErrorCode::InvalidArgument, text));
     }
-    Ok(date.timestamp_millis().to_string())
+    Ok(Retention::new(mode, date.timestamp_millis().cast_unsigned()))
 }
 
-fn date(milliseconds: &str) -> Option<String> {
-    let date = DateTime::from_timestamp_millis(milliseconds.parse().ok()?)?;
+fn lock_in(properties: &BTreeMap<String, String>) -> Lock<'_> {
+    Lock::read(|name| properties.get(name).map(String::as_str))
+}
+
+fn retain_until_date(retention: Retention) -> Option<String> {
+    let date = DateTime::from_timestamp_millis(retention.until.try_into().ok()?)?;
     Some(date.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
@@ -57,13 +61,14 @@ fn date(milliseconds: &str) -> Option<String> {
 pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     let header = |name: &str| headers.get(format!("{HEADERS}{name}"))?.to_str().ok();
     let mut properties = BTreeMap::new();
-    match (header("mode"), header("retain-until-date")) {
+    match (header("mode").map(Mode::parse), header("retain-until-date")) {
         (None, None) => {}
-        (Some(mode), Some(until)) if Mode::parse(mode).is_some() => {
-            properties.insert(LOCK_MODE.to_owned(), mode.to_owned());
-            properties.insert(LOCK_UNTIL.to_owned(), future(parsed(until)?)?);
+        (Some(Some(mode)), Some(until)) => {
+            for (name, value) in Retention::properties(Some(retention(mode, parsed(until)?)?)) {
+                properties.extend(value.map(|value| (name.to_owned(), value)));
+            }
         }
-        (Some(_), Some(_)) => {
+        (Some(None), Some(_)) => {
             let text = "the mode of a lock is GOVERNANCE or COMPLIANCE";
             return Err(refusal(S3ErrorCode::InvalidArgument, text));
         }
@@ -73,25 +78,25 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
         }
     }
     if let Some(status) = header("legal-hold") {
-        if !["ON", "OFF"].contains(&status) {
+        let Some((name, value)) = LegalHold::parse(status).map(LegalHold::property) else {
             let text = "a legal hold is ON or OFF";
             return Err(refusal(S3ErrorCode::InvalidArgument, text));
-        }
-        properties.insert(LEGAL_HOLD.to_owned(), status.to_owned());
+        };
+        properties.insert(name.to_owned(), value);
     }
     Ok(properties)
 }
 
 /// The headers of a version with these properties.
 pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
-    let until = properties.get(LOCK_UNTIL).and_then(|until| date(until));
-    let told = [
-        ("x-amz-object-lock-mode", properties.get(LOCK_MODE).cloned()),
-        ("x-amz-object-lock-retain-until-date", until),
-        ("x-amz-object-lock-legal-hold", properties.get(LEGAL_HOLD).cloned()),
+    let lock = lock_in(properties);
+    let values = [
+        ("x-amz-object-lock-mode", lock.retention().map(|it| it.mode.as_str().to_owned())),
+        ("x-amz-object-lock-retain-until-date", lock.retention().and_then(retain_until_date)),
+        ("x-amz-object-lock-legal-hold", lock.legal_hold().map(|it| it.as_str().to_owned())),
     ];
     let mut headers = HeaderMap::new();
-    for (name, value) in told {
+    for (name, value) in values {
         if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
             headers.insert(name, value);
         }
@@ -227,7 +232,7 @@ impl Service {
     ) -> S3Result<(BTreeMap<String, String>, bool)> {
         let client = self.client(request)?;
         let (found, _) = self.find_version(&client, (bucket, key), version).await?;
-        let has_lock = [LOCK_MODE, LEGAL_HOLD].iter().any(|p| found.key.metadata.contains_key(*p));
+        let has_lock = lock_in(&found.key.metadata) != Lock::default();
         let can =
             has_lock || self.find_bucket(request, bucket).await?.metadata.contains_key(OBJECT_LOCK);
         Ok((found.key.metadata, can))
@@ -239,17 +244,14 @@ impl Service {
     ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
         let client = self.client(&request)?;
         let input = request.input;
-        let retention = input.retention.unwrap_or_default();
-        let mode = retention.mode.as_ref().map(ObjectLockRetentionMode::as_str);
-        let properties = match (mode, &retention.retain_until_date) {
-            (None, None) => [(LOCK_MODE, None), (LOCK_UNTIL, None)],
-            (Some(mode), Some(until)) if Mode::parse(mode).is_some() => {
-                let until = future(service::date(until)?)?;
-                [(LOCK_MODE, Some(mode.to_owned())), (LOCK_UNTIL, Some(until))]
-            }
+        let given = input.retention.unwrap_or_default();
+        let mode = given.mode.map(|mode| Mode::parse(mode.as_str()));
+        let new = match (mode, &given.retain_until_date) {
+            (None, None) => None,
+            (Some(Some(mode)), Some(until)) => Some(retention(mode, service::date(until)?)?),
             _ => return Err(malformed("a lock has a mode (GOVERNANCE or COMPLIANCE) and a date")),
         };
-        let properties = properties.map(|(name, value)| (name.to_owned(), value));
+        let properties = Retention::properties(new).map(|(name, value)| (name.to_owned(), value));
         let bypass = input.bypass_governance_retention == Some(true);
         let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
         self.lock(&client, place, (BTreeMap::from(properties), bypass)).await?;
@@ -263,11 +265,11 @@ impl Service {
         let input = &request.input;
         let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
         let (properties, can) = self.locked(&request, place).await?;
-        let mode = properties.get(LOCK_MODE).ok_or_else(|| missing(can, "lock"))?;
-        let until = properties.get(LOCK_UNTIL).and_then(|until| date(until)).unwrap_or_default();
+        let stored = lock_in(&properties).retention().ok_or_else(|| missing(can, "lock"))?;
+        let until = retain_until_date(stored).unwrap_or_default();
         let until = Timestamp::parse(TimestampFormat::DateTime, &until);
         let retention = ObjectLockRetention {
-            mode: Some(ObjectLockRetentionMode::from(mode.clone())),
+            mode: Some(ObjectLockRetentionMode::from_static(stored.mode.as_str())),
             retain_until_date: Some(until.map_err(S3Error::internal_error)?),
         };
         Ok(S3Response::new(GetObjectRetentionOutput { retention: Some(retention) }))
@@ -280,9 +282,10 @@ impl Service {
         let client = self.client(&request)?;
         let input = request.input;
         let status = input.legal_hold.and_then(|hold| hold.status);
-        let status = status.filter(|status| ["ON", "OFF"].contains(&status.as_str()));
-        let status = status.ok_or_else(|| malformed("a legal hold is ON or OFF"))?;
-        let properties = [(LEGAL_HOLD.to_owned(), Some(status.as_str().to_owned()))];
+        let status = status.and_then(|status| LegalHold::parse(status.as_str()));
+        let (name, value) =
+            status.ok_or_else(|| malformed("a legal hold is ON or OFF"))?.property();
+        let properties = [(name.to_owned(), Some(value))];
         let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
         self.lock(&client, place, (BTreeMap::from(properties), false)).await?;
         Ok(S3Response::new(PutObjectLegalHoldOutput::default()))
@@ -294,9 +297,11 @@ impl Service {
     ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
         let input = &request.input;
         let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
-        let (mut properties, can) = self.locked(&request, place).await?;
-        let status = properties.remove(LEGAL_HOLD).ok_or_else(|| missing(can, "legal hold"))?;
-        let legal_hold = ObjectLockLegalHold { status: Some(status.into()) };
+        let (properties, can) = self.locked(&request, place).await?;
+        let status = lock_in(&properties).legal_hold().ok_or_else(|| missing(can, "legal hold"))?;
+        let legal_hold = ObjectLockLegalHold {
+            status: Some(ObjectLockLegalHoldStatus::from_static(status.as_str())),
+        };
         Ok(S3Response::new(GetObjectLegalHoldOutput { legal_hold: Some(legal_hold) }))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use om_proto::object::ETAG;
 use om_proto::s3::CHECKSUM;
 use om_proto::s3::{
     COMMIT_TIME, DELETE_MARKER, INITIATOR, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID,
@@ -34,8 +35,6 @@ const OWN: &str = "x-amz-meta-";
 const ESCAPE: &str = "User-Meta-";
 /// The same limit as at AWS, in bytes.
 const OWN_BYTES_MAX: usize = 2048;
-/// The ETag's property.
-pub const ETAG: &str = "ETag";
 /// Properties of Ozone itself, beside those of encrypted keys.
 const INTERNAL: [&str; 5] = [ETAG, OBJECT_ACL, INITIATOR, "hsyncClientId", "leaseRecovery"];
 /// Properties of one version, which a copy does not have.

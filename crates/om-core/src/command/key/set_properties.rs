@@ -1,6 +1,7 @@
 //! `SetKeyProperties`, ours: properties, tags and locks of a key that is there, or of one of its older versions.
 
-use om_proto::s3::{LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, OBJECT_LOCK};
+use om_proto::object_lock::Lock;
+use om_proto::s3::OBJECT_LOCK;
 use om_proto::{KeyInfo, SetKeyPropertiesRequest, SetKeyPropertiesResponse, Status};
 
 use super::delete_versions::may_bypass;
@@ -88,22 +89,15 @@ impl Changes for SetKeyPropertiesRequest {
     }
 
     fn check_locks(&self, key: &KeyInfo, bucket: &Bucket) -> Result<(), OmError> {
-        let locks = [LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD].map(|name| self.given(name));
-        if locks == [None; 3] {
+        if Lock::PROPERTIES.iter().all(|name| self.given(name).is_none()) {
             return Ok(());
         }
         if !bucket.info.metadata.iter().any(|pair| pair.key == OBJECT_LOCK) {
             let message = "the bucket was not made for objects that can be locked";
             return Err(OmError::new(Status::InvalidRequest, message));
         }
-        let [mode, until, _] = locks;
-        if mode.is_none() && until.is_none() {
-            return Ok(());
-        }
-        let mode = mode.unwrap_or_else(|| key::metadata(key, LOCK_MODE));
-        let until = until.unwrap_or_else(|| key::metadata(key, LOCK_UNTIL));
-        let until = until.and_then(|until| until.parse().ok());
+        let new = Lock::read(|name| self.given(name).unwrap_or_else(|| key::metadata(key, name)));
         let now = self.key_args.modification_time.unwrap_or(0);
-        versions::check_lock(key, (mode, until), self.bypass_governance.unwrap_or(false), now)
+        versions::check_retention_kept(key, &new, self.bypass_governance.unwrap_or(false), now)
     }
 }
