@@ -10,6 +10,7 @@ mod lease;
 pub mod listing;
 pub mod many;
 mod markers;
+mod open_key;
 mod parts;
 mod reader;
 mod replace;

@@ -6,18 +6,19 @@
 //! ```
 //! A client that writes one key alone never asks for a block: nobody would come back with it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hdds_client::{BlockLocation, BlockWriter, Chunk, Exclude};
+use bytes::Bytes;
+use hdds_client::{BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
 use hdds_types::ReplicationConfig;
 use om_proto::abort::Abort;
 use om_proto::{CommitKeyRequest, KeyArgs, OmRequest, Status, Type};
 use parking_lot::Mutex;
 
 use super::committed::Answers;
-use super::writer::{KeyWriter, wire};
+use super::open_key::{OpenKey, avoid, wire};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
@@ -58,15 +59,8 @@ struct Shelf {
 #[derive(Clone)]
 pub(super) struct Ahead {
     location: BlockLocation,
-    pub replication: ReplicationConfig,
+    replication: ReplicationConfig,
     since: Instant,
-}
-
-/// A key that is not open yet.
-pub(super) struct Unopened {
-    pub block: Ahead,
-    /// What the request says that opens it.
-    pub create: KeyArgs,
 }
 
 impl BlocksAhead {
@@ -131,65 +125,150 @@ impl BlocksAhead {
     }
 }
 
-impl KeyWriter {
-    /// Writes a key that is not open yet; `None` if it has to be opened after all.
-    ///
-    /// # Errors
-    /// The Ozone Manager refuses the key.
-    pub(super) async fn put_small(
-        &mut self,
-        unopened: &Unopened,
-        data: Chunk,
-    ) -> Result<Option<Option<String>>, ClientError> {
-        let Unopened { block, create } = unopened;
-        let mut writer = BlockWriter::new(&self.client.blocks, &block.location)?;
-        let written = match writer.write_chunk(data, true).await {
+/// Whether a key of the size that these arguments name is small.
+pub(super) fn is_small(args: &KeyArgs) -> bool {
+    (1..=SMALL_BYTES_MAX as u64).contains(&args.data_size.unwrap_or(0))
+}
+
+/// A key whose data stay in memory until it is closed, and then go to a reserved block.
+pub(super) struct SmallKey {
+    client: OzoneClient,
+    /// What every request about the key says.
+    args: KeyArgs,
+    /// What the request says that opens it.
+    create: KeyArgs,
+    pub metadata: BTreeMap<String, String>,
+    block: Ahead,
+    data: Chunk,
+    exclude: ExcludeList,
+    /// An attempt to open it has failed or was cancelled, so data are missing: it must not be committed.
+    is_incomplete: bool,
+}
+
+/// How the put with one request has ended.
+enum Put {
+    /// With the version id, if the bucket has versioning.
+    Committed(Option<String>),
+    /// The block could not be written, or the OM does not accept it.
+    MustOpen,
+}
+
+impl SmallKey {
+    pub fn new(
+        client: &OzoneClient,
+        args: KeyArgs,
+        create: KeyArgs,
+        metadata: BTreeMap<String, String>,
+        block: Ahead,
+    ) -> Self {
+        let (client, data, exclude) = (client.clone(), Chunk::default(), ExcludeList::default());
+        Self { client, args, create, metadata, block, data, exclude, is_incomplete: false }
+    }
+
+    pub fn replication(&self) -> ReplicationConfig {
+        self.block.replication
+    }
+
+    /// Appends data unless the key would no longer be small.
+    pub fn try_append(&mut self, data: &[u8]) -> bool {
+        let fits = !self.is_incomplete && self.data.len() + data.len() <= SMALL_BYTES_MAX;
+        if fits {
+            self.data.extend(data, SMALL_BYTES_MAX);
+        }
+        fits
+    }
+
+    /// Opens the key after all, and writes the data so far and `more` to it.
+    pub async fn open(&mut self, more: Bytes) -> Result<OpenKey, ClientError> {
+        if std::mem::replace(&mut self.is_incomplete, true) {
+            let name = &self.args.key_name;
+            return Err(ClientError::Invalid(format!(
+                "Failed to write key {name}: an earlier write failed"
+            )));
+        }
+        let (args, create) = (self.args.clone(), std::mem::take(&mut self.create));
+        let mut key =
+            self.client.open_key(args, create, std::mem::take(&mut self.metadata), None).await?;
+        key.exclude = std::mem::take(&mut self.exclude);
+        for data in [Bytes::copy_from_slice(&self.data), more] {
+            key.write(data).await?;
+        }
+        Ok(key)
+    }
+
+    /// Writes and commits the key; returns the version id, if the bucket has versioning.
+    pub async fn close(&mut self) -> Result<Option<String>, ClientError> {
+        if !self.is_incomplete
+            && !self.data.is_empty()
+            && let Put::Committed(version) = self.put().await?
+        {
+            return Ok(version);
+        }
+        // Boxed: hundreds of small keys are in flight, and few get here.
+        Box::pin(async { self.open(Bytes::new()).await?.close().await }).await
+    }
+
+    async fn put(&mut self) -> Result<Put, ClientError> {
+        let mut writer = BlockWriter::new(&self.client.blocks, &self.block.location)?;
+        let written = match writer.write_chunk(Chunk::from(&*self.data), true).await {
             Ok(()) => writer.finish().await,
             Err(error) => Err(error),
         };
         let written = match written {
             Ok(written) => written,
             Err(error) => {
-                tracing::debug!(%error, "a small key is opened and written anew");
-                self.avoid(&writer, &error);
-                return Ok(None);
+                tracing::debug!(%error, "failed to write a reserved block; the key is opened");
+                avoid(&self.client, &mut self.exclude, &writer, &error);
+                return Ok(Put::MustOpen);
             }
         };
         for node in written.failed_nodes {
             self.exclude.add(Exclude::Node(node));
         }
-        let key_args = KeyArgs {
+        let key_args = Box::new(KeyArgs {
             data_size: Some(written.length),
             key_locations: vec![wire(written.block, written.length)],
             metadata: pairs(self.metadata.clone()),
             sort_datanodes: None,
-            ..create.clone()
-        };
-        match self.commit_small(Box::new(key_args), true).await {
-            Err(error) if error.status() == Some(Status::KeyNotFound) => Ok(None),
-            committed => committed.map(Some),
+            ..self.create.clone()
+        });
+        match self.client.commit_key(&self.args, key_args, Session::New, self.replication()).await {
+            Err(error) if error.status() == Some(Status::KeyNotFound) => Ok(Put::MustOpen),
+            committed => committed.map(Put::Committed),
         }
     }
+}
 
-    /// Commits a key that may be small; `creates` one that is not open.
-    pub(super) async fn commit_small(
-        &mut self,
-        mut key_args: Box<KeyArgs>,
-        creates: bool,
+/// The open key that a commit belongs to.
+#[derive(Clone, Copy)]
+pub(super) enum Session {
+    /// The commit opens it.
+    New,
+    /// It is open; `is_plain` unless the client encrypts its data, which a [`SmallKey`] does not.
+    Open { id: u64, is_plain: bool },
+}
+
+impl OzoneClient {
+    /// Commits a key of any size in the bucket that `bucket` names. With a small one, a busy client reserves a block for the
+    /// next.
+    pub(super) async fn commit_key(
+        &self,
+        bucket: &KeyArgs,
+        key_args: Box<KeyArgs>,
+        session: Session,
+        replication: ReplicationConfig,
     ) -> Result<Option<String>, ClientError> {
-        let (client, ahead) = (&self.client, &self.client.ahead);
-        if !creates {
-            super::writer::put_replication(&mut key_args, self.replication);
-        }
-        let is_small = self.is_plain()
-            && key_args.data_size.is_some_and(|size| (1..=SMALL_BYTES_MAX as u64).contains(&size));
-        let reserves = is_small && ahead.wants(client, &key_args);
+        let (client_id, is_plain) = match session {
+            Session::New => (0, true),
+            Session::Open { id, is_plain } => (id, is_plain),
+        };
+        let reserves = is_plain && is_small(&key_args) && self.ahead.wants(self, bucket);
         let commit = CommitKeyRequest {
             key_args: *key_args,
-            client_id: self.session,
+            client_id,
             hsync: Some(false),
             recovery: Some(false),
-            create_key: creates.then_some(true),
+            create_key: matches!(session, Session::New).then_some(true),
             reserve_block: reserves.then_some(true),
         };
         let request = OmRequest {
@@ -197,9 +276,9 @@ impl KeyWriter {
             commit_key_request: Some(Box::new(commit)),
             ..Default::default()
         };
-        let (version, block) = ahead.answers.read(client.om.ask(request).await?)?;
+        let (version, block) = self.ahead.answers.read(self.om.ask(request).await?)?;
         if let Some(block) = block {
-            ahead.add(client, &self.args, block, self.replication);
+            self.ahead.add(self, bucket, block, replication);
         }
         Ok(version)
     }

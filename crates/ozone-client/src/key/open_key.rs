@@ -1,0 +1,404 @@
+//! An open key: its blocks are filled one after the other, then it is committed.
+//!
+//! ```text
+//!  CreateKey ─► open key + first blocks ─► BlockWriter … full ─► next block (AllocateBlock) … ─► CommitKey
+//!                                              └─ failed ─► exclude, next block, send again what
+//!                                                           is not acknowledged
+//! ```
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
+
+use bytes::Bytes;
+use hdds_client::{BlockError, BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
+use hdds_proto::hdds;
+use hdds_types::{BlockId, ReplicationConfig};
+use om_proto::abort::OpenKeyId;
+use om_proto::{
+    AllocateBlockRequest, CreateFileRequest, CreateKeyRequest, KeyArgs, KeyInfo, KeyLocation,
+    MultipartCommitUploadPartRequest, OmRequest, Type,
+};
+
+use super::abort::AbortOnDrop;
+use super::encryption::Cipher;
+use super::gdpr::Encryptor;
+use super::location;
+use super::retries::Retries;
+use super::small::Session;
+use super::writer::put_replication;
+use crate::bucket::pairs;
+use crate::{ClientError, OzoneClient};
+
+/// Writes a key or a part that the OM has opened.
+pub(super) struct OpenKey {
+    client: OzoneClient,
+    args: KeyArgs,
+    session: u64,
+    pub replication: ReplicationConfig,
+    pub metadata: BTreeMap<String, String>,
+    secret: Secret,
+    /// Blocks reserved but not begun.
+    reserved: VecDeque<BlockLocation>,
+    current: Option<Box<BlockWriter>>,
+    done: Vec<(BlockId, u64)>,
+    /// Bytes that do not fill a chunk yet.
+    buffer: Chunk,
+    /// Of the upload, if this is a part.
+    pub upload_properties: BTreeMap<String, String>,
+    pub exclude: ExcludeList,
+    retries: Retries,
+    /// Until the commit is sent.
+    abort: Option<Box<AbortOnDrop>>,
+}
+
+/// What bytes go through before they are stored.
+enum Secret {
+    /// Nothing.
+    None,
+    /// Of a key under GDPR.
+    Gdpr(Box<Encryptor>),
+    /// Of a key in an encrypted bucket.
+    Bucket(Box<Cipher>),
+}
+
+impl OzoneClient {
+    /// Opens a key by `create`; `args` is what every later request about it says.
+    pub(super) async fn open_key(
+        &self,
+        args: KeyArgs,
+        create: KeyArgs,
+        metadata: BTreeMap<String, String>,
+        gdpr: Option<Encryptor>,
+    ) -> Result<OpenKey, ClientError> {
+        let request = OmRequest {
+            cmd_type: Type::CreateKey.into(),
+            create_key_request: Some(Box::new(CreateKeyRequest {
+                key_args: create,
+                ..Default::default()
+            })),
+            ..Default::default()
+        };
+        let response = self.om.submit_patiently(request).await?;
+        let created = response.create_key_response.ok_or(ClientError::Malformed("createKey"))?;
+        let version = created.open_version.unwrap_or_default();
+        let opened = self.opened(args, metadata, created.key_info, created.id, version, gdpr);
+        let upload_properties = crate::volume::metadata(created.upload_properties);
+        Ok(OpenKey { upload_properties, ..opened.await? })
+    }
+
+    /// Opens a file.
+    pub(super) async fn open_file(
+        &self,
+        args: KeyArgs,
+        create: CreateFileRequest,
+        metadata: BTreeMap<String, String>,
+    ) -> Result<OpenKey, ClientError> {
+        let request = OmRequest {
+            cmd_type: Type::CreateFile.into(),
+            create_file_request: Some(Box::new(create)),
+            ..Default::default()
+        };
+        let response = self.om.submit_patiently(request).await?;
+        let created = response.create_file_response.ok_or(ClientError::Malformed("createFile"))?;
+        let version = created.open_version.unwrap_or_default();
+        self.opened(args, metadata, created.key_info, created.id, version, None).await
+    }
+
+    /// A key that the server has opened.
+    async fn opened(
+        &self,
+        mut args: KeyArgs,
+        metadata: BTreeMap<String, String>,
+        info: Option<KeyInfo>,
+        session: Option<u64>,
+        version: u64,
+        gdpr: Option<Encryptor>,
+    ) -> Result<OpenKey, ClientError> {
+        let info = info.ok_or(ClientError::Malformed("keyInfo"))?;
+        let session = session.ok_or(ClientError::Malformed("the session of the open key"))?;
+        let abort = Some(Box::new(AbortOnDrop::new(self, OpenKeyId::new(&info, session))));
+        let ec = info.ec_replication_config.as_ref();
+        let replication = hdds_proto::convert::replication(info.r#type, info.factor, ec)
+            .ok_or(ClientError::Malformed("a known replication"))?;
+        if !matches!(replication, ReplicationConfig::Ratis(_)) {
+            let text = format!("keys of replication {replication} cannot be written yet");
+            return Err(ClientError::Invalid(text));
+        }
+        put_replication(&mut args, replication);
+        let secret = match &info.file_encryption_info {
+            Some(file) => Secret::Bucket(Box::new(Box::pin(self.cipher(file)).await?)),
+            None => gdpr.map(Box::new).map_or(Secret::None, Secret::Gdpr),
+        };
+        let newest = info.key_location_list.last();
+        // Blocks of other versions are those of the key that is overwritten.
+        let reserved = newest
+            .map(|list| &list.key_locations[..])
+            .unwrap_or_default()
+            .iter()
+            .filter(|block| block.create_version.unwrap_or_default() == version)
+            .map(location)
+            .collect();
+        Ok(OpenKey {
+            session,
+            secret,
+            reserved,
+            abort,
+            client: self.clone(),
+            args,
+            replication,
+            metadata,
+            current: None,
+            done: Vec::new(),
+            buffer: Chunk::default(),
+            upload_properties: BTreeMap::new(),
+            exclude: ExcludeList::default(),
+            retries: Retries::default(),
+        })
+    }
+}
+
+impl OpenKey {
+    /// Encrypts and appends data.
+    pub async fn write(&mut self, data: Bytes) -> Result<(), ClientError> {
+        let data = match &mut self.secret {
+            Secret::None => data,
+            Secret::Gdpr(encryptor) => encryptor.update(&data),
+            Secret::Bucket(cipher) => cipher.apply(data),
+        };
+        self.append(data).await
+    }
+
+    async fn append(&mut self, mut data: Bytes) -> Result<(), ClientError> {
+        while !data.is_empty() {
+            let chunk_bytes = self.next_chunk_bytes().await?;
+            let take = data.len().min(chunk_bytes - self.buffer.len());
+            // A small key does not need memory for a whole chunk.
+            let declared = self.args.data_size.and_then(|size| usize::try_from(size).ok());
+            self.buffer
+                .extend(&data.split_to(take), chunk_bytes.min(declared.unwrap_or(chunk_bytes)));
+            if self.buffer.len() == chunk_bytes {
+                let chunk = std::mem::take(&mut self.buffer);
+                self.send(chunk, false).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes what is left and commits; returns the version id, if the bucket has versioning.
+    pub async fn close(&mut self) -> Result<Option<String>, ClientError> {
+        if let Secret::Gdpr(encryptor) = &mut self.secret {
+            let last = encryptor.finish();
+            Box::pin(self.append(last)).await?;
+        }
+        let rest = std::mem::take(&mut self.buffer);
+        if !rest.is_empty() {
+            self.next_chunk_bytes().await?;
+            self.send(rest, true).await?;
+        }
+        self.finish_block().await?;
+        match self.abort.take() {
+            Some(abort) => abort.unless_committed(self.commit()).await,
+            None => self.commit().await,
+        }
+    }
+
+    /// Bytes that make the next chunk: the chunk size, or what is left of the block.
+    async fn next_chunk_bytes(&mut self) -> Result<usize, ClientError> {
+        let full = self.current.as_ref().is_some_and(|block| block.remaining() == 0);
+        if full {
+            self.finish_block().await?;
+        }
+        let chunk = self.client.settings.blocks.chunk_bytes;
+        let block = self.current_block().await?;
+        Ok(usize::try_from(block.remaining()).unwrap_or(chunk).min(chunk))
+    }
+
+    async fn current_block(&mut self) -> Result<&mut BlockWriter, ClientError> {
+        if self.current.is_none() {
+            let location = Box::pin(self.next_location()).await?;
+            let writer = BlockWriter::new(&self.client.blocks, &location)?;
+            return Ok(self.current.insert(Box::new(writer)));
+        }
+        self.current.as_deref_mut().ok_or(ClientError::Malformed("a block"))
+    }
+
+    async fn next_location(&mut self) -> Result<BlockLocation, ClientError> {
+        while let Some(location) = self.reserved.pop_front() {
+            let excluded = location
+                .pipeline
+                .as_ref()
+                .is_some_and(|pipeline| self.exclude.covers(pipeline.id, location.block.container));
+            if !excluded {
+                return Ok(location);
+            }
+        }
+        let allocate = AllocateBlockRequest {
+            key_args: KeyArgs::clone(&self.args),
+            client_id: self.session,
+            exclude_list: Some(self.exclude.to_wire()),
+            key_location: None,
+        };
+        let request = OmRequest {
+            cmd_type: Type::AllocateBlock.into(),
+            allocate_block_request: Some(Box::new(allocate)),
+            ..Default::default()
+        };
+        let response = self.client.om.submit_patiently(request).await?;
+        response
+            .allocate_block_response
+            .and_then(|found| found.key_location)
+            .map(|found| location(&found))
+            .ok_or(ClientError::Malformed("keyLocation"))
+    }
+
+    async fn send(&mut self, chunk: Chunk, last: bool) -> Result<(), ClientError> {
+        let block = self.current_block().await?;
+        match block.write_chunk(chunk, last).await {
+            Ok(()) => Ok(()),
+            Err(error) => self.recover(error).await,
+        }
+    }
+
+    async fn finish_block(&mut self) -> Result<(), ClientError> {
+        // A recovery may end with a block that has to be finished in its turn.
+        while let Some(block) = &mut self.current {
+            match block.finish().await {
+                Ok(written) => {
+                    for node in written.failed_nodes {
+                        self.exclude.add(Exclude::Node(node));
+                    }
+                    self.done.push((written.block, written.length));
+                    self.current = None;
+                }
+                Err(error) => self.recover(error).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves the failed block: keeps what is acknowledged, sends the rest to other blocks.
+    async fn recover(&mut self, error: BlockError) -> Result<(), ClientError> {
+        let mut error = error;
+        let mut again: VecDeque<Bytes> = VecDeque::new();
+        loop {
+            let lacks_members =
+                self.current.as_ref().is_some_and(|block| !block.absent_nodes().is_empty());
+            again = self.leave_block(&error, again);
+            let settings = &self.client.settings;
+            let patience = lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
+            let retries = self.retries.count(patience, Instant::now());
+            if retries > settings.write_retries_max {
+                return Err(error.into());
+            }
+            tracing::debug!(%error, retries, "writing goes on in another block");
+            tokio::time::sleep(self.client.settings.write_retry_interval).await;
+            match self.send_again(&mut again).await? {
+                None => return Ok(()),
+                Some(next) => error = next,
+            }
+        }
+    }
+
+    /// Takes the failed block away; returns its unacknowledged chunks before those in `rest`.
+    fn leave_block(&mut self, error: &BlockError, rest: VecDeque<Bytes>) -> VecDeque<Bytes> {
+        let Some(block) = self.current.take() else { return rest };
+        avoid(&self.client, &mut self.exclude, &block, error);
+        let (written, unacknowledged) = block.abandon();
+        if let Some(written) = written {
+            self.done.push((written.block, written.length));
+        }
+        unacknowledged.into_iter().chain(rest).collect()
+    }
+
+    /// Sends chunks to fresh blocks; the failure of one is returned with the rest left in `chunks`.
+    async fn send_again(
+        &mut self,
+        chunks: &mut VecDeque<Bytes>,
+    ) -> Result<Option<BlockError>, ClientError> {
+        while let Some(chunk) = chunks.pop_front() {
+            let full = self.current.as_ref().is_some_and(|block| block.remaining() == 0);
+            if full && let Some(error) = self.try_finish().await {
+                chunks.push_front(chunk);
+                return Ok(Some(error));
+            }
+            let block = self.current_block().await?;
+            let fits = usize::try_from(block.remaining()).unwrap_or(usize::MAX);
+            let mut chunk = chunk;
+            if chunk.len() > fits {
+                chunks.push_front(chunk.split_off(fits));
+            }
+            if let Err(error) = block.write(chunk, false).await {
+                return Ok(Some(error));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn try_finish(&mut self) -> Option<BlockError> {
+        let block = self.current.as_mut()?;
+        match block.finish().await {
+            Ok(written) => {
+                self.done.push((written.block, written.length));
+                self.current = None;
+                None
+            }
+            Err(error) => Some(error),
+        }
+    }
+
+    async fn commit(&mut self) -> Result<Option<String>, ClientError> {
+        let size = self.done.iter().map(|(_, length)| length).sum();
+        let is_part = self.args.multipart_number.is_some();
+        let mut key_args = KeyArgs {
+            data_size: Some(size),
+            key_locations: self.done.iter().map(|(id, length)| wire(*id, *length)).collect(),
+            metadata: pairs(std::mem::take(&mut self.metadata)),
+            sort_datanodes: None,
+            is_multipart_key: is_part.then_some(true),
+            ..KeyArgs::clone(&self.args)
+        };
+        if is_part {
+            let commit = MultipartCommitUploadPartRequest { key_args, client_id: self.session };
+            let request = OmRequest {
+                cmd_type: Type::CommitMultiPartUpload.into(),
+                commit_multi_part_upload_request: Some(Box::new(commit)),
+                ..Default::default()
+            };
+            return self.client.om.submit(request).await.map(|_| None);
+        }
+        put_replication(&mut key_args, self.replication);
+        let session =
+            Session::Open { id: self.session, is_plain: matches!(self.secret, Secret::None) };
+        self.client.commit_key(&self.args, Box::new(key_args), session, self.replication).await
+    }
+}
+
+/// Keeps further blocks of a key away from where this one has failed.
+pub(super) fn avoid(
+    client: &OzoneClient,
+    exclude: &mut ExcludeList,
+    block: &BlockWriter,
+    error: &BlockError,
+) {
+    exclude.add(block.exclusion(error));
+    block.absent_nodes().into_iter().for_each(|node| exclude.add(Exclude::Node(node)));
+    client.blocks.forget_ring(block.pipeline());
+}
+
+pub(super) fn wire(block: BlockId, length: u64) -> KeyLocation {
+    KeyLocation {
+        block_id: hdds::BlockId {
+            container_block_id: hdds::ContainerBlockId {
+                container_id: block.container.0.cast_signed(),
+                local_id: block.local.0.cast_signed(),
+            },
+            block_commit_sequence_id: Some(block.bcsid),
+        },
+        offset: 0,
+        length,
+        create_version: Some(0),
+        token: None,
+        pipeline: None,
+        part_number: Some(0),
+    }
+}
