@@ -229,6 +229,23 @@ impl MultiRaft {
         reply.await.map_err(|_| RaftError::AlreadyClosed(id))?
     }
 
+    /// Proposes writes in this order before it returns; entries of other callers may come between them. Each future
+    /// yields what [`Self::write`] would. If one is not admitted, those after it fail with its error and are not proposed.
+    pub fn propose_all<const N: usize>(
+        &self,
+        id: GroupId,
+        requests: [ClientRequest; N],
+    ) -> [impl Future<Output = Result<Reply, RaftError>> + use<N>; N] {
+        let mut group = self.engine.group(id);
+        requests.map(|request| {
+            let proposed = group.as_ref().map_err(Clone::clone).and_then(|it| it.write(request));
+            if let Err(error) = &proposed {
+                group = Err(error.clone());
+            }
+            async move { proposed?.await.map_err(|_| RaftError::AlreadyClosed(id))? }
+        })
+    }
+
     /// The reply to a write that came in before, once there is one; `None` if it is new. For users
     /// that prepare requests before [`Self::write`]: a repetition must not be prepared again.
     pub async fn repeated(

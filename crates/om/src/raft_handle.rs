@@ -1,15 +1,12 @@
 //! The Raft group of the OMs as its users see it: who leads, and how an entry gets into the log.
 
-use std::future::{Future, poll_fn};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Poll;
 
 use anyhow::Context;
 use bytes::Bytes;
 use hadoop_rpc::server::RpcError;
-use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Role};
+use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Reply, Role};
 use om_core::{OmError, command};
 use om_proto::{LayoutVersion, OmRequest, OmResponse, Status, Type};
 use prost::Message;
@@ -26,6 +23,9 @@ use crate::upgrade::Upgrade;
 
 const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderException";
 const NOT_READY: &str = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
+
+/// The client id and call id by which a retried write is recognized.
+pub(crate) type Call = ([u8; 16], u64);
 
 /// This OM's member of the Raft group.
 pub(crate) struct RaftHandle {
@@ -129,7 +129,7 @@ impl RaftHandle {
     }
 
     /// Client id and a new call id for an entry of the OM itself.
-    pub fn own_call(&self) -> ([u8; 16], u64) {
+    pub fn own_call(&self) -> Call {
         (*self.own_client.as_bytes(), self.own_calls.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -142,8 +142,7 @@ impl RaftHandle {
         self.buffer.check().map_err(RpcError::io)?;
         request.client_id = format!("om-{}", self.own_client);
         stamp_layout_version(&mut request);
-        let (client, call) = self.own_call();
-        let bytes = self.propose(client, call, Box::new(request)).await?;
+        let bytes = self.propose(self.own_call(), Box::new(request)).await?;
         OmResponse::decode(bytes).map_err(|error| {
             RpcError::new("java.io.IOException", format!("own reply does not decode: {error}"))
         })
@@ -159,31 +158,45 @@ impl RaftHandle {
     }
 
     /// Logs a prepared request, and returns its response once it is applied.
-    pub async fn propose(
+    pub async fn propose(&self, call: Call, request: Box<OmRequest>) -> Result<Bytes, RpcError> {
+        let kind = kind_of(&request);
+        let entries = [self.entry(call, request)];
+        match self.upgrade.prepared.pass(kind, || self.server.propose_all(self.group, entries)) {
+            Ok([outcome]) => self.response(kind, outcome.await),
+            Err(error) => Ok(refused(kind, error)),
+        }
+    }
+
+    /// Logs two prepared writes of keys in this order, without waiting for the first: they can share a sync.
+    pub async fn propose_pair(
         &self,
-        client: [u8; 16],
-        call: u64,
-        mut request: Box<OmRequest>,
-    ) -> Result<Bytes, RpcError> {
+        writes: [(Call, Box<OmRequest>); 2],
+    ) -> [Result<Bytes, RpcError>; 2] {
+        let kinds = writes.each_ref().map(|(_, request)| kind_of(request));
+        let entries = writes.map(|(call, request)| self.entry(call, request));
+        match self.upgrade.prepared.pass(kinds[0], || self.server.propose_all(self.group, entries))
+        {
+            Ok([first, second]) => {
+                let (first, second) = (first.await, second.await);
+                [self.response(kinds[0], first), self.response(kinds[1], second)]
+            }
+            Err(error) => kinds.map(|kind| Ok(refused(kind, error.clone()))),
+        }
+    }
+
+    /// The log entry of a request, with the leader's stamp.
+    fn entry(&self, (client, call): Call, mut request: Box<OmRequest>) -> ClientRequest {
         let stamp = self.levels.stamp();
         request.agreed = Some(match &request.agreed {
             Some(extension) => [&stamp[..], &extension[..]].concat().into(),
             None => stamp,
         });
         let message = Bytes::from(request.encode_to_vec());
-        let kind = kind_of(&request);
         let context: multiraft::Context = request;
-        let request = ClientRequest { client, call, message, context: Some(context) };
-        let mut write = pin!(self.server.write(self.group, request));
-        // The first poll gives the write its place in the log.
-        let first = poll_fn(|task| {
-            Poll::Ready(self.upgrade.prepared.pass(kind, || write.as_mut().poll(task)))
-        });
-        let outcome = match first.await {
-            Ok(Poll::Ready(outcome)) => outcome,
-            Ok(Poll::Pending) => write.await,
-            Err(refusal) => return Ok(refused(kind, refusal)),
-        };
+        ClientRequest { client, call, message, context: Some(context) }
+    }
+
+    fn response(&self, kind: Type, outcome: Result<Reply, RaftError>) -> Result<Bytes, RpcError> {
         if kind == Type::Prepare && outcome.is_err() {
             self.upgrade.prepared.reopen();
         }

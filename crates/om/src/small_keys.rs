@@ -25,6 +25,7 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use crate::parts::Service;
+use crate::raft_handle::Call;
 use crate::reserved_blocks::{Reserved, Taken};
 use crate::submit::{encode, is_refusal, refusal};
 
@@ -46,12 +47,11 @@ impl Service {
     pub(crate) async fn commit_more(
         &self,
         context: &CallContext,
-        client: [u8; 16],
-        call: u64,
+        call: Call,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         let Some(commit) = request.commit_key_request.as_mut() else {
-            return self.prepare_and_propose(context, client, call, request).await;
+            return self.prepare_and_propose(context, call, request).await;
         };
         let creates = commit.create_key.take().unwrap_or(false);
         let reserves = commit.reserve_block.take().unwrap_or(false);
@@ -73,8 +73,8 @@ impl Service {
             request.agreed = Some(change.encoded());
         }
         let reply = match taken {
-            Some(taken) => self.create_and_commit(context, client, call, request, taken).await,
-            None => self.prepare_and_propose(context, client, call, request).await,
+            Some(taken) => self.create_and_commit(context, call, request, taken).await,
+            None => self.prepare_and_propose(context, call, request).await,
         };
         match (reply, next) {
             (Ok(reply), Some((_, block))) if !is_refusal(&reply) => {
@@ -113,8 +113,7 @@ impl Service {
     async fn create_and_commit(
         &self,
         context: &CallContext,
-        client: [u8; 16],
-        call: u64,
+        call: Call,
         mut request: Box<OmRequest>,
         taken: Taken<'_>,
     ) -> Result<Bytes, RpcError> {
@@ -137,13 +136,8 @@ impl Service {
         request.layout_version.clone_from(&create.layout_version);
         let proposed = Instant::now();
         self.metrics.prepare.took(proposed - begun);
-        let (own_client, own_call) = self.raft.own_call();
-        // Each gets its place in the log when it is first polled, and the first comes first.
-        let (created, committed) = tokio::join!(
-            biased;
-            self.raft.propose(own_client, own_call, create),
-            self.raft.propose(client, call, request),
-        );
+        let writes = [(self.raft.own_call(), create), (call, request)];
+        let [created, committed] = self.raft.propose_pair(writes).await;
         self.metrics.submit.took(proposed.elapsed());
         let created = created?;
         if !is_refusal(&created) {

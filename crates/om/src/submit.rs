@@ -14,6 +14,7 @@ use prost::Message;
 
 use crate::allocator::{session_that_ends, session_that_opens};
 use crate::parts::Service;
+use crate::raft_handle::Call;
 use crate::small_keys;
 
 impl Service {
@@ -53,16 +54,15 @@ impl Service {
         }
         if small_keys::is_more(&request) {
             // Boxed, as all that few writes do: the others do not pay for its size.
-            return Box::pin(self.commit_more(context, client, call, request)).await;
+            return Box::pin(self.commit_more(context, (client, call), request)).await;
         }
-        self.prepare_and_propose(context, client, call, request).await
+        self.prepare_and_propose(context, (client, call), request).await
     }
 
     pub(crate) async fn prepare_and_propose(
         &self,
         context: &CallContext,
-        client: [u8; 16],
-        call: u64,
+        call: Call,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         let begun = Instant::now();
@@ -79,7 +79,7 @@ impl Service {
         }
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
-        let reply = self.raft.propose(client, call, request).await;
+        let reply = self.raft.propose(call, request).await;
         match (opening, closing, reply.as_ref().map(is_refusal)) {
             (Some(session), _, Ok(true)) => self.blocks.pool.ended(session),
             (Some(session), _, _) => self.blocks.writers.opened(session, &context.user),

@@ -36,6 +36,39 @@ async fn a_write_is_applied_and_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn writes_that_are_proposed_together_keep_their_order_whichever_is_awaited_first() {
+    let root = tempfile::tempdir().unwrap();
+    let node = single(root.path()).await;
+    let [first, second] = node.raft.propose_all(GROUP, [request(1, "a"), request(2, "b")]);
+    let second = second.await.unwrap();
+    assert_eq!(node.applied(GROUP), ["a", "b"]);
+    assert!(first.await.unwrap().index < second.index);
+    node.raft.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_is_not_proposed_behind_one_that_was_not_admitted() {
+    let root = tempfile::tempdir().unwrap();
+    let node = Node::start("one", root.path(), |s| s.pending_bytes_max = 100).await;
+    node.raft.add_group(GROUP, vec![node.peer(0)]).await.unwrap();
+    node.lead(GROUP).await;
+    let seen = node.machines.seen(GROUP);
+    let [small, large, behind] = {
+        // Nothing can be applied while this is held.
+        let _held = seen.lock();
+        let requests = [request(1, "a"), request(2, &"x".repeat(100)), request(3, "c")];
+        node.raft.propose_all(GROUP, requests)
+    };
+    small.await.unwrap();
+    for write in [large, behind] {
+        assert!(matches!(write.await, Err(RaftError::ResourceUnavailable(_))));
+    }
+    node.write(GROUP, 4, "d").await.unwrap();
+    assert_eq!(node.applied(GROUP), ["a", "d"]);
+    node.raft.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_request_is_applied_once() {
     let root = tempfile::tempdir().unwrap();
     let mut node = single(root.path()).await;
