@@ -135,6 +135,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("om-proto", &["hdds-proto", "proto-build"]),
     ("s3-lifecycle", &[]),
     ("s3-policy", &[]),
+    ("s3-signature", &[]),
     ("s3-authz", &["s3-policy"]),
     (
         "om-core",
@@ -146,6 +147,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "s3-authz",
             "s3-lifecycle",
             "s3-policy",
+            "s3-signature",
         ],
     ),
     (
@@ -204,6 +206,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "s3-authz",
             "s3-lifecycle",
             "s3-policy",
+            "s3-signature",
         ],
     ),
     (

@@ -78,6 +78,11 @@ pub struct Scope {
 }
 
 impl Scope {
+    /// The key of a secret for this scope.
+    pub fn signing_key(&self, secret: &str) -> s3_signature::SigningKey {
+        s3_signature::SigningKey::derive(secret, &self.day, &self.region, &self.service)
+    }
+
     /// Of `KEY/20261222/us-east-1/s3/aws4_request`.
     pub fn of(credential: &str) -> Option<Self> {
         let mut parts = credential.rsplitn(5, '/').skip(1).map(str::to_owned);
@@ -356,8 +361,7 @@ pub fn sign(
     names.sort_unstable();
     let names = names.join(";");
     let signature = hex::encode(
-        crate::authn::signing_keys::SigningKey::of(secret, &scope)
-            .sign(&text_of(parts, &time, &scope, &names, PAYLOAD)),
+        scope.signing_key(secret).sign(&text_of(parts, &time, &scope, &names, PAYLOAD)),
     );
     let given = format!(
         "{ALGORITHM} Credential={id}/{}, SignedHeaders={names}, Signature={signature}",

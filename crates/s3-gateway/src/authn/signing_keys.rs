@@ -6,13 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
-use hmac::{Hmac, KeyInit, Mac};
 use om_proto::Status;
 use ozone_client::s3_secret::{Identity, SignFor};
 use ozone_client::{ClientError, OzoneClient};
+use s3_signature::{SigningKey, sign_v2};
 use s3s::{S3Error, S3ErrorCode, S3Result};
-use sha1::Sha1;
-use sha2::Sha256;
 
 use crate::authn::sessions::{self, Session};
 use crate::authn::signature::{Kind, Scope, Signed};
@@ -25,35 +23,6 @@ const KEPT: Duration = Duration::from_secs(10);
 const KEPT_MAX: usize = 10_000;
 /// After this time an Ozone Manager of Java may have given way to one of ours.
 const JAVAS_FOR: Duration = Duration::from_secs(60);
-
-/// Signs for one day, region and service.
-#[derive(Clone)]
-pub struct SigningKey(Vec<u8>);
-
-impl SigningKey {
-    /// That of a secret.
-    pub fn of(secret: &str, scope: &Scope) -> Self {
-        let steps = [scope.day.as_str(), &scope.region, &scope.service, "aws4_request"];
-        steps
-            .into_iter()
-            .fold(Self(format!("AWS4{secret}").into_bytes()), |key, step| Self(key.sign(step)))
-    }
-
-    /// The signature of a text.
-    pub fn sign(&self, text: &str) -> Vec<u8> {
-        // Keys of any length will do.
-        let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&self.0) else { return Vec::new() };
-        mac.update(text.as_bytes());
-        mac.finalize().into_bytes().to_vec()
-    }
-}
-
-/// As version 2 signs.
-fn sha1(secret: &str, text: &str) -> Vec<u8> {
-    let Ok(mut mac) = Hmac::<Sha1>::new_from_slice(secret.as_bytes()) else { return Vec::new() };
-    mac.update(text.as_bytes());
-    mac.finalize().into_bytes().to_vec()
-}
 
 /// What a user may do, beside what buckets say.
 #[derive(Clone, Default)]
@@ -171,7 +140,7 @@ impl Keys {
         scope: &Scope,
     ) -> S3Result<(SigningKey, OwnPolicies)> {
         let (secret, policies) = self.session(id, token).await?;
-        Ok((SigningKey::of(&secret, scope), policies))
+        Ok((scope.signing_key(&secret), policies))
     }
 
     async fn signing_key(
@@ -193,7 +162,7 @@ impl Keys {
         } else {
             let Scope { day, region, service } = scope.clone();
             let (key, policies) = self.ask(id, SignFor::Scope { day, region, service }).await?;
-            (SigningKey(key), policies)
+            (SigningKey::from_bytes(key), policies)
         };
         let mut known = known();
         if known.len() >= KEPT_MAX {
@@ -244,7 +213,7 @@ impl Keys {
                 let (signature, policies) = match token {
                     Some(token) => {
                         let (secret, policies) = self.session(&signed.id, token).await?;
-                        (sha1(&secret, &signed.text), policies)
+                        (sign_v2(&secret, &signed.text), policies)
                     }
                     None => self.ask(&signed.id, SignFor::Text(signed.text.clone())).await?,
                 };

@@ -11,6 +11,7 @@ use ozone_client::OzoneClient;
 use ozone_daemon::audit::{AuditLog, operation};
 use ozone_http::axum::{self, Router};
 use ozone_http::{OverTls, Remote};
+use s3_signature::SigningKey;
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::audit;
@@ -18,7 +19,7 @@ use crate::authn::caller::{check_signer, identify};
 use crate::authn::iam;
 use crate::authn::sessions;
 use crate::authn::signature::{self, Kind, Signed};
-use crate::authn::signing_keys::{Keys, SigningKey};
+use crate::authn::signing_keys::Keys;
 use crate::authn::tenants::Tenants;
 use crate::authz::condition_keys::Signing;
 use crate::http::adapter::Adapter;

@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use s3_signature::SigningKey;
 use s3s::S3ErrorCode;
 use sha2::{Digest, Sha256};
 
 use crate::authn::signature::{Scope, text_of_chunk, text_of_trailers};
-use crate::authn::signing_keys::SigningKey;
 
 /// Why a body was refused while it was read: whoever reads it learns of an error, but not of which.
 #[derive(Clone, Default, Debug)]

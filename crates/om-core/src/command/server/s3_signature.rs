@@ -1,11 +1,9 @@
 //! `SignForS3`, ours: what a user's secret signs. A gateway holds signatures of clients against it and never sees the secret.
 
-use hmac::{Hmac, KeyInit, Mac};
 use om_proto::{
     OmResponse, S3Authentication, S3Secret, SignForS3Request, SignForS3Response, Status,
 };
-use sha1::Sha1;
-use sha2::Sha256;
+use s3_signature::{SigningKey, sign_v2};
 
 use crate::command::{Caller, Read};
 use crate::error::Failure;
@@ -19,26 +17,13 @@ fn secret_of(ns: &Namespace<'_>, rules: &Rules, id: &str) -> Result<Option<S3Sec
     Ok(Some(S3Secret { aws_secret: rules.open_secret(id, stored.aws_secret)?, ..stored }))
 }
 
-fn sha256(key: &[u8], text: &str) -> Vec<u8> {
-    // Keys of any length will do.
-    let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { return Vec::new() };
-    mac.update(text.as_bytes());
-    mac.finalize().into_bytes().to_vec()
-}
-
-fn sha1(key: &[u8], text: &str) -> Vec<u8> {
-    let Ok(mut mac) = Hmac::<Sha1>::new_from_slice(key) else { return Vec::new() };
-    mac.update(text.as_bytes());
-    mac.finalize().into_bytes().to_vec()
-}
-
 fn sign(secret: &S3Secret, request: &SignForS3Request) -> Option<Vec<u8>> {
+    let secret = &secret.aws_secret;
     if let Some(text) = &request.text {
-        return Some(sha1(secret.aws_secret.as_bytes(), text));
+        return Some(sign_v2(secret, text));
     }
-    let key = sha256(format!("AWS4{}", secret.aws_secret).as_bytes(), request.day.as_ref()?);
-    let key = sha256(&sha256(&key, request.region.as_ref()?), request.service.as_ref()?);
-    Some(sha256(&key, "aws4_request"))
+    let (day, region) = (request.day.as_ref()?, request.region.as_ref()?);
+    Some(SigningKey::derive(secret, day, region, request.service.as_ref()?).into_bytes())
 }
 
 /// Whether a request of a gateway carries the signature of whom it is made for. Such a text has four lines; the third says day,
@@ -55,15 +40,12 @@ pub fn is_signed(
         return Ok(false);
     };
     let mut scope = signed.string_to_sign().lines().nth(2).unwrap_or_default().split('/');
-    let request = SignForS3Request {
-        access_id: signed.access_id().to_owned(),
-        day: scope.next().map(str::to_owned),
-        region: scope.next().map(str::to_owned),
-        service: scope.next().map(str::to_owned),
-        text: None,
+    let (Some(day), Some(region), Some(service)) = (scope.next(), scope.next(), scope.next())
+    else {
+        return Ok(false);
     };
-    let Some(key) = sign(&secret, &request) else { return Ok(false) };
-    let expected = sha256(&key, signed.string_to_sign());
+    let key = SigningKey::derive(&secret.aws_secret, day, region, service);
+    let expected = key.sign(signed.string_to_sign());
     let expected: String = expected.iter().map(|byte| format!("{byte:02x}")).collect();
     let given = signed.signature().to_ascii_lowercase();
     Ok(expected.len() == given.len()
