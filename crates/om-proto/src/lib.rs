@@ -2,11 +2,13 @@
 #![allow(clippy::all, clippy::pedantic, missing_docs, non_camel_case_types)]
 
 pub mod abort;
+pub mod fields;
 pub mod fsck;
 pub mod limits;
 pub mod listing;
 pub mod object;
 pub mod object_lock;
+pub mod partial;
 pub mod s3;
 
 mod messages {

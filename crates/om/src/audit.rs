@@ -5,8 +5,6 @@ use om_proto::{KeyArgs, OmRequest, OmResponse, Type};
 use ozone_daemon::audit::{self, Entry};
 use prost::Message;
 
-use crate::metrics;
-
 /// Operations that Ozone's audit log calls otherwise than their request.
 const ACTIONS: [(Type, &str); 20] = [
     (Type::InfoVolume, "READ_VOLUME"),
@@ -46,7 +44,7 @@ pub(crate) fn begin(context: &CallContext, request: &OmRequest) -> Entry {
 pub(crate) fn end(mut entry: Entry, answer: &Result<bytes::Bytes, RpcError>) -> Entry {
     entry.failure = match answer {
         Err(error) => Some(error.to_string()),
-        Ok(reply) if metrics::is_refusal(reply) => {
+        Ok(reply) if om_proto::partial::is_rejection(reply) => {
             let reply = OmResponse::decode(reply.clone()).unwrap_or_default();
             let message = reply.message.as_deref().unwrap_or_default();
             Some(format!("{} {message}", reply.status().as_str_name()))

@@ -117,34 +117,6 @@ impl Default for OmMetrics {
     }
 }
 
-/// Whether an encoded `OMResponse` says `success = false`: field 3, behind the type and maybe the trace
-/// id. Looks at a few bytes only.
-pub(crate) fn is_refusal(reply: &[u8]) -> bool {
-    fn varint(bytes: &mut &[u8]) -> Option<u64> {
-        prost::encoding::decode_varint(bytes).ok()
-    }
-    let mut rest = reply;
-    while let Some(key) = varint(&mut rest) {
-        match key {
-            0x18 => return varint(&mut rest) == Some(0),
-            0x08 => {
-                if varint(&mut rest).is_none() {
-                    return false;
-                }
-            }
-            0x12 => {
-                let length = varint(&mut rest).and_then(|length| usize::try_from(length).ok());
-                match length.and_then(|length| rest.get(length..)) {
-                    Some(after) => rest = after,
-                    None => return false,
-                }
-            }
-            _ => return false,
-        }
-    }
-    false
-}
-
 /// Every source of the OM but those that need its RPC server or its buffer.
 pub(crate) fn register(registry: &Registry, context: &Context, audit: Option<Arc<AuditLog>>) {
     let seen = context.clone();
@@ -305,29 +277,5 @@ impl Context {
         om.gauge("NumDirs", rows(tables::DIRECTORY.def.name));
         om.gauge("NumFiles", rows(tables::FILE.def.name));
         om.gauge("NumKeys", rows(tables::KEY.def.name) + rows(tables::FILE.def.name));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use om_proto::OmResponse;
-    use prost::Message;
-
-    use super::*;
-
-    #[test]
-    fn a_refusal_is_told_from_a_reply_by_its_first_fields() {
-        let reply = |success, trace: Option<&str>| {
-            let reply = OmResponse {
-                cmd_type: Type::CreateKey.into(),
-                trace_id: trace.map(str::to_owned),
-                success,
-                ..OmResponse::default()
-            };
-            is_refusal(&reply.encode_to_vec())
-        };
-        assert!(reply(Some(false), None) && reply(Some(false), Some("trace:1")));
-        assert!(!reply(Some(true), None) && !reply(Some(true), Some("t")) && !reply(None, None));
-        assert!(!is_refusal(b"") && !is_refusal(&[0x12, 0xff]) && !is_refusal(&[0x18]));
     }
 }

@@ -18,6 +18,7 @@ use om_core::{Namespace, OmError, TableCache};
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
     ReadConsistencyProto, RefetchSecretKeyResponse, SafeMode, SetSafeModeResponse, Status, Type,
+    partial,
 };
 use prost::Message;
 use uuid::Uuid;
@@ -26,7 +27,7 @@ use crate::ids::random_bytes;
 use crate::locations::Place;
 use crate::parts::Service;
 use crate::submit::{encode, refusal};
-use crate::{audit, locations, metrics, updates, vault};
+use crate::{audit, locations, updates, vault};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
@@ -132,7 +133,7 @@ impl Protocol for OzoneManagerProtocol {
             answer
         })
         .await;
-        if answer.as_ref().map_or(true, |reply| metrics::is_refusal(reply)) {
+        if answer.as_ref().map_or(true, |reply| partial::is_rejection(reply)) {
             call.fail();
         }
         if let Some((log, entry)) = audited {
@@ -154,12 +155,9 @@ fn operation(kind: i32) -> &'static str {
 }
 
 /// Pages of listings and what looks up many rows while it is prepared hold up the other calls of a
-/// connection. `cmdType` is the first field of every request that clients write.
+/// connection.
 fn takes_long(request: &[u8]) -> bool {
-    let Some((8, mut rest)) = request.split_first() else { return false };
-    let kind = prost::encoding::decode_varint(&mut rest).ok().and_then(|n| i32::try_from(n).ok());
-    let kind = kind.and_then(|kind| Type::try_from(kind).ok());
-    kind.is_some_and(|kind| request_type::of(kind).is_slow)
+    partial::request_type(request).is_some_and(|kind| request_type::of(kind).is_slow)
 }
 
 /// Java refuses a message without its required fields, and an enum number that it does not know.

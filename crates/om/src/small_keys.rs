@@ -20,6 +20,10 @@ use om_core::command::key::abort;
 use om_core::reserved::ReservationChange;
 use om_core::{OmError, key};
 use om_proto::abort::OpenKeyId;
+use om_proto::fields::commit_key_response::RESERVED_BLOCK;
+use om_proto::fields::key_location::PIPELINE;
+use om_proto::fields::om_response::COMMIT_KEY_RESPONSE;
+use om_proto::partial::is_rejection;
 use om_proto::{CommitKeyRequest, CreateKeyRequest, OmRequest, OmResponse, Status, Type};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -27,14 +31,10 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use crate::parts::Service;
 use crate::raft_handle::Call;
 use crate::reserved_blocks::{Reserved, Taken};
-use crate::submit::{encode, is_refusal, refusal};
+use crate::submit::{encode, refusal};
 
 /// How long a client may take to commit a reserved block, unless open keys expire sooner. Ours begin none after 60 s.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(120);
-/// The fields of the reply that a reserved block is in, and that of its pipeline.
-const COMMIT_KEY_RESPONSE: u32 = 36;
-const RESERVED_BLOCK: u32 = 1001;
-const PIPELINE: u32 = 7;
 
 /// Whether a commit is more than that.
 pub(crate) fn is_more(request: &OmRequest) -> bool {
@@ -77,7 +77,7 @@ impl Service {
             None => self.prepare_and_propose(context, call, request).await,
         };
         match (reply, next) {
-            (Ok(reply), Some((_, block))) if !is_refusal(&reply) => {
+            (Ok(reply), Some((_, block))) if !is_rejection(&reply) => {
                 Ok(with_reserved(&reply, &block))
             }
             (reply, next) => {
@@ -140,8 +140,8 @@ impl Service {
         let [created, committed] = self.raft.propose_pair(writes).await;
         self.metrics.submit.took(proposed.elapsed());
         let created = created?;
-        if !is_refusal(&created) {
-            if committed.as_ref().is_ok_and(is_refusal) {
+        if !is_rejection(&created) {
+            if committed.as_deref().is_ok_and(is_rejection) {
                 Box::pin(self.abort_created(user, created)).await;
             }
             return committed;

@@ -9,6 +9,7 @@ use om_core::OmError;
 use om_core::command;
 use om_core::command::server::delegation_token;
 use om_proto::abort::Abort;
+use om_proto::partial::is_rejection;
 use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo};
 use prost::Message;
 
@@ -80,7 +81,7 @@ impl Service {
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let reply = self.raft.propose(call, request).await;
-        match (opening, closing, reply.as_ref().map(is_refusal)) {
+        match (opening, closing, reply.as_deref().map(is_rejection)) {
             (Some(session), _, Ok(true)) => self.blocks.pool.ended(session),
             (Some(session), _, _) => self.blocks.writers.opened(session, &context.user),
             (_, Some(session), Ok(false)) => self.blocks.writers.closed(session),
@@ -125,17 +126,6 @@ pub(crate) fn refusal(request: &OmRequest, error: OmError) -> Bytes {
     let mut reply = command::reply_to(request);
     command::refuse(&mut reply, error);
     encode(&reply)
-}
-
-/// The one field of a reply that says whether it is a refusal.
-#[derive(Clone, PartialEq, Message)]
-struct Verdict {
-    #[prost(bool, optional, tag = "3")]
-    success: Option<bool>,
-}
-
-pub(crate) fn is_refusal(reply: &Bytes) -> bool {
-    Verdict::decode(reply.as_ref()).is_ok_and(|verdict| verdict.success == Some(false))
 }
 
 pub(crate) fn encode(reply: &OmResponse) -> Bytes {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hdds_client::{BlockLocation, Pipeline};
-use hdds_proto::common::TokenProto;
 use hdds_proto::hdds;
 use om_proto::Status;
+use om_proto::partial::CommitResponse;
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -16,39 +16,6 @@ use crate::om::{decode, refusal};
 
 /// Pipelines that are remembered at most.
 const PIPELINES_MAX: usize = 1024;
-
-/// `OMResponse`, as far as it matters here.
-#[derive(Clone, PartialEq, Message)]
-struct Reply {
-    #[prost(string, optional, tag = "4")]
-    message: Option<String>,
-    #[prost(enumeration = "Status", required, tag = "5")]
-    status: i32,
-    #[prost(message, required, tag = "36")]
-    committed: Committed,
-}
-
-/// `CommitKeyResponse`.
-#[derive(Clone, PartialEq, Message)]
-struct Committed {
-    #[prost(string, optional, tag = "1000")]
-    version_id: Option<String>,
-    #[prost(message, optional, tag = "1001")]
-    reserved: Option<Block>,
-}
-
-/// `KeyLocation` with its pipeline as it came.
-#[derive(Clone, PartialEq, Message)]
-struct Block {
-    #[prost(message, required, tag = "1")]
-    id: hdds::BlockId,
-    #[prost(uint64, required, tag = "4")]
-    length: u64,
-    #[prost(message, optional, tag = "6")]
-    token: Option<TokenProto>,
-    #[prost(bytes = "bytes", required, tag = "7")]
-    pipeline: Bytes,
-}
 
 /// Reads answers.
 #[derive(Default)]
@@ -60,7 +27,7 @@ impl Answers {
         &self,
         answer: Bytes,
     ) -> Result<(Option<String>, Option<BlockLocation>), ClientError> {
-        let Reply { message, status, committed } = decode(answer)?;
+        let CommitResponse { message, status, committed, .. } = decode(answer)?;
         if status != i32::from(Status::Ok) {
             return Err(refusal(status, message));
         }
@@ -88,6 +55,7 @@ impl Answers {
 
 #[cfg(test)]
 mod tests {
+    use hdds_proto::common::TokenProto;
     use om_proto::{CommitKeyResponse, KeyLocation, OmResponse};
 
     use super::*;

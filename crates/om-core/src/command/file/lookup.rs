@@ -1,5 +1,6 @@
 //! `LookupFile`: a file with its blocks.
 
+use om_proto::fields::{lookup_file_response, om_response};
 use om_proto::{LookupFileRequest, LookupFileResponse, OmResponse, Status};
 
 use crate::command::Read;
@@ -9,7 +10,8 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 
 /// `OMResponse.lookupFileResponse.keyInfo`.
-const PLACE: Place = Place { response: 73, key: 1 };
+const PLACE: Place =
+    Place { response: om_response::LOOKUP_FILE_RESPONSE, key: lookup_file_response::KEY_INFO };
 
 pub(crate) fn read(
     request: &LookupFileRequest,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use om_proto::fields::{get_key_info_response, om_response};
 use om_proto::{GetKeyInfoRequest, GetKeyInfoResponse, OmResponse};
 
 use super::lookup;
@@ -11,7 +12,8 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 
 /// `OMResponse.getKeyInfoResponse.keyInfo`.
-const PLACE: Place = Place { response: 111, key: 1 };
+const PLACE: Place =
+    Place { response: om_response::GET_KEY_INFO_RESPONSE, key: get_key_info_response::KEY_INFO };
 
 pub(crate) fn read(
     request: &GetKeyInfoRequest,

@@ -6,6 +6,7 @@
 
 use std::ops::ControlFlow;
 
+use om_proto::fields::om_response;
 use om_proto::{ListKeysRequest, OmResponse, Status};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -30,12 +31,19 @@ pub(crate) enum Form {
 impl Form {
     /// Field of the page in `OMResponse`.
     fn reply_field(self) -> u32 {
-        if self == Self::Full { 35 } else { 126 }
+        match self {
+            Self::Full => om_response::LIST_KEYS_RESPONSE,
+            Self::Light => om_response::LIST_KEYS_LIGHT_RESPONSE,
+        }
     }
 
     /// Field of a row in the page, and of `isTruncated`.
     fn page_fields(self) -> (u32, u32) {
-        if self == Self::Full { (2, 3) } else { (1, 2) }
+        use om_proto::fields::{list_keys_light_response as light, list_keys_response as full};
+        match self {
+            Self::Full => (full::KEY_INFO, full::IS_TRUNCATED),
+            Self::Light => (light::BASIC_KEY_INFO, light::IS_TRUNCATED),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! `LookupKey`: a key with its blocks, for older clients.
 
+use om_proto::fields::{lookup_key_response, om_response};
 use om_proto::{KeyArgs, KeyInfo, LookupKeyRequest, LookupKeyResponse, OmResponse};
 use prost::Message;
 
@@ -11,7 +12,8 @@ use crate::namespace::Namespace;
 use crate::versions::{self, Versioning};
 
 /// `OMResponse.lookupKeyResponse.keyInfo`.
-const PLACE: Place = Place { response: 32, key: 2 };
+const PLACE: Place =
+    Place { response: om_response::LOOKUP_KEY_RESPONSE, key: lookup_key_response::KEY_INFO };
 
 pub(crate) fn read(
     request: &LookupKeyRequest,

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use om_proto::fields::key_info::{IS_FILE, KEY_LOCATION_LIST, METADATA};
 use om_proto::object::OF_ENCRYPTED;
 use om_proto::{KeyArgs, OmResponse};
 use ozone_db::CodecError;
@@ -19,9 +20,6 @@ use crate::command::file::{light, page};
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
-
-/// Field of `KeyInfo`: whether it is a file.
-const IS_FILE: u32 = 19;
 
 /// Where the key goes in a reply: the field of `OMResponse`, and the field in that.
 #[derive(Clone, Copy, Debug)]
@@ -127,11 +125,11 @@ impl Seen {
             let field = field?;
             match field.number {
                 IS_FILE => seen.is_file = field.whole.ends_with(&[1]),
-                light::METADATA => {
+                METADATA => {
                     let (name, _) = light::property(field.bytes()?)?;
                     seen.is_sse |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
                 }
-                page::VERSIONS => {
+                KEY_LOCATION_LIST => {
                     seen.versions += 1;
                     if locate {
                         page::containers_of(field.bytes()?, &mut seen.containers)?;
