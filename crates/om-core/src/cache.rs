@@ -28,8 +28,10 @@ use crate::tables;
 
 mod resident;
 mod vacancies;
+mod version_floors;
 pub(crate) use resident::Resident;
 pub(crate) use vacancies::Vacancies;
+pub(crate) use version_floors::VersionFloors;
 
 /// Rows that a scan copies out of a generation at once.
 const SCAN_CHUNK_ROWS: usize = 256;
@@ -189,6 +191,7 @@ pub struct TableCache {
     /// Decoded: who names a file in a tree names the folders above it.
     pub(crate) directories: Resident<DirectoryInfo>,
     pub(crate) vacancies: Vacancies,
+    pub(crate) version_floors: VersionFloors,
     /// Whether any prefix may have ACLs: most clusters have none, and no key pays for looking.
     prefixes: AtomicBool,
     /// Whether there may be Ozone snapshots, which nobody makes here.
@@ -222,6 +225,7 @@ impl TableCache {
             buckets: Resident::default(),
             directories: Resident::default(),
             vacancies: Vacancies::default(),
+            version_floors: VersionFloors::default(),
         }
     }
 
@@ -379,6 +383,9 @@ impl TableCache {
             // Who asks for the row from now on waits for the new one.
             if is_put {
                 self.vacancies.put(slot, &name);
+            }
+            if is_put && slot == tables::VERSION.slot {
+                self.version_floors.put(&name);
             }
             match decoded {
                 Some(bucket) => decoded_buckets.push((name, bucket)),

@@ -199,6 +199,11 @@ impl<'a> Namespace<'a> {
         self.cache.scan(slot, range, visit)
     }
 
+    /// Where scans of the version table may begin.
+    pub(crate) fn version_floors(&self) -> &crate::cache::VersionFloors {
+        &self.cache.version_floors
+    }
+
     /// Whether any row's key begins with `prefix`.
     ///
     /// # Errors

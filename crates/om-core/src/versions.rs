@@ -343,7 +343,8 @@ pub(crate) fn hsynced_by(
     Ok(found)
 }
 
-/// The newest of the older versions, with its row. No row of the key lies before `start`, which is moved on.
+/// The newest of the older versions, with its row. No row of the key lies before `start`, which is moved on; it is
+/// empty if that is not known.
 fn newest(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -351,8 +352,12 @@ fn newest(
     start: &mut Vec<u8>,
 ) -> Result<Option<(Vec<u8>, KeyInfo)>, Failure> {
     let null = row_of(bucket, name, NULL_VERSION).unwrap_or_default();
-    let (mut found, mut failed) = (None, Ok(()));
-    ns.scan_prefix(tables::VERSION.slot, &rows_of(bucket, name), Some(start), &mut |row, _| {
+    let (mut found, mut failed, mut first) = (None, Ok(()), None);
+    let prefix = rows_of(bucket, name);
+    let floor = start.is_empty().then(|| ns.version_floors().get(&prefix));
+    let from = floor.as_ref().map_or(&*start, |floor| &floor.row);
+    ns.scan_prefix(tables::VERSION.slot, &prefix, Some(from), &mut |row, _| {
+        first.get_or_insert_with(|| row.to_vec());
         // A scan does not see what this transaction has changed.
         match ns.get(&tables::VERSION, row) {
             Ok(None) => return ControlFlow::Continue(()),
@@ -362,6 +367,9 @@ fn newest(
         ControlFlow::Break(())
     })?;
     failed?;
+    if let Some((floor, first)) = floor.zip(first) {
+        ns.version_floors().raise(&prefix, &floor, first);
+    }
     start.clone_from(found.as_ref().map_or(&null, |(row, _)| row));
     let Some((row, version)) = found else { return Ok(None) };
     if row == null {

@@ -270,3 +270,28 @@ fn deleting_the_versions_of_a_key_newest_first_costs_the_same_for_each() {
         assert!(om.rows(&tables::VERSION).is_empty());
     }
 }
+
+#[test]
+fn deleting_stacked_versions_and_markers_one_by_one_costs_the_same_for_each() {
+    use super::versions::{mark, put, remove, set_bucket};
+    const COUNT: usize = 120;
+    // Which of them are delete markers: none, all, every other one, and runs of ten.
+    let stacks: [fn(usize) -> bool; 4] = [|_| false, |_| true, |n| n % 2 == 1, |n| n % 20 >= 10];
+    for (stack, is_marker) in stacks.into_iter().enumerate() {
+        let (store, mut om) = om(BucketLayoutProto::ObjectStore);
+        om.ok(set_bucket(&[(om_proto::s3::VERSIONING, om_proto::s3::VERSIONS_ON)]));
+        let write = |n| if is_marker(n) { mark(&mut om, "a") } else { put(&mut om, "a", 5) };
+        let ids: Vec<String> = (0..COUNT).map(write).collect();
+        let mut rows = 0;
+        for id in ids.iter().rev() {
+            settle(&om);
+            store.take();
+            om.ok(remove(&[("a", id)], false));
+            om.info("a");
+            let (stepped, looked_up) = store.take();
+            rows += stepped + looked_up;
+        }
+        assert!(rows < 16 * COUNT, "stack {stack}: {rows} rows");
+        assert!(om.rows(&tables::VERSION).is_empty());
+    }
+}
