@@ -27,6 +27,11 @@ impl Write for SetKeyPropertiesRequest {
             let message = format!("{} is set by the Ozone Manager alone", pair.key);
             return Err(Failure::new(Status::InvalidRequest, message));
         }
+        // Apply checks the first value of a property, and stores the last.
+        let count = |name: &str| self.properties.iter().filter(|pair| pair.key == name).count();
+        if let Some(name) = Lock::PROPERTIES.into_iter().find(|name| count(name) > 1) {
+            return Err(Failure::new(Status::InvalidRequest, format!("{name} must be given once")));
+        }
         let wanted = self.key_args.version_id.as_deref().unwrap_or_default();
         if let Some(mut key) = versions::find(ns, &bucket, &self.key_args.key_name, wanted)? {
             self.change(&mut key);

@@ -206,6 +206,32 @@ fn a_locked_version_outlives_all_who_want_it_gone() {
     assert_eq!(find(&om, "a", &id), None);
 }
 
+fn set_properties(key: &str, pairs: &[(&str, Option<&str>)]) -> OmRequest {
+    let pair = |(key, value): &(&str, Option<&str>)| KeyValue {
+        key: (*key).to_owned(),
+        value: value.map(str::to_owned),
+    };
+    let properties = pairs.iter().map(pair).collect();
+    let body = SetKeyPropertiesRequest { key_args: args(key), properties, ..Default::default() };
+    OmRequest { set_key_properties_request: Some(Box::new(body)), ..kind(Type::SetKeyProperties) }
+}
+
+#[test]
+fn a_retention_is_not_weakened_by_a_property_that_is_given_twice() {
+    let mut om = with_versions();
+    om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled COMPLIANCE 1 Days")]));
+    let id = put(&mut om, "a", 10);
+    let before = find(&om, "a", &id);
+    let later = u64::MAX.to_string();
+    for twice in [
+        [(LOCK_UNTIL, Some(later.as_str())), (LOCK_UNTIL, None)],
+        [(LOCK_MODE, Some(COMPLIANCE)), (LOCK_MODE, Some(GOVERNANCE))],
+    ] {
+        assert_eq!(om.refused(set_properties("a", &twice)).0, Status::InvalidRequest);
+    }
+    assert_eq!(find(&om, "a", &id), before);
+}
+
 /// All versions as a user would write them down: of each key the newest first.
 #[derive(Default)]
 struct Expected {
