@@ -258,6 +258,9 @@ pub(crate) fn move_key(
     when: (u64, At),
 ) -> Result<(), Failure> {
     let ((now, at), from_row) = (when, bucket.flat_row(from));
+    if bucket.versioning != Versioning::Off {
+        versions::check_unlocked(&key, false, now)?;
+    }
     ns.note_old_row(&key, &from_row)?;
     ns.remove(&tables::KEY, from_row);
     to.clone_into(&mut key.key_name);
@@ -269,7 +272,6 @@ pub(crate) fn move_key(
         key::set_metadata(&mut key, COMMIT_TIME, &now.to_string());
     }
     if bucket.versioning != Versioning::Off {
-        versions::check_unlocked(&key, false, now)?;
         versions::check_name(bucket, to)?;
         // Markers for names that only the file system uses would pile up.
         let is_temporary = from.ends_with(COPYING) || from.split('/').next() == Some(trash::TRASH);

@@ -9,6 +9,7 @@ use crate::lease;
 use crate::namespace::Namespace;
 use crate::rights;
 use crate::tables;
+use crate::versions::{self, Versioning};
 
 impl Write for RenameKeysRequest {
     fn prepare(
@@ -26,6 +27,12 @@ impl Write for RenameKeysRequest {
         }
         for pair in args.rename_keys_map.iter().filter(|_| caller.rules.hsync) {
             lease::check_renamable(ns, &bucket, &pair.from_key_name)?;
+        }
+        // Below the feature level of the object model, apply does not know the time.
+        for pair in args.rename_keys_map.iter().filter(|_| bucket.versioning != Versioning::Off) {
+            if let Some(key) = ns.get(&tables::KEY, &bucket.flat_row(&pair.from_key_name))? {
+                versions::check_unlocked(&key, false, caller.now)?;
+            }
         }
         let (volume, name) = bucket.names();
         volume.clone_into(&mut args.volume_name);

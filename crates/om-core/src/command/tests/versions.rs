@@ -232,6 +232,47 @@ fn a_retention_is_not_weakened_by_a_property_that_is_given_twice() {
     assert_eq!(find(&om, "a", &id), before);
 }
 
+#[test]
+fn a_locked_version_is_not_renamed_at_any_feature_level_whatever_its_modification_time() {
+    use super::object_model::{rename_batch, set_times};
+    for level in [crate::FeatureLevel::BASE, crate::FeatureLevel::CURRENT] {
+        let mut om = with_versions();
+        om.rules.agreed.level = level;
+        om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled")]));
+        let (until, beyond) = ((om.now + 1_000_000).to_string(), om.now + 2_000_000);
+        let retained = |mode| vec![(LOCK_MODE, Some(mode)), (LOCK_UNTIL, Some(until.as_str()))];
+        let locks = [retained(COMPLIANCE), retained(GOVERNANCE), vec![(LEGAL_HOLD, Some("ON"))]];
+        for (name, lock) in ["a", "b._COPYING_", ".Trash/c"].into_iter().zip(locks) {
+            let id = put(&mut om, name, 10);
+            om.ok(set_times(name, beyond));
+            om.ok(set_properties(name, &lock));
+            for rename in [rename_key, rename_batch] {
+                let (status, message) = om.refused(rename(name, "moved"));
+                assert_eq!(status, Status::PermissionDenied, "{name} at level {level}");
+                assert!(message.starts_with(name), "{message}");
+            }
+            assert!(find(&om, name, &id).is_some());
+        }
+    }
+}
+
+#[test]
+fn a_rename_moves_only_the_current_version_and_gives_it_a_new_id() {
+    let mut om = with_versions();
+    om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled")]));
+    let held = put(&mut om, "a", 10);
+    om.ok(set_properties("a", &[(LEGAL_HOLD, Some("ON"))]));
+    let moved = put(&mut om, "a", 20);
+    om.ok(rename_key("a", "b"));
+    let versions = all(&om, 9);
+    let listed: Vec<_> = versions.iter().map(|seen| (seen.0.as_str(), seen.2, seen.3)).collect();
+    assert_eq!(listed, [("a", true, 0), ("a", false, 10), ("b", false, 20)]);
+    assert_eq!((find(&om, "a", &moved), find(&om, "b", &moved)), (None, None));
+    assert!(om.rows(&tables::DELETED).is_empty());
+    removed(&mut om, &[("a", &versions[0].1)], false);
+    assert_eq!(crate::versions::id(&find(&om, "a", "").unwrap()), held);
+}
+
 /// All versions as a user would write them down: of each key the newest first.
 #[derive(Default)]
 struct Expected {
