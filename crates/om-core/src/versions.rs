@@ -162,7 +162,15 @@ pub(crate) fn stamp(
         return;
     }
     if let Some(before) = before {
-        let own = [OWN_PROPERTIES.as_slice(), &Lock::RETENTION_PROPERTIES].concat();
+        let lock: &[&str] =
+            if ns.has_object_model() { &Lock::PROPERTIES } else { &Lock::RETENTION_PROPERTIES };
+        if ns.has_object_model() {
+            // The lock that the version has got since its first hsync takes precedence over that of its writer.
+            let is_replaced =
+                |name: &str| lock.contains(&name) && key::metadata(before, name).is_some();
+            key.metadata.retain(|pair| !is_replaced(&pair.key));
+        }
+        let own = [OWN_PROPERTIES.as_slice(), lock].concat();
         let kept = before.metadata.iter().filter(|pair| own.contains(&pair.key.as_str()));
         key.metadata.extend(kept.cloned());
         return;

@@ -257,6 +257,29 @@ fn a_locked_version_is_not_renamed_at_any_feature_level_whatever_its_modificatio
 }
 
 #[test]
+fn the_writer_of_an_hsynced_version_does_not_undo_its_lock() {
+    use super::keys::hsync;
+    let mut om = with_versions();
+    om.rules.hsync = true;
+    om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled")]));
+    let open = om.ok(create_key("a", 30)).create_key_response.unwrap();
+    om.ok(hsync("a", &open, 10, None));
+    let until = u64::MAX.to_string();
+    let lock = [(LOCK_MODE, COMPLIANCE), (LOCK_UNTIL, until.as_str()), (LEGAL_HOLD, "ON")];
+    om.ok(set_properties("a", &lock.map(|(name, value)| (name, Some(value)))));
+    let mut close = commit_key("a", &open, 30);
+    let ended = KeyValue { key: LOCK_UNTIL.into(), value: Some("1".into()) };
+    close.commit_key_request.as_mut().unwrap().key_args.metadata.push(ended);
+    for request in [hsync("a", &open, 20, None), close] {
+        om.ok(request);
+        let version = find(&om, "a", "").unwrap();
+        for (name, value) in lock {
+            assert_eq!(crate::key::metadata(&version, name), Some(value));
+        }
+    }
+}
+
+#[test]
 fn a_rename_moves_only_the_current_version_and_gives_it_a_new_id() {
     let mut om = with_versions();
     om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled")]));
