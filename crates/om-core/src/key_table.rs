@@ -9,7 +9,7 @@
 
 use std::collections::HashSet;
 
-use om_proto::s3::COMMIT_TIME;
+use om_proto::s3::{COMMIT_TIME, NULL_VERSION};
 use om_proto::{KeyInfo, KeyVersion};
 
 use crate::error::Failure;
@@ -65,12 +65,23 @@ pub(crate) fn put_key(
 ) -> Result<Option<String>, Failure> {
     let NewKey { name, row, mut key, existing, origin, unused } = new;
     let (at, is_versioned) = (when.1, bucket.versioning != Versioning::Off);
+    let versioning = match bucket.versioning {
+        // As the version `null`, it could be destroyed without the permission to delete versions.
+        Versioning::Suspended
+            if origin == Origin::Rename
+                && ns.has_object_model()
+                && versions::id(&key) != NULL_VERSION =>
+        {
+            Versioning::On
+        }
+        versioning => versioning,
+    };
     if origin != Origin::Rename {
         key.metadata.retain(|pair| pair.key != COMMIT_TIME);
     }
     if origin != Origin::Rename || is_versioned {
         let before = existing.as_ref().filter(|_| origin == Origin::Append);
-        versions::stamp(ns, &mut key, bucket, before, when);
+        versions::stamp(ns, &mut key, (bucket, versioning), before, when);
     }
     if let Some(existing) = existing.as_ref().filter(|_| origin != Origin::Append) {
         key::mark_writer(ns, bucket, &row, existing, mark::OVERWRITTEN, at)?;
@@ -91,8 +102,8 @@ pub(crate) fn put_key(
             deleted_row = Some(DeletedRow::new(bucket, &format!("{name}/{id}"), object_id));
             replaced
         }
-        // With versioning suspended, it replaces a noncurrent version `null`.
-        Origin::Rename if ns.has_object_model() => {
+        // A version `null` replaces the noncurrent one.
+        Origin::Rename if ns.has_object_model() && versioning == Versioning::Suspended => {
             versions::displace(ns, bucket, name, existing)?.and_then(|old| release(bucket, old))
         }
         Origin::Rename => None,

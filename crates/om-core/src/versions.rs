@@ -152,12 +152,11 @@ pub(crate) fn displace(
 pub(crate) fn stamp(
     ns: &Namespace<'_>,
     key: &mut KeyInfo,
-    bucket: &Bucket,
+    (bucket, versioning): (&Bucket, Versioning),
     before: Option<&KeyInfo>,
     (now, at): (u64, At),
 ) {
     key.metadata.retain(|pair| !OWN_PROPERTIES.contains(&pair.key.as_str()));
-    let versioning = bucket.versioning;
     if versioning == Versioning::Off {
         return;
     }

@@ -280,6 +280,24 @@ fn the_writer_of_an_hsynced_version_does_not_undo_its_lock() {
 }
 
 #[test]
+fn a_version_with_an_id_outlives_a_rename_and_a_delete_while_versioning_is_suspended() {
+    for rename in [rename_key, super::object_model::rename_batch] {
+        let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
+        om.put("b", 7);
+        om.ok(set_bucket(&[(VERSIONING, VERSIONS_ON)]));
+        mark(&mut om, "b");
+        put(&mut om, "a", 10);
+        om.ok(set_bucket(&[(VERSIONING, VERSIONS_SUSPENDED)]));
+        om.ok(rename("a", "b"));
+        let id = crate::versions::id(&find(&om, "b", "").unwrap()).to_owned();
+        assert_eq!(find(&om, "b", NULL_VERSION).unwrap().data_size, 7);
+        mark(&mut om, "b");
+        assert_eq!(find(&om, "b", &id).unwrap().data_size, 10);
+        assert_eq!(om.bucket().used_bytes, Some(30));
+    }
+}
+
+#[test]
 fn a_rename_moves_only_the_current_version_and_gives_it_a_new_id() {
     let mut om = with_versions();
     om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled")]));
