@@ -1,7 +1,8 @@
 //! From a stored key to the few fields of `BasicKeyInfo`, without decoding the rest.
 
+use om_proto::fields::{basic_key_info, key_info, key_value};
 use om_proto::listing::{CHECKSUM_TYPE, CHECKSUMS_FIELD, PLAINTEXT_SIZE_FIELD};
-use om_proto::object::{self, ENCRYPTION_FORMAT};
+use om_proto::object::{self, ENCRYPTION_FORMAT, ETAG};
 use om_proto::s3::CHECKSUM;
 use om_proto::{BasicKeyInfo, KeyInfo};
 use ozone_db::CodecError;
@@ -13,23 +14,18 @@ use crate::command::key::list::put_bytes;
 
 /// What becomes of a field of `KeyInfo`: its number in `BasicKeyInfo`.
 fn target(field: u32) -> Option<u32> {
-    match field {
-        KEY_NAME => Some(1),
-        4 => Some(2),   // dataSize
-        8 => Some(3),   // creationTime
-        9 => Some(4),   // modificationTime
-        5 => Some(5),   // type
-        6 => Some(6),   // factor
-        17 => Some(7),  // ecReplicationConfig
-        20 => Some(9),  // ownerName
-        19 => Some(11), // isFile
-        _ => None,
-    }
+    Some(match field {
+        key_info::DATA_SIZE => basic_key_info::DATA_SIZE,
+        key_info::CREATION_TIME => basic_key_info::CREATION_TIME,
+        key_info::MODIFICATION_TIME => basic_key_info::MODIFICATION_TIME,
+        key_info::TYPE => basic_key_info::TYPE,
+        key_info::FACTOR => basic_key_info::FACTOR,
+        key_info::EC_REPLICATION_CONFIG => basic_key_info::EC_REPLICATION_CONFIG,
+        key_info::OWNER_NAME => basic_key_info::OWNER_NAME,
+        key_info::IS_FILE => basic_key_info::IS_FILE,
+        _ => return None,
+    })
 }
-
-const KEY_NAME: u32 = 3;
-pub(crate) const METADATA: u32 = 11;
-const ENCRYPTION: u32 = 12;
 
 /// Appends the row as a `BasicKeyInfo` in field `into`, under another name if one is given.
 ///
@@ -52,16 +48,18 @@ pub(crate) fn put_row(
                     encode_varint(value, &mut row);
                 }
             }
-            (METADATA, Content::Bytes(pair)) => {
+            (key_info::METADATA, Content::Bytes(pair)) => {
                 let (name, value) = property(pair)?;
-                if let Some(etag) = value.filter(|_| name == b"ETag") {
-                    put_bytes(&mut row, 8, etag);
+                if let Some(etag) = value.filter(|_| name == ETAG.as_bytes()) {
+                    put_bytes(&mut row, basic_key_info::E_TAG, etag);
                 }
                 is_sse |= name == ENCRYPTION_FORMAT.as_bytes();
                 put_checksum(&mut row, pair)?;
             }
-            (ENCRYPTION, Content::Bytes(_)) => encrypted = true,
-            (KEY_NAME, Content::Bytes(bytes)) => put_bytes(&mut row, 1, name.unwrap_or(bytes)),
+            (key_info::FILE_ENCRYPTION_INFO, Content::Bytes(_)) => encrypted = true,
+            (key_info::KEY_NAME, Content::Bytes(bytes)) => {
+                put_bytes(&mut row, basic_key_info::KEY_NAME, name.unwrap_or(bytes));
+            }
             (number, Content::Bytes(bytes)) => {
                 if let Some(number) = target(number) {
                     put_bytes(&mut row, number, bytes);
@@ -74,7 +72,7 @@ pub(crate) fn put_row(
         encode_key(PLAINTEXT_SIZE_FIELD, WireType::Varint, &mut row);
         encode_varint(object::size(&key), &mut row);
     }
-    encode_key(10, WireType::Varint, &mut row);
+    encode_key(basic_key_info::IS_ENCRYPTED, WireType::Varint, &mut row);
     row.push(u8::from(encrypted));
     put_bytes(to, into, &row);
     Ok(())
@@ -84,7 +82,7 @@ pub(crate) fn put_row(
 fn put_checksum(row: &mut Vec<u8>, pair: &[u8]) -> Result<(), CodecError> {
     let Some(field) = Fields::of(pair).next().transpose()? else { return Ok(()) };
     let name = field.bytes()?;
-    if field.number == 1 && name.starts_with(CHECKSUM.as_bytes()) {
+    if field.number == key_value::KEY && name.starts_with(CHECKSUM.as_bytes()) {
         let is_type = name == CHECKSUM_TYPE.as_bytes();
         put_bytes(row, CHECKSUMS_FIELD, if is_type { pair } else { field.whole });
     }
@@ -97,8 +95,8 @@ pub(crate) fn property(pair: &[u8]) -> Result<(&[u8], Option<&[u8]>), CodecError
     for field in Fields::of(pair) {
         let field = field?;
         match field.number {
-            1 => key = field.bytes()?,
-            2 => value = Some(field.bytes()?),
+            key_value::KEY => key = field.bytes()?,
+            key_value::VALUE => value = Some(field.bytes()?),
             _ => {}
         }
     }
@@ -108,7 +106,7 @@ pub(crate) fn property(pair: &[u8]) -> Result<(&[u8], Option<&[u8]>), CodecError
 /// The same for a key that is decoded already.
 pub(crate) fn of_key(key: KeyInfo) -> BasicKeyInfo {
     BasicKeyInfo {
-        e_tag: crate::key::metadata(&key, "ETag").map(str::to_owned),
+        e_tag: crate::key::metadata(&key, ETAG).map(str::to_owned),
         key_name: Some(key.key_name),
         data_size: Some(key.data_size),
         creation_time: Some(key.creation_time),

@@ -11,6 +11,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use hdds_proto::hdds::BlockId;
+use om_proto::fields::key_info::{BUCKET_NAME, KEY_LOCATION_LIST, KEY_NAME, VOLUME_NAME};
+use om_proto::fields::key_location::{BLOCK_ID, PIPELINE};
+use om_proto::fields::key_location_list::KEY_LOCATIONS;
+use om_proto::fields::{
+    file_status, file_status_light, list_status_light_response, list_status_response, om_response,
+};
 use om_proto::listing::RowExtension;
 use om_proto::{KeyInfo, OmResponse};
 use ozone_db::CodecError;
@@ -23,18 +29,8 @@ use crate::command::Unlocated;
 use crate::command::key::list::put_bytes;
 use crate::limits::PIPELINE_BYTES;
 
-/// Fields of `KeyInfo`.
-const VOLUME: u32 = 1;
-const BUCKET: u32 = 2;
-const NAME: u32 = 3;
-pub(crate) const VERSIONS: u32 = 7;
 /// Volume and bucket are the first fields of a row.
 const LEADING_FIELDS: usize = 2;
-/// Field of `KeyLocationList`.
-const BLOCKS: u32 = 2;
-/// Fields of `KeyLocation`.
-const BLOCK_ID: u32 = 1;
-const PIPELINE: u32 = 7;
 
 /// Times, size, owner and so on of a row in the light form.
 const LIGHT_BYTES: usize = 128;
@@ -141,10 +137,10 @@ impl StatusPage {
         let mut fields = Fields::of(row);
         while let Some(field) = fields.next() {
             let field = field?;
-            if field.number == NAME {
+            if field.number == KEY_NAME {
                 let end = row.len() - fields.rest().len();
                 name = Some(end - field.whole.len()..end);
-            } else if field.number == VERSIONS && locate {
+            } else if field.number == KEY_LOCATION_LIST && locate {
                 has_blocks |= containers_of(field.bytes()?, &mut self.containers)?;
             }
         }
@@ -165,10 +161,7 @@ impl Unlocated for StatusPage {
     }
 
     fn encode(&self, pipelines: Pipelines<'_>) -> Result<Bytes, CodecError> {
-        let (field, of_status): (u32, Numbers) = match self.form {
-            Form::Full { .. } => (74, (2, 3, 4)),
-            Form::Light => (129, (3, 4, 5)),
-        };
+        let fields = ResponseFields::of(self.form);
         let mut page = Vec::with_capacity(self.bytes.len() + self.entries.len() * 32);
         let (mut status, mut key, mut begin) = (Vec::new(), Vec::new(), 0);
         for Entry { name, row, kind, are_children_included, is_last } in &self.entries {
@@ -177,48 +170,81 @@ impl Unlocated for StatusPage {
             status.clear();
             key.clear();
             match (self.form, kind) {
-                (Form::Full { .. }, Kind::Folder) => put_bytes(&mut status, of_status.0, row),
+                (Form::Full { .. }, Kind::Folder) => put_bytes(&mut status, fields.key, row),
                 (Form::Full { .. }, Kind::File { name: at, has_blocks }) => {
                     if *has_blocks {
                         put_key(&mut key, row, name, pipelines)?;
                     } else {
                         key.extend_from_slice(&row[..at.start]);
-                        put_bytes(&mut key, NAME, name);
+                        put_bytes(&mut key, KEY_NAME, name);
                         key.extend_from_slice(&row[at.end..]);
                     }
-                    put_bytes(&mut status, of_status.0, &key);
+                    put_bytes(&mut status, fields.key, &key);
                 }
                 (Form::Light, kind) => {
                     for field in Fields::of(row).take(LEADING_FIELDS) {
                         let field = field?;
-                        if [VOLUME, BUCKET].contains(&field.number) {
-                            put_bytes(&mut status, field.number, field.bytes()?);
-                        }
+                        let number = match field.number {
+                            VOLUME_NAME => file_status_light::VOLUME_NAME,
+                            BUCKET_NAME => file_status_light::BUCKET_NAME,
+                            _ => continue,
+                        };
+                        put_bytes(&mut status, number, field.bytes()?);
                     }
                     let name = matches!(kind, Kind::File { .. }).then_some(name);
-                    light::put_row(&mut status, of_status.0, row, name)?;
+                    light::put_row(&mut status, fields.key, row, name)?;
                     if *are_children_included || *is_last {
                         let mut marks = RowExtension::default();
                         (marks.are_children_included, marks.is_last) =
                             (*are_children_included, *is_last);
                         // A second value of a message field is merged into the first.
-                        put_bytes(&mut status, of_status.0, &marks.encode_to_vec());
+                        put_bytes(&mut status, fields.key, &marks.encode_to_vec());
                     }
                 }
             }
-            put_number(&mut status, of_status.1, self.block_bytes);
-            put_number(&mut status, of_status.2, u64::from(matches!(kind, Kind::Folder)));
-            put_bytes(&mut page, 1, &status);
+            put_number(&mut status, fields.block_size, self.block_bytes);
+            put_number(&mut status, fields.is_directory, u64::from(matches!(kind, Kind::Folder)));
+            put_bytes(&mut page, fields.status, &status);
         }
         let mut encoded = Vec::with_capacity(self.reply.len() + page.len() + 16);
         encoded.extend_from_slice(&self.reply);
-        put_bytes(&mut encoded, field, &page);
+        put_bytes(&mut encoded, fields.page, &page);
         Ok(encoded.into())
     }
 }
 
-/// Fields of a status: the key, the block size, and whether it is a folder.
-type Numbers = (u32, u32, u32);
+/// The field numbers in which the two forms differ.
+struct ResponseFields {
+    /// In `OMResponse`.
+    page: u32,
+    /// In the page.
+    status: u32,
+    /// In a status, as are the next two.
+    key: u32,
+    block_size: u32,
+    is_directory: u32,
+}
+
+impl ResponseFields {
+    fn of(form: Form) -> Self {
+        match form {
+            Form::Full { .. } => Self {
+                page: om_response::LIST_STATUS_RESPONSE,
+                status: list_status_response::STATUSES,
+                key: file_status::KEY_INFO,
+                block_size: file_status::BLOCK_SIZE,
+                is_directory: file_status::IS_DIRECTORY,
+            },
+            Form::Light => Self {
+                page: om_response::LIST_STATUS_LIGHT_RESPONSE,
+                status: list_status_light_response::STATUSES,
+                key: file_status_light::BASIC_KEY_INFO,
+                block_size: file_status_light::BLOCK_SIZE,
+                is_directory: file_status_light::IS_DIRECTORY,
+            },
+        }
+    }
+}
 
 /// About how many bytes a row takes in a reply, without its name.
 pub(crate) fn bytes_of(row: &[u8], form: Form) -> usize {
@@ -231,10 +257,10 @@ pub(crate) fn bytes_of(row: &[u8], form: Form) -> usize {
 
 /// The blocks of a row; one that is malformed is reported when it is copied.
 fn blocks_in(row: &[u8]) -> usize {
-    let versions = Fields::of(row).flatten().filter(|field| field.number == VERSIONS);
+    let versions = Fields::of(row).flatten().filter(|field| field.number == KEY_LOCATION_LIST);
     let blocks = versions.filter_map(|version| {
         let blocks = Fields::of(version.bytes().ok()?).flatten();
-        Some(blocks.filter(|field| field.number == BLOCKS).count())
+        Some(blocks.filter(|field| field.number == KEY_LOCATIONS).count())
     });
     blocks.sum()
 }
@@ -244,7 +270,7 @@ pub(crate) fn containers_of(version: &[u8], to: &mut BTreeSet<i64>) -> Result<bo
     let mut any = false;
     for block in Fields::of(version) {
         let block = block?;
-        if block.number == BLOCKS {
+        if block.number == KEY_LOCATIONS {
             any = true;
             to.insert(container_of(block.bytes()?)?);
         }
@@ -262,18 +288,18 @@ pub(crate) fn put_key(
     for field in Fields::of(row) {
         let field = field?;
         match field.number {
-            NAME => put_bytes(to, NAME, name),
-            VERSIONS => {
+            KEY_NAME => put_bytes(to, KEY_NAME, name),
+            KEY_LOCATION_LIST => {
                 let mut version = Vec::with_capacity(field.whole.len());
                 for inner in Fields::of(field.bytes()?) {
                     let inner = inner?;
-                    if inner.number == BLOCKS {
+                    if inner.number == KEY_LOCATIONS {
                         put_block(&mut version, inner.bytes()?, pipelines)?;
                     } else {
                         version.extend_from_slice(inner.whole);
                     }
                 }
-                put_bytes(to, VERSIONS, &version);
+                put_bytes(to, KEY_LOCATION_LIST, &version);
             }
             _ => to.extend_from_slice(field.whole),
         }
@@ -283,7 +309,7 @@ pub(crate) fn put_key(
 
 fn put_block(to: &mut Vec<u8>, block: &[u8], pipelines: Pipelines<'_>) -> Result<(), CodecError> {
     let Some(pipeline) = pipelines(container_of(block)?) else {
-        put_bytes(to, BLOCKS, block);
+        put_bytes(to, KEY_LOCATIONS, block);
         return Ok(());
     };
     let mut located = Vec::with_capacity(block.len() + pipeline.len() + 8);
@@ -294,7 +320,7 @@ fn put_block(to: &mut Vec<u8>, block: &[u8], pipelines: Pipelines<'_>) -> Result
         }
     }
     put_bytes(&mut located, PIPELINE, &pipeline);
-    put_bytes(to, BLOCKS, &located);
+    put_bytes(to, KEY_LOCATIONS, &located);
     Ok(())
 }
 
