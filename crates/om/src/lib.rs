@@ -10,7 +10,7 @@
 //! ```
 //! Invariants: a write is answered once the log holds it and it is applied; RocksDB follows behind,
 //! and the row `#TRANSACTIONINFO` in each batch says how far, so that a restart replays the rest.
-//! Apply reads no clock and asks nobody. Several Ozone Managers are one Raft group (`ring/`): a follower that the
+//! Apply reads no clock and makes no call. Several Ozone Managers are one Raft group (`ring/`): a follower that the
 //! log does not reach any more takes over the state of the leader. Start reading at `server.rs` and `parts.rs`.
 
 mod abort;

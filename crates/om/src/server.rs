@@ -177,7 +177,7 @@ async fn initialize(
         init::init(conf).await?;
     }
     if init::is_torn(settings)? {
-        init::init(conf).await.context("om/current/VERSION is damaged; it can be written anew")?;
+        init::init(conf).await.context("failed to rebuild the corrupt om/current/VERSION")?;
     }
     init::read_version(settings)?.with_context(|| {
         format!("{} is not initialized; run `ozone om --init`", settings.directory.display())
