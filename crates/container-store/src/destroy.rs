@@ -65,8 +65,10 @@ impl ContainerStore {
     ) -> Result<(), StoreError> {
         // A sweep must write no rows behind this.
         let _content = container.content.read_recursive();
-        self.check_deletion(container, reason)?;
         let id = container.id();
+        let is_shadowed = self.shadowed.lock().iter().any(|it| Arc::ptr_eq(it, container));
+        ensure(!is_shadowed, id, "another replica is served in its place")?;
+        self.check_deletion(container, reason)?;
         self.step(container, ReplicaEvent::Delete)?;
         let trash = move_to_trash(container)?;
         self.containers.write().remove(&id);
@@ -75,16 +77,6 @@ impl ContainerStore {
         let forgotten = self.witness.removed(id);
         self.serve_shadowed(id);
         empty_trash_of(container, &trash).and(forgotten)
-    }
-
-    /// A second replica of a deleted container is reported, so that SCM decides about it as about any other.
-    fn serve_shadowed(&self, id: ContainerId) {
-        let is_next = |it: &mut Arc<Container>| it.id() == id && !it.volume().is_failed();
-        let next = self.shadowed.lock().extract_if(.., is_next).next();
-        if let Some(container) = next {
-            self.containers.write().entry(id).or_insert_with(|| container.clone());
-            self.changed(&container);
-        }
     }
 
     /// Whether the reason for a deletion holds, as far as this datanode can see.

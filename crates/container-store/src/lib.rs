@@ -66,6 +66,7 @@ mod scan;
 mod schema;
 mod seal;
 pub mod settings;
+mod shadowed;
 mod state;
 mod store;
 mod stream;

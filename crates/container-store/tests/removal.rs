@@ -118,21 +118,43 @@ fn the_file_of_a_block_that_was_never_committed_is_freed_after_the_close() {
     assert_readable(&store, &container, 1);
 }
 
-#[test]
-fn a_second_replica_on_another_volume_is_served_once_the_first_is_deleted() {
-    let node = Node::new();
-    for disk in ["d1", "d2"] {
+/// A store with one replica on each of two volumes, with so many blocks.
+fn with_two_replicas(node: &Node, blocks: [i64; 2]) -> ContainerStore {
+    for (disk, blocks) in ["d1", "d2"].into_iter().zip(blocks) {
         let store = node.start_on("dn-1", &[disk]);
         let container = open(&store);
-        let blocks = if disk == "d1" { 3 } else { 2 };
         (1..=blocks).for_each(|local_id| put(&store, &container, local_id, &content(local_id)));
-        store.close_container(&container).unwrap();
+        if disk == "d1" {
+            store.close_container(&container)
+        } else {
+            store.quasi_close(&container)
+        }
+        .unwrap();
         store.close().unwrap();
         drop((container, store));
         // The next start knows nothing of this volume.
         fs::remove_dir_all(node.dir.path().join("meta")).unwrap();
     }
-    let store = node.start_on("dn-1", &["d1", "d2"]);
+    node.start_on("dn-1", &["d1", "d2"])
+}
+
+#[test]
+fn an_empty_unhealthy_replica_does_not_hide_a_second_one_with_blocks() {
+    let node = Node::new();
+    let store = with_two_replicas(&node, [0, 2]);
+    let first = store.get(ID).unwrap();
+    store.delete_blocks(&|_| true);
+    assert_eq!(store.get(ID).unwrap().blocks(), 0);
+    store.mark_unhealthy(&first, "a test").unwrap();
+    store.delete_blocks(&|_| true);
+    assert!(store.delete_container(&first, kept(2)).is_err());
+    assert_readable(&store, &store.get(ID).unwrap(), 2);
+}
+
+#[test]
+fn a_second_replica_on_another_volume_is_served_once_the_first_is_deleted() {
+    let node = Node::new();
+    let store = with_two_replicas(&node, [3, 2]);
     let first = store.get(ID).unwrap();
     assert_eq!(first.bcsid(), 3);
     store.delete_container(&first, kept(3)).unwrap();
