@@ -246,6 +246,16 @@ impl Core {
         container.replicas.iter().map(|replica| self.nodes.id(replica.node)).collect()
     }
 
+    /// Whether a replica has yet to confirm the container's last transaction. One that all have confirmed stays in the table
+    /// for as long as the container is not fully replicated.
+    pub(crate) fn is_deletion_under_way(&self, container: &Container) -> bool {
+        let id = container.delete_transaction;
+        let is_confirmed =
+            |targets: SmallVec<[_; 3]>| self.deletion.is_acknowledged_by(id, &targets);
+        self.ledger.deleted.get(id).is_some()
+            && !self.deletion_targets(container).is_some_and(is_confirmed)
+    }
+
     fn send_deletions(
         &mut self,
         node: DatanodeId,

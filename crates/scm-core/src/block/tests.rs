@@ -281,6 +281,20 @@ fn a_datanode_that_restarts_confirms_a_pending_transaction_again() {
 }
 
 #[test]
+fn a_replica_that_gains_blocks_confirms_a_pending_transaction_again() {
+    let mut world = World::ready(3);
+    let (id, commands) = pending_deletion(&mut world);
+    acknowledge(&mut world, 1, &commands);
+    let mut other = replica(id.0, State::Closed, 9, 100);
+    other.key_count = Some(1000);
+    world.report(1, other);
+    (2..=3).for_each(|number| acknowledge(&mut world, number, &commands));
+    assert_eq!(world.core.ledger.deleted.len(), 1);
+    acknowledge(&mut world, 1, &commands);
+    assert!(world.core.ledger.deleted.is_empty());
+}
+
+#[test]
 fn a_deletion_without_an_answer_is_sent_again() {
     let mut world = World::ready(3);
     let id = world.container();

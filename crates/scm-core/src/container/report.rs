@@ -74,6 +74,13 @@ impl Core {
             || known.state == ContainerState::Closed && replica.state == ReplicaState::Closed;
         let is_damage = state == ReplicaState::Unhealthy
             && known.replica(index).is_some_and(|before| before.state != state);
+        // It was reconciled, or its datanode serves a second replica in its place.
+        let may_have_deleted_blocks = known.replica(index).is_some_and(|before| {
+            replica.keys > before.keys || replica.delete_transaction < before.delete_transaction
+        });
+        if may_have_deleted_blocks {
+            self.deletion.forget_replica(container, node);
+        }
         let (was_reported, sequence_before) = (known.was_reported(), known.sequence);
         let has_changed = known.put_replica(replica.clone());
         // A deleted container keeps the sequence id at which it was empty: replicas are judged by it.

@@ -55,7 +55,7 @@ impl Core {
                 && !one.replica.is_in_doubt()
                 && one.replica.sequence == other.replica.sequence
         };
-        let is_deleting = self.ledger.deleted.get(container.delete_transaction).is_some();
+        let is_deleting = self.is_deletion_under_way(container);
         let has_more = |one: &Held<'_>, other: &Held<'_>| {
             is_twin(one, other)
                 && one.replica.has_extra_blocks
