@@ -135,16 +135,20 @@ impl Dispatcher {
 
     /// Whether deleted blocks of a replica may be removed now; `commits` are those of its pipeline, if that runs here. Every
     /// member must have committed what this replica has, since a slow follower may still ask for the bytes. And a stopped log
-    /// must not find them gone when it is drained.
+    /// must not find them gone when it is drained; nor must that of an UNHEALTHY replica, which has stopped applying it.
     pub fn may_delete_blocks(
         &self,
         container: &Container,
         commits: Option<&[CommitInfoProto]>,
     ) -> bool {
-        let Some(commits) = commits else {
-            return !(self.may_need_log(container)
-                && self.store.has_log(container.origin_pipeline()));
-        };
+        let is_stopped = commits.is_none() || container.state() == ReplicaState::Unhealthy;
+        if is_stopped
+            && self.may_need_log(container)
+            && self.store.has_log(container.origin_pipeline())
+        {
+            return false;
+        }
+        let Some(commits) = commits else { return true };
         // -1 on the wire: nothing is known of that member.
         let least = commits.iter().map(|commit| commit.commit_index.cast_signed()).min();
         least.is_some_and(|least| least >= container.bcsid().cast_signed())

@@ -66,6 +66,20 @@ async fn a_deleted_replica_does_not_come_back_from_the_log() {
 }
 
 #[tokio::test]
+async fn an_unhealthy_replica_deletes_no_blocks_that_its_log_may_still_bring() {
+    let (disks, mut log) = (Disks::new(), Vec::new());
+    let dn = disks.start();
+    run(&open(&disks, &dn), &mut log, large_block(1)).await;
+    let container = dn.store.get(ID).unwrap();
+    dn.store.set_has_log(container.origin_pipeline(), true);
+    dn.store.mark_unhealthy(&container, "a test").unwrap();
+    let commits = [ratis_proto::common::CommitInfoProto { commit_index: 9, ..Default::default() }];
+    assert!(!dn.may_delete_blocks(&container, Some(&commits)));
+    dn.store.set_has_log(container.origin_pipeline(), false);
+    assert!(dn.may_delete_blocks(&container, None));
+}
+
+#[tokio::test]
 async fn a_leader_that_has_deleted_what_a_slow_follower_needs_closes_the_pipeline() {
     let (disks, mut log) = (Disks::new(), Vec::new());
     let dn = disks.start();
