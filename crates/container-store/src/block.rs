@@ -7,7 +7,7 @@
 //! A put with an index not above its container's BCSID is a replay and writes nothing. The write is
 //! logged but not synced: what a power cut loses, the Raft log repeats. A put outside Raft is synced.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -17,6 +17,7 @@ use ozone_db::{Batch, Durability};
 use prost::Message;
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::block_range;
 use crate::pack::Place;
 use crate::rows::{Database, Rows, decode};
 use crate::tables::{self, BLOCK_DATA, FINALIZE_BLOCKS, LAST_CHUNK_INFO};
@@ -191,14 +192,39 @@ impl ContainerStore {
         container: &Container,
         id: &DatanodeBlockId,
     ) -> Result<BlockData, StoreError> {
-        self.checked_block(container, id, Container::rows_without_waiting)
+        self.checked_block(container, id, || {
+            stored_block(&container.rows_without_waiting()?, id.local_id)
+        })
+    }
+
+    /// The same with only the chunks that overlap a range of the block.
+    ///
+    /// # Errors
+    /// See [`Self::get_block`].
+    pub fn get_block_range(
+        &self,
+        container: &Container,
+        id: &DatanodeBlockId,
+        range: &Range<u64>,
+    ) -> Result<BlockData, StoreError> {
+        let mut block = self.checked_block(container, id, || {
+            let rows = container.rows_without_waiting()?;
+            let row = rows.raw(BLOCK_DATA, id.local_id)?;
+            match row.and_then(|row| block_range::decode(row, range).ok()) {
+                Some(block) => with_last_chunk(&rows, id.local_id, block).map(Some),
+                // This also reports a malformed row.
+                None => stored_block(&rows, id.local_id),
+            }
+        })?;
+        block.chunks.retain(|chunk| block_range::overlaps(chunk, range));
+        Ok(block)
     }
 
     fn checked_block(
         &self,
         container: &Container,
         id: &DatanodeBlockId,
-        rows: fn(&Container) -> Result<Rows<'_>, StoreError>,
+        find: impl FnOnce() -> Result<Option<BlockData>, StoreError>,
     ) -> Result<BlockData, StoreError> {
         container.check_replica_index(id.replica_index)?;
         let asked = id.block_commit_sequence_id.unwrap_or(0);
@@ -215,7 +241,7 @@ impl ContainerStore {
                 ),
             ));
         }
-        let block = stored_block(&rows(container)?, id.local_id)?.ok_or_else(|| {
+        let block = find()?.ok_or_else(|| {
             if let Some(reason) = container.doubt() {
                 return StoreError::new(Code::ContainerUnhealthy, reason);
             }
@@ -279,7 +305,8 @@ impl ContainerStore {
         container: &Container,
         id: &DatanodeBlockId,
     ) -> Result<BlockData, StoreError> {
-        let block = self.checked_block(container, id, Container::rows)?;
+        let block =
+            self.checked_block(container, id, || stored_block(&container.rows()?, id.local_id))?;
         let mut batch = Batch::default();
         let rows = container.rows()?;
         rows.put(&mut batch, FINALIZE_BLOCKS, id.local_id, tables::counter(id.local_id));

@@ -42,6 +42,7 @@ macro_rules! planted {
 mod archive;
 pub mod block;
 mod block_file;
+mod block_range;
 #[cfg(feature = "planted-bugs")]
 pub mod bugs;
 mod care;
