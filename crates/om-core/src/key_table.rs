@@ -48,7 +48,7 @@ pub(crate) enum Origin<'a> {
     Append,
     /// The multipart upload of this id: its bytes. The caller has checked the quota for its name.
     Upload(&'a str),
-    /// Another name in the bucket: everything.
+    /// Another name in the bucket, or a directory that its caller has charged: everything.
     Rename,
 }
 
@@ -121,6 +121,29 @@ pub(crate) fn put_key(
         ns.keep_bucket(&bucket.info);
     }
     Ok(is_versioned.then(|| versions::id(&key).to_owned()))
+}
+
+/// Writes the key that stands for a directory of a flat bucket, under a name that is free. The caller charges the
+/// quota and writes the bucket back.
+///
+/// # Errors
+/// The store failed.
+pub(crate) fn put_directory_key(
+    ns: &mut Namespace<'_>,
+    bucket: &mut Bucket,
+    key: KeyInfo,
+    at: At,
+) -> Result<(), Failure> {
+    let (name, when) = (key.key_name.clone(), (key.modification_time, at));
+    let row = bucket.flat_row(&name);
+    if bucket.versioning == Versioning::Off || !ns.has_object_model() {
+        ns.put(&tables::KEY, row, &key);
+        return Ok(());
+    }
+    // It is an object like any other. Without an id of its own it would replace an older version `null`.
+    let new =
+        NewKey { name: &name, row, key, existing: None, origin: Origin::Rename, unused: None };
+    put_key(ns, bucket, new, when).map(drop)
 }
 
 /// Charges what a key has grown by since its writer's last hsync.

@@ -16,6 +16,7 @@ use om_proto::{BucketInfo, BucketLayoutProto, DirectoryInfo, KeyArgs, KeyInfo, O
 
 use crate::acl;
 use crate::error::{Failure, OmError};
+use crate::key_table;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::replication;
@@ -445,14 +446,17 @@ impl Walk {
     }
 
     /// Writes the missing folders.
+    ///
+    /// # Errors
+    /// The store failed.
     pub fn put_missing(
         &self,
         ns: &mut Namespace<'_>,
-        bucket: &Bucket,
+        bucket: &mut Bucket,
         user: &str,
         args: &KeyArgs,
         at: At,
-    ) {
+    ) -> Result<(), Failure> {
         let acls = acl::of_folder(user, args, self.parent_acls(bucket));
         let mut parent = self.known_parent;
         for (position, name) in self.missing.iter().enumerate() {
@@ -471,20 +475,24 @@ impl Walk {
                 let n = (self.missing.len() - position) as u64;
                 let marker =
                     marker(bucket, name, args, acls.clone(), at.object_id(n), at, ns.agreed);
-                ns.put(&tables::KEY, bucket.flat_row(name), &marker);
+                key_table::put_directory_key(ns, bucket, marker, at)?;
             }
         }
+        Ok(())
     }
 
     /// Writes the leaf as a folder.
+    ///
+    /// # Errors
+    /// The store failed.
     pub fn put_folder(
         &self,
         ns: &mut Namespace<'_>,
-        bucket: &Bucket,
+        bucket: &mut Bucket,
         user: &str,
         args: &KeyArgs,
         at: At,
-    ) {
+    ) -> Result<(), Failure> {
         let acls = acl::of_folder(user, args, self.parent_acls(bucket));
         let id = self.object_id(bucket, at);
         if bucket.layout.is_tree() {
@@ -498,8 +506,9 @@ impl Walk {
         } else {
             let name = format!("{}/", self.name.trim_end_matches('/'));
             let marker = marker(bucket, &name, args, acls, id, at, ns.agreed);
-            ns.put(&tables::KEY, bucket.flat_row(&name), &marker);
+            key_table::put_directory_key(ns, bucket, marker, at)?;
         }
+        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@ use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
 use crate::{names, tables, versions};
 
-/// A directory has no data to encrypt or to checksum, no versions and no locks.
+/// A directory has no data to encrypt or to checksum. Its version id and lock, if any, come from the bucket.
 fn is_stored(pair: &KeyValue) -> bool {
     Property::of_metadata(&pair.key).is_none_or(|property| property == Property::S3Acl)
         && !versions::is_reserved(&pair.key)
@@ -26,7 +26,8 @@ fn set_metadata(
     mut directory: KeyInfo,
     args: &KeyArgs,
 ) {
-    directory.metadata.clone_from(&args.metadata);
+    directory.metadata.retain(|pair| !is_stored(pair));
+    directory.metadata.extend_from_slice(&args.metadata);
     directory.modification_time = args.modification_time();
     directory.update_id = Some(tx.at.index);
     let row = bucket.row_of(&directory);
@@ -118,8 +119,8 @@ impl Write for CreateDirectoryRequest {
         quota::check(tx.ns, &bucket.info, more, Amount::default())?;
 
         quota::charge(bucket.info_mut(), 0, created);
-        walk.put_missing(tx.ns, &bucket, tx.user, &args, tx.at);
-        walk.put_folder(tx.ns, &bucket, tx.user, &args, tx.at);
+        walk.put_missing(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
+        walk.put_folder(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
         if is_object
             && !args.metadata.is_empty()
             && let Leaf::Folder(directory) = bucket.leaf(tx.ns, name)?

@@ -141,7 +141,7 @@ pub(crate) fn apply(
     check_encrypted(&bucket.info, &args)?;
 
     if !walk.missing.is_empty() {
-        walk.put_missing(ns, bucket, user, &args, at);
+        walk.put_missing(ns, bucket, user, &args, at)?;
         quota::charge(bucket.info_mut(), 0, walk.missing.len());
         ns.keep_bucket(&bucket.info);
     }

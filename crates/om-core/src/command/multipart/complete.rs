@@ -65,7 +65,7 @@ impl Write for MultipartUploadCompleteRequest {
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
         }
 
-        put_folders(tx.ns, &mut bucket, &walk, tx.user, &args, tx.at);
+        put_folders(tx.ns, &mut bucket, &walk, tx.user, &args, tx.at)?;
         let hash = hash(&self.parts_list, &parts);
         args.data_size = Some(size);
         let last = parts.last().map(|part| &part.part_key_info);
@@ -164,12 +164,13 @@ fn put_folders(
     user: &str,
     args: &KeyArgs,
     at: At,
-) {
+) -> Result<(), Failure> {
     let count = made_on_the_way(bucket, walk);
     if count > 0 {
-        walk.put_missing(ns, bucket, user, args, at);
+        walk.put_missing(ns, bucket, user, args, at)?;
         quota::charge(bucket.info_mut(), 0, count);
     }
+    Ok(())
 }
 
 /// A bucket with `isVersionEnabled` does not reclaim what is replaced: its blocks stay listed until the key is deleted.

@@ -38,7 +38,7 @@ impl Write for MultipartInfoInitiateRequest {
         if bucket.layout.is_tree() && !walk.missing.is_empty() {
             let more = Amount { names: walk.missing.len() as i64, ..Amount::default() };
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
-            walk.put_missing(tx.ns, &bucket, tx.user, &args, tx.at);
+            walk.put_missing(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
             quota::charge(bucket.info_mut(), 0, walk.missing.len());
             tx.ns.put_bucket(&bucket.info);
         }
