@@ -1,0 +1,173 @@
+//! The model across APIs: seeded sequences of S3 calls, file system calls and `ozone sh` commands, against a secure cluster in
+//! this process and against a model that is written from the manual. `docs/testing.md` says how to run it for longer.
+//!
+//! ```text
+//!  generate ─► step ─┬─► predict (model, access) ─┐
+//!                    └─► execute (cluster, s3)  ──┴─► compare ─► on a difference: shrink
+//! ```
+//! A new feature adds its operations to `step`, `generate`, `predict` and `execute`.
+
+#![cfg(feature = "daemons")]
+
+mod access;
+mod cluster;
+mod compare;
+mod execute;
+mod generate;
+mod model;
+mod predict;
+mod s3;
+mod step;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, stream};
+use http::Method;
+
+use crate::cluster::{Cluster, Session};
+use crate::model::Model;
+use crate::step::{Caller, Operation, Run, Step};
+
+/// Runs in flight, each with its own bucket and users.
+const CONCURRENT_RUNS: usize = 6;
+/// The lifecycle service looks at a bucket twice in this time.
+const LIFECYCLE_ROUNDS: Duration = Duration::from_millis(1200);
+const LIFECYCLE_TIMEOUT: Duration = Duration::from_secs(60);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How a run has differed from the model.
+struct Difference {
+    /// The number of steps that were begun.
+    steps: usize,
+    error: anyhow::Error,
+}
+
+async fn take_step(
+    session: &mut Session<'_>,
+    model: &mut Model,
+    step: &Step,
+) -> anyhow::Result<()> {
+    let Some(prediction) = model.predict(step) else { return Ok(()) };
+    let before = model.clone();
+    let outcomes = session.execute(step, model).await?;
+    let successes: Vec<_> = outcomes.iter().map(Result::is_ok).collect();
+    if successes == prediction.successes {
+        *model = prediction.next;
+    } else {
+        let expected = prediction.successes;
+        ensure!(
+            prediction.may_be_denied && successes == [false],
+            "returned {outcomes:?}; expected successes: {expected:?}"
+        );
+    }
+    if matches!(step.operation, Operation::Expire { .. }) && successes == [true] {
+        // Waits first, so that the rule also has the time to expire too much.
+        let deadline = Instant::now() + LIFECYCLE_TIMEOUT;
+        tokio::time::sleep(LIFECYCLE_ROUNDS).await;
+        while session.compare_versions(model, 1000).await.is_err() && Instant::now() < deadline {
+            tokio::time::sleep(LIFECYCLE_ROUNDS / 4).await;
+        }
+        session.set_lifecycle("").await?.map_err(anyhow::Error::msg)?;
+    }
+    session.compare(&before, model, step.variation).await
+}
+
+async fn try_run(cluster: &Cluster, run: &Run) -> Result<(), Difference> {
+    let session = Session::open(cluster, run).await.context("setting up");
+    let mut session = session.map_err(|error| Difference { steps: 0, error })?;
+    let (mut model, mut result) = (Model::new(run), Ok(()));
+    for (step, steps) in run.steps.iter().zip(1..) {
+        if let Err(error) = Box::pin(take_step(&mut session, &mut model, step)).await {
+            result = Err(Difference { steps, error });
+            break;
+        }
+    }
+    // The lifecycle service would go through this bucket for as long as the cluster runs.
+    let cleaned = session.s3(Caller::OWNER, Method::DELETE, "").query("lifecycle", "").send().await;
+    result.and(cleaned.map(drop).map_err(|error| Difference { steps: run.steps.len(), error }))
+}
+
+/// Leaves out steps and policies for as long as the run still differs from the model.
+async fn shrink(cluster: &Cluster, mut run: Run, mut difference: Difference) -> (Run, Difference) {
+    let deadline = Instant::now() + SHRINK_TIMEOUT;
+    run.steps.truncate(difference.steps);
+    for width in [16, 8, 4, 2, 1] {
+        let mut end = run.steps.len().saturating_sub(1);
+        while end >= width && Instant::now() < deadline {
+            let mut shorter = run.clone();
+            shorter.steps.drain(end - width..end);
+            if let Err(found) = try_run(cluster, &shorter).await {
+                shorter.steps.truncate(found.steps);
+                (run, difference) = (shorter, found);
+            }
+            end = (end - width).min(run.steps.len().saturating_sub(1));
+        }
+    }
+    for at in (0..run.user_policies.len()).rev() {
+        let mut simpler = run.clone();
+        simpler.user_policies.remove(at);
+        if let Err(found) = try_run(cluster, &simpler).await {
+            (run, difference) = (simpler, found);
+        }
+    }
+    (run, difference)
+}
+
+fn report(seed: u64, run: &Run, difference: &Difference) -> String {
+    let policies = run.user_policies.iter().map(|it| format!("  user policy: {it:?}"));
+    let steps = run.steps.iter().map(|it| format!("  {:?}\n      {:?}", it.operation, it.caller));
+    let Run { layout, has_object_lock, .. } = run;
+    let lines = policies.chain(steps).collect::<Vec<_>>().join("\n");
+    format!(
+        "MODEL_SEED={seed}: {layout:?}, Object Lock: {has_object_lock}\n{lines}\n{:#}\n",
+        difference.error
+    )
+}
+
+fn setting(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|value| value.parse().expect(name))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_api_agrees_with_the_model() {
+    let seconds = setting("MODEL_SECONDS").map(Duration::from_secs);
+    let first = setting("MODEL_SEED");
+    let runs = setting("MODEL_RUNS").unwrap_or(match (seconds, first) {
+        (Some(_), _) => u64::MAX,
+        (None, Some(_)) => 1,
+        (None, None) => 48,
+    });
+    let cluster = &Cluster::start().await.unwrap();
+    let (first, began) = (first.unwrap_or(0), Instant::now());
+    println!("seeds from {first}");
+    let seeds = (first..first.saturating_add(runs))
+        .take_while(|_| seconds.is_none_or(|it| began.elapsed() < it));
+    let mut results = stream::iter(seeds)
+        .map(|seed| async move { (seed, Box::pin(try_run(cluster, &generate::run(seed))).await) })
+        .buffer_unordered(CONCURRENT_RUNS);
+    let (mut count, mut failed) = (0, Vec::new());
+    let differences_max = setting("MODEL_DIFFERENCES").unwrap_or(1);
+    while (failed.len() as u64) < differences_max
+        && let Some((seed, result)) = results.next().await
+    {
+        count += 1;
+        if let Err(difference) = result {
+            println!(
+                "seed {seed} differs at step {} after {:.0?}: {:#}",
+                difference.steps,
+                began.elapsed(),
+                difference.error
+            );
+            failed.push((seed, difference));
+        }
+    }
+    drop(results);
+    println!("{count} runs in {:.0?}", began.elapsed());
+    let shrunk = failed.into_iter().map(|(seed, difference)| async move {
+        let (run, difference) = Box::pin(shrink(cluster, generate::run(seed), difference)).await;
+        report(seed, &run, &difference)
+    });
+    let reports = futures_util::future::join_all(shrunk).await;
+    assert!(reports.is_empty(), "\n{}", reports.join("\n"));
+}
