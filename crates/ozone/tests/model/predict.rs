@@ -430,9 +430,13 @@ impl Request {
         if !is_movable || !has_parent || self.next.current(to).is_some() {
             return Some(false);
         }
-        let moved = self.next.remove_version(from, 0).object?;
+        let moved = self.next.remove_version(from, 0);
         self.next.delete(from);
-        let is_written = self.next.write(to, moved);
+        // A version with an id gets one under its new name, too.
+        let versioning = self.next.versioning;
+        self.next.versioning = moved.serial.map_or(versioning, |_| Versioning::Enabled);
+        let is_written = self.next.write(to, moved.object?);
+        self.next.versioning = versioning;
         self.keep_parent(from)?;
         Some(is_written)
     }
