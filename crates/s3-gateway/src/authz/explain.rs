@@ -21,7 +21,7 @@ use crate::service::Service;
 use crate::settings::Settings;
 use crate::sse::master_keys::Masters;
 
-/// A call that somebody might make.
+/// A request that a user might send.
 pub struct Attempt<'a> {
     /// Their access key.
     pub access_id: &'a str,
