@@ -60,7 +60,7 @@ impl Openness {
         self.has_no_acls() || prefers && acl == "bucket-owner-full-control"
     }
 
-    /// Whether anybody may do anything.
+    /// Whether the bucket grants any public access.
     pub fn is_public(&self) -> bool {
         let owners = Owners { owner: "", bucket_owner: "" };
         self.policy.as_ref().is_some_and(Policy::is_public)

@@ -118,7 +118,7 @@ impl Service {
             if volume == self.volume() {
                 target.aliases.push(name.clone());
             }
-            // The Ozone Manager lets nobody follow a link that they cannot see.
+            // The Ozone Manager denies a user a link that they cannot read.
             match self.in_volume(&volume).visible_bucket(requester, &name).await? {
                 Some(next) => link = next,
                 None => break,
@@ -147,7 +147,7 @@ impl Service {
         }
     }
 
-    /// A bucket as it was a moment ago, whoever asks.
+    /// A bucket as it was a moment ago, looked up in the name of the gateway.
     pub(crate) async fn bucket_for_all(&self, name: &str) -> S3Result<Arc<Bucket>> {
         if let Some(known) = self.buckets.get(name) {
             return Ok(known);
