@@ -139,7 +139,6 @@ impl Service {
         request: S3Request<DeleteBucketInput>,
     ) -> S3Result<S3Response<DeleteBucketOutput>> {
         let client = self.client(&request)?;
-        self.buckets.forget(&request.input.bucket);
         let name = &request.input.bucket;
         let mut deleted = client.delete_bucket(self.volume(), name).await;
         if deleted.as_ref().is_err_and(|error| error.to_string().ends_with(ONLY_UPLOADS)) {
@@ -154,6 +153,7 @@ impl Service {
             outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?;
             deleted = client.delete_bucket(self.volume(), name).await;
         }
+        self.buckets.invalidate();
         deleted.map_err(errors::of)?;
         Ok(S3Response::with_status(DeleteBucketOutput {}, http::StatusCode::NO_CONTENT))
     }

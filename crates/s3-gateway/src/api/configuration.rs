@@ -128,11 +128,10 @@ impl Service {
         properties: &[(&str, String)],
     ) -> S3Result<()> {
         let client: OzoneClient = self.client(request)?;
-        self.buckets.forget(bucket);
         let changed = properties.iter().map(|(name, text)| ((*name).to_owned(), text.clone()));
         let changed = changed.collect();
         let set = client.set_bucket_metadata(self.volume(), bucket, changed).await;
-        self.buckets.forget(bucket);
+        self.buckets.invalidate();
         set.map_err(errors::of)
     }
 

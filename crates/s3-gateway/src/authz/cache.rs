@@ -49,12 +49,18 @@ impl<T> Recent<T> {
 pub struct KnownBuckets {
     pub volume: Arc<str>,
     of_all_volumes: Arc<Recent<Bucket>>,
+    /// Counts the changes of buckets that this gateway has made.
+    changes: Arc<Mutex<u64>>,
 }
 
 impl KnownBuckets {
     /// None is known yet.
     pub fn new(volume: &str) -> Self {
-        Self { volume: volume.into(), of_all_volumes: Arc::new(Recent::new(KEPT)) }
+        Self {
+            volume: volume.into(),
+            of_all_volumes: Arc::new(Recent::new(KEPT)),
+            changes: Arc::default(),
+        }
     }
 
     fn path(&self, name: &str) -> String {
@@ -66,12 +72,33 @@ impl KnownBuckets {
         self.of_all_volumes.get(&self.path(name))
     }
 
-    /// Remembers one.
-    pub fn keep(&self, bucket: Bucket) -> Arc<Bucket> {
-        self.of_all_volumes.keep(self.path(&bucket.name), bucket)
+    /// Awaits a lookup, and caches its result unless a bucket was changed meanwhile.
+    pub async fn load<E>(
+        &self,
+        lookup: impl Future<Output = Result<Bucket, E>>,
+    ) -> Result<Arc<Bucket>, E> {
+        let before = *self.changes();
+        let bucket = lookup.await?;
+        let changes = self.changes();
+        Ok(if *changes == before {
+            self.of_all_volumes.keep(self.path(&bucket.name), bucket)
+        } else {
+            Arc::new(bucket)
+        })
     }
 
-    /// It changes.
+    fn changes(&self) -> MutexGuard<'_, u64> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A bucket was changed. Links have the properties of their source, so any entry may be stale.
+    pub fn invalidate(&self) {
+        let mut changes = self.changes();
+        *changes += 1;
+        self.of_all_volumes.lock().clear();
+    }
+
+    /// The next request looks this one up.
     pub fn forget(&self, name: &str) {
         self.of_all_volumes.lock().remove(&self.path(name));
     }

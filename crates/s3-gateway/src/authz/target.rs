@@ -152,9 +152,9 @@ impl Service {
         if let Some(known) = self.buckets.get(name) {
             return Ok(known);
         }
-        let found =
-            Box::pin(self.own_client().bucket(self.volume(), name)).await.map_err(errors::of)?;
-        Ok(self.buckets.keep(found))
+        Box::pin(self.buckets.load(self.own_client().bucket(self.volume(), name)))
+            .await
+            .map_err(errors::of)
     }
 
     /// The same for a request: where Ozone's ACLs hide it from the gateway, the caller looks it up.
@@ -169,8 +169,10 @@ impl Service {
     async fn bucket_for(&self, caller: Option<&Caller>, name: &str) -> S3Result<Arc<Bucket>> {
         match (self.bucket_for_all(name).await, caller) {
             (Err(error), Some(caller)) if *error.code() == S3ErrorCode::AccessDenied => {
-                let found = Box::pin(self.client_of(caller).bucket(self.volume(), name)).await;
-                Ok(self.buckets.keep(found.map_err(errors::of)?))
+                let client = self.client_of(caller);
+                Box::pin(self.buckets.load(client.bucket(self.volume(), name)))
+                    .await
+                    .map_err(errors::of)
             }
             (found, _) => found,
         }
