@@ -66,8 +66,9 @@ impl Session<'_> {
         let callers = s3.chain(USERS.map(|user| (Some(user), Api::Shell)));
         let callers: Vec<_> = callers.map(|(user, api)| caller(user, api)).collect();
         let mut reads = Vec::new();
-        for name in FILES.into_iter().chain(DIRECTORIES).filter(|it| !model.is_empty_directory(it))
-        {
+        let used = before.objects.keys().chain(model.objects.keys()).copied();
+        let names: BTreeSet<_> = used.chain(FILES).chain(DIRECTORIES).collect();
+        for name in names.into_iter().filter(|it| !model.is_empty_directory(it)) {
             // Everybody tries what has changed, and somebody the rest.
             let has_changed =
                 !before.has_rights_of(model) || before.objects.get(name) != model.objects.get(name);

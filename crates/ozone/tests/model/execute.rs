@@ -259,11 +259,11 @@ impl Session<'_> {
             write!(objects, "<Object><Key>{name}</Key>{}</Object>", id.unwrap_or_default())?;
         }
         let request = self.s3(caller, Method::POST, "").query("delete", "");
-        let results = request
-            .body(format!("<Delete>{objects}</Delete>"))
-            .expect()
-            .await?
-            .elements(&["Deleted", "Error"])?;
+        let response = request.body(format!("<Delete>{objects}</Delete>")).send().await?;
+        if !response.status.is_success() {
+            return Ok(vec![outcome(&response); entries.len()]);
+        }
+        let results = response.elements(&["Deleted", "Error"])?;
         let of_entry = |(name, _): &(&str, _)| {
             let result = results
                 .iter()
@@ -293,7 +293,9 @@ impl Session<'_> {
             Operation::Delete(name) => fs.delete(&path(name), false).await,
             Operation::DeleteRecursively(name) => fs.delete(&path(name), true).await,
             Operation::MakeDirectory(name) => fs.mkdirs(&path(name)).await,
-            Operation::Rename(from, to) => fs.rename(&path(from), &path(to)).await,
+            Operation::Rename(from, to) | Operation::RenameDirectory(from, to) => {
+                fs.rename(&path(from), &path(to)).await
+            }
             Operation::SetTimes(name) => {
                 fs.set_times(&path(name), 1_000_000_000_000, -1).await.map(|()| true)
             }

@@ -202,13 +202,14 @@ impl Draw {
 
     fn file_system_call(&mut self, model: &Model) -> Operation {
         let (name, used) = (self.any_name(model), self.used_name(model));
-        match self.0.random_range(0..10) {
+        match self.0.random_range(0..13) {
             0..=2 => Operation::Put(name, self.content(), Properties::default()),
             3 => Operation::Delete(used),
             4 => Operation::DeleteRecursively(self.pick(&DIRECTORIES)),
             5 => Operation::MakeDirectory(self.pick(&DIRECTORIES)),
             6..=8 => Operation::Rename(used, self.name()),
-            _ => Operation::SetTimes(used),
+            9 => Operation::SetTimes(used),
+            _ => Operation::RenameDirectory(self.pick(&DIRECTORIES), self.pick(&DIRECTORIES)),
         }
     }
 

@@ -170,6 +170,18 @@ impl Model {
         }
     }
 
+    /// Renames the current version. `false` if the layout has no room for its new name.
+    pub fn move_current(&mut self, from: &'static str, to: &'static str) -> bool {
+        let moved = self.remove_version(from, 0);
+        self.delete(from);
+        // A version with an id gets one under its new name, too.
+        let versioning = self.versioning;
+        self.versioning = moved.serial.map_or(versioning, |_| Versioning::Enabled);
+        let is_written = self.write(to, moved.object.unwrap());
+        self.versioning = versioning;
+        is_written
+    }
+
     pub fn remove_version(&mut self, name: &str, age: Age) -> Version {
         let versions = self.objects.get_mut(name).unwrap();
         let removed = versions.remove(age);

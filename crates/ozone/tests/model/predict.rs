@@ -90,6 +90,7 @@ impl Request {
             O::DeleteRecursively(directory) => self.delete_recursively(directory),
             O::MakeDirectory(directory) => self.make_directory(directory),
             O::Rename(from, to) => self.rename(from, to),
+            O::RenameDirectory(from, to) => self.rename_directory(from, to),
             O::Rewrite(name) => self.rewrite(name),
             O::SetTimes(name) => self.change(name, Action::PutObjectAcl, |it| !it.is_locked(false)),
             O::SetTagged(name, is_tagged) => self.change(name, Action::PutObjectTagging, |it| {
@@ -201,7 +202,7 @@ impl Request {
         {
             object.rights.clone_from(&old.rights);
         }
-        if self.caller.api == Api::FileSystem {
+        if self.caller.api == Api::FileSystem && self.next.current(name).is_none() {
             self.make_parents(name);
         }
         Some(self.can_store(properties) && self.next.write(name, object))
@@ -384,15 +385,7 @@ impl Request {
         {
             self.needs(&[Action::DeleteObject], name, None);
         }
-        // The ACLs of directories are not modelled, and a Deny for anything below one holds for it, be that there or not.
-        let mut statements = self.next.user_policies.iter().chain(&self.next.bucket_policy);
-        if self.user() != User::Alice || statements.any(|it| !it.allows) {
-            self.access = self.access.min(Access::Unspecified);
-            // Without directories, keys are deleted one by one, and some may stay.
-            if !self.next.is_tree() {
-                return None;
-            }
-        }
+        self.touches_directory()?;
         for name in &names {
             self.next.directories.remove(name);
             self.next.delete(name);
@@ -401,6 +394,58 @@ impl Request {
             self.keep_parent(directory)?;
         }
         Some(!names.is_empty())
+    }
+
+    /// The ACLs of directories are not modelled, and a Deny for anything below one holds for it, be that there or not.
+    fn touches_directory(&mut self) -> Option<()> {
+        let mut statements = self.next.user_policies.iter().chain(&self.next.bucket_policy);
+        let is_certain = self.user() == User::Alice && statements.all(|it| it.allows);
+        if !is_certain {
+            self.access = self.access.min(Access::Unspecified);
+        }
+        // Elsewhere keys are handled one by one, and some may stay.
+        (is_certain || self.next.is_tree()).then_some(())
+    }
+
+    fn rename_directory(&mut self, from: &'static str, to: &'static str) -> Outcome {
+        let model = &self.next;
+        let names: Vec<_> = model.below(from).collect();
+        let has_parent = parents(to).all(|it| model.is_directory(it));
+        let is_free = !model.is_obstructed(to) && !model.is_directory(to) && !to.starts_with(from);
+        let is_locked = |name: &&str| model.current(name).is_some_and(|it| it.is_locked(false));
+        if names.is_empty()
+            || !has_parent
+            || !is_free
+            || model.is_obstructed(from)
+            || names.iter().any(is_locked)
+            || !model.uploads.is_empty()
+        {
+            return None;
+        }
+        self.touches_directory()?;
+        let moves = names.into_iter().map(|name| (name, &*name.replacen(from, to, 1).leak()));
+        for (name, new_name) in moves {
+            if self.next.directories.remove(name) {
+                self.next.directories.insert(new_name);
+                continue;
+            }
+            self.moves(name, new_name);
+            self.next.move_current(name, new_name);
+        }
+        self.keep_parent(from)?;
+        Some(true)
+    }
+
+    fn moves(&mut self, from: &str, to: &str) {
+        self.needs(&[Action::DeleteObject], from, None);
+        self.create(to, Content::default(), Properties::default());
+        // What is moved can be read under its new name: no policy may deny that, but no ACL has to grant it.
+        let source = self.next.resource(from, None);
+        self.access =
+            self.access.min(match self.next.is_denied(self.caller, Action::GetObject, source) {
+                true => Access::Denied,
+                false => self.next.access(self.caller, &[Action::GetObject], source).incidental(),
+            });
     }
 
     fn rename(&mut self, from: &'static str, to: &'static str) -> Outcome {
@@ -414,29 +459,13 @@ impl Request {
         self.looks_up(to);
         parents(to).for_each(|parent| self.looks_up(parent));
         parents(to).for_each(|parent| self.looks_up(parent.trim_end_matches('/')));
-        self.needs(&[Action::DeleteObject], from, None);
-        // What is moved can be read under its new name: no policy may deny that, but no ACL has to grant it.
-        if self.next.access(self.caller, &[Action::GetObject], self.next.resource(from, None))
-            != Access::Allowed
-        {
-            self.access = self.access.min(Access::Unspecified);
-        }
-        if self.next.is_denied(self.caller, Action::GetObject, self.next.resource(from, None)) {
-            self.access = Access::Denied;
-        }
-        self.create(to, Content::default(), Properties::default());
+        self.moves(from, to);
         let has_parent = !has_paths || parents(to).all(|it| self.next.is_directory(it));
         let is_movable = self.next.current(from).is_some_and(|it| !it.is_locked(false));
         if !is_movable || !has_parent || self.next.current(to).is_some() {
             return Some(false);
         }
-        let moved = self.next.remove_version(from, 0);
-        self.next.delete(from);
-        // A version with an id gets one under its new name, too.
-        let versioning = self.next.versioning;
-        self.next.versioning = moved.serial.map_or(versioning, |_| Versioning::Enabled);
-        let is_written = self.next.write(to, moved.object?);
-        self.next.versioning = versioning;
+        let is_written = self.next.move_current(from, to);
         self.keep_parent(from)?;
         Some(is_written)
     }

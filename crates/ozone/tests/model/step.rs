@@ -155,6 +155,7 @@ pub enum Operation {
     DeleteRecursively(&'static str),
     MakeDirectory(&'static str),
     Rename(&'static str, &'static str),
+    RenameDirectory(&'static str, &'static str),
     /// `ozone sh key rewrite` with another replication factor.
     Rewrite(&'static str),
     /// Sets the modification time to a year long past.
