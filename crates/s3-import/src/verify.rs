@@ -44,7 +44,7 @@ impl Run<'_> {
             return Ok(outcome);
         }
         let pairs: Vec<_> = match (source, &target[..]) {
-            // Whoever copied it may have chosen other parts, and so another ETag.
+            // An earlier copy may have chosen other parts, and so another ETag.
             ([one], [copy]) if one.etag.is_some() && copy.version.etag.is_some() => {
                 vec![(one, copy)]
             }

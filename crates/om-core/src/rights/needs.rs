@@ -57,7 +57,7 @@ pub(super) enum Purpose {
     Renaming,
     /// A deletion that can take effect though the key does not exist: the bucket then has to grant it.
     Deleting,
-    /// Retention or a legal hold is set: the bucket has to grant the right, whoever owns the key.
+    /// Retention or a legal hold is set: the bucket has to grant the right, even to the owner of the key.
     Locking,
     /// No ACL has to grant it, but no policy may deny it.
     NotDenied,
