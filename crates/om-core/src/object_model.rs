@@ -70,7 +70,9 @@ impl Operation {
 
     /// Whether an open key is a [`Self::Copy`]: it was opened with metadata that only a committed object has.
     pub fn is_copy(open: &KeyInfo, tx: &Transaction<'_, '_>) -> bool {
-        let is_of_object = |name: &str| [ETAG, VERSION_ID, VERSION_PLACE].contains(&name);
+        // A key that another API wrote has no ETag, but may have been given an S3 ACL since.
+        let is_of_object =
+            |name: &str| [ETAG, VERSION_ID, VERSION_PLACE, s3_authz::OBJECT_ACL].contains(&name);
         tx.ns.has_object_model()
             && !tx.is_s3
             && !is_conditional(open.expected_data_generation)
