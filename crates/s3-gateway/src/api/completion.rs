@@ -14,6 +14,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::listing::NameEncoding;
 use crate::api::uploads::{ALGORITHM_HEADER, check_algorithm, number, plaintext_size};
+use crate::authn::caller::Caller;
 use crate::http::checksums;
 use crate::http::errors;
 use crate::http::part_checksums::{self, Wanted};
@@ -159,6 +160,28 @@ fn verify_checksums(
 }
 
 impl Service {
+    /// The parts that a completion is verified against. Ozone's ACLs let a user overwrite a key that they cannot read, and
+    /// then deny them the listing of their own parts.
+    async fn uploaded_parts<T>(
+        &self,
+        request: &S3Request<T>,
+        client: &OzoneClient,
+        upload: PartOf<'_>,
+    ) -> S3Result<Option<UploadedParts>> {
+        if let Some(parts) = list_all(client, upload).await? {
+            return Ok(Some(parts));
+        }
+        let bucket = Box::pin(self.bucket_of_request(request, upload.bucket)).await.ok();
+        let Some(owner) = bucket.as_ref().and_then(|bucket| bucket.owner.as_deref()) else {
+            return Ok(None);
+        };
+        match Box::pin(list_all(&self.client_of(&Caller::new(owner)), upload)).await {
+            // A secure Java Ozone Manager takes no request in the name of a user without their signature.
+            Err(error) if error.status_code().is_some_and(|it| it.is_client_error()) => Ok(None),
+            listed => listed,
+        }
+    }
+
     /// Verifies the request against the uploaded parts. Returns the properties that the completion adds, as they
     /// are stored, and those that the response shows.
     async fn verify_upload(
@@ -240,7 +263,7 @@ impl Service {
         let place = (&*input.bucket, &*input.key);
         let condition = self.write_condition(&client, place, if_match, if_none_match).await?;
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
-        let (mut added, properties) = match list_all(&client, upload).await? {
+        let (mut added, properties) = match self.uploaded_parts(&request, &client, upload).await? {
             Some(found) => self.verify_upload(&request, &named, found, customer.as_ref()).await?,
             None => Default::default(),
         };
