@@ -224,8 +224,7 @@ impl Service {
             let outcome = Box::pin(outcome).await;
             report.object(key, outcome);
         }
-        let outcomes = Box::pin(self.delete_names(client, bucket, &names)).await?;
-        names.into_iter().zip(outcomes).for_each(|(key, outcome)| report.object(key, outcome));
+        // Versions first: a directory among the names may be empty only without them.
         let bypass = request.input.bypass_governance_retention == Some(true);
         match Box::pin(self.delete_versions(client, bucket, &versions, bypass)).await {
             Ok(outcomes) => {
@@ -239,6 +238,8 @@ impl Service {
             }
             Err(error) => return Err(error),
         }
+        let outcomes = Box::pin(self.delete_names(client, bucket, &names)).await?;
+        names.into_iter().zip(outcomes).for_each(|(key, outcome)| report.object(key, outcome));
         Ok(())
     }
 
