@@ -141,12 +141,19 @@ impl Service {
         let key = self.find_version(&client, place, asked).await?.0.key;
         let bucket = self.find_bucket(&request, &input.bucket).await?;
         Openness::of(&bucket.metadata)?.check_acl(&acl)?;
-        if acl != *key.metadata.get(OBJECT_ACL).map_or("private", String::as_str) {
+        let is_new = acl != *key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
+        // Setting the same ACL again also works where none can be stored, but takes the same right.
+        if is_new || self.settings.ozone_acls && client.knows_versions(self.volume(), place.0).await
+        {
             let properties = BTreeMap::from([(OBJECT_ACL.to_owned(), Some(acl))]);
             let changes = Changes { properties, ..Changes::default() };
             let id = asked.unwrap_or_default();
             let set = client.change_key(self.volume(), place.0, place.1, id, changes).await;
-            set.map_err(errors::of)?;
+            if let Some(error) = set.err().map(errors::of)
+                && (is_new || *error.code() == S3ErrorCode::AccessDenied)
+            {
+                return Err(error);
+            }
         }
         Ok(S3Response::new(PutObjectAclOutput::default()))
     }
