@@ -16,6 +16,7 @@ mod execute;
 mod generate;
 mod model;
 mod predict;
+mod regressions;
 mod s3;
 mod step;
 
@@ -127,6 +128,16 @@ fn report(seed: u64, run: &Run, difference: &Difference) -> String {
 
 fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect(name))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_once_differed_from_the_model_agrees() {
+    let cluster = Cluster::start().await.unwrap();
+    for (behaviour, run) in regressions::all() {
+        if let Err(Difference { steps, error }) = try_run(&cluster, &run).await {
+            panic!("{behaviour}: step {steps}: {error:#}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,88 @@
+//! Shrunk runs that once differed from the model. Seeds would not do: they change with the generator.
+
+use crate::step::{
+    Action, Api, Caller, Content, Encryption, Layout, Operation, Properties, Run, Statement, Step,
+    User,
+};
+
+const ALICE: Caller = Caller::OWNER;
+const BOB: Caller = Caller { user: Some(User::Bob), ..ALICE };
+const DATA: Content = Content { id: 1, len: 100 };
+
+fn run(layout: Layout, calls: Vec<(Caller, Operation)>) -> Run {
+    let steps = calls.into_iter().zip(0..).map(|((caller, operation), variation)| Step {
+        caller,
+        operation,
+        variation,
+    });
+    Run { layout, has_object_lock: false, user_policies: Vec::new(), steps: steps.collect() }
+}
+
+fn put(name: &'static str) -> Operation {
+    Operation::Put(name, DATA, Properties::default())
+}
+
+/// Each with what must hold.
+pub fn all() -> Vec<(&'static str, Run)> {
+    let (files, shell) =
+        (Caller { api: Api::FileSystem, ..ALICE }, Caller { api: Api::Shell, ..ALICE });
+    let bob_writes = || (ALICE, Operation::SetBucketRights(["rwl", ""]));
+    let encrypted = Properties { encryption: Some(Encryption::SseS3), ..Properties::default() };
+    let deny = Statement {
+        allows: false,
+        user: BOB.user,
+        as_principal: false,
+        actions: vec![Action::PutObject],
+        prefix: "",
+        names_link: false,
+        needs_tag: false,
+    };
+    let via_link = Caller { via_link: true, ..BOB };
+    let copy =
+        Operation::Copy { from: "a", version: None, to: "d", properties: Properties::default() };
+    let directory = vec![
+        (ALICE, put("d/")),
+        (ALICE, Operation::SetVersioning(true)),
+        (ALICE, Operation::Delete("d/")),
+        (files, Operation::MakeDirectory("d/")),
+        (ALICE, Operation::Delete("d/")),
+    ];
+    let policy = vec![
+        bob_writes(),
+        (via_link, put("a")),
+        (ALICE, Operation::SetBucketPolicy(vec![deny])),
+        (via_link, put("a")),
+    ];
+    let upload = vec![
+        bob_writes(),
+        (ALICE, put("a")),
+        (BOB, Operation::BeginUpload("a", Content::default(), encrypted)),
+        (BOB, Operation::CompleteUpload("a")),
+    ];
+    let batch = vec![
+        (ALICE, put("d/x")),
+        (ALICE, Operation::DeleteObjects(vec![("d/", None), ("d/x", Some(0))])),
+    ];
+    let same_acl = vec![
+        bob_writes(),
+        (ALICE, put("a")),
+        (shell, Operation::AddKeyAcl("a", User::Bob, "r")),
+        (BOB, Operation::SetPublic("a", false)),
+    ];
+    let public_file =
+        vec![(files, put("a")), (ALICE, Operation::SetPublic("a", true)), (shell, copy)];
+    vec![
+        ("a new directory replaces no older version null", run(Layout::Legacy, directory)),
+        ("a new bucket policy holds at once through a link", run(Layout::ObjectStore, policy)),
+        (
+            "an upload can replace a key that its writer cannot read",
+            run(Layout::ObjectStore, upload),
+        ),
+        (
+            "a batch deletes a directory that its versions leave empty",
+            run(Layout::FileSystemOptimized, batch),
+        ),
+        ("an unchanged ACL takes the right to change it", run(Layout::ObjectStore, same_acl)),
+        ("a copy of a public file is private", run(Layout::Legacy, public_file)),
+    ]
+}
