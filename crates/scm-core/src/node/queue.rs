@@ -215,6 +215,13 @@ impl CommandQueue {
         commands
     }
 
+    /// Drops the commands that close a replica by force.
+    pub(crate) fn drop_forced_closes(&mut self) {
+        self.waiting.retain(|command| {
+            !command.close_container_command_proto.as_ref().is_some_and(|close| close.force())
+        });
+    }
+
     pub(crate) fn clear(&mut self) {
         self.waiting.clear();
         self.reported.clear();

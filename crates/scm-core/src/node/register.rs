@@ -97,6 +97,8 @@ impl Core {
         let (reported, expiry) = reported_operational_state(&details);
         let rack = self.nodes.rack(details.network_location.as_deref().unwrap_or(DEFAULT_RACK));
         if let Some(node) = self.nodes.get_mut(id) {
+            // They were decided for the replicas that it had.
+            node.queue.drop_forced_closes();
             node.details = details;
             node.rack = rack;
             node.persisted = reported;

@@ -151,6 +151,19 @@ fn the_first_replica_to_return_to_a_container_closed_as_empty_is_not_closed_by_f
 }
 
 #[test]
+fn a_forced_close_does_not_reach_the_replica_that_a_restarted_datanode_has_instead() {
+    let mut world = world(3, LifeCycleState::QuasiClosed, 0);
+    for (number, replica) in [(3, quasi(3, 5)), (2, quasi(2, 9)), (1, quasi(1, 9))] {
+        world.report(number, replica);
+    }
+    let node = world.core.nodes.get(node_id(2)).unwrap();
+    assert_eq!(node.queue.waiting(Type::CloseContainerCommand), 1);
+    world.register_with(2, crate::test_world::details(2), vec![in_doubt(3, 5, (1, 9))]);
+    let told: Told = world.beat_plain(2).into_iter().map(|command| (2, command)).collect();
+    assert_eq!(forced(&told), NOBODY);
+}
+
+#[test]
 fn closed_replicas_that_are_behind_are_no_source_do_not_count_and_go_first() {
     let mut world = world(6, LifeCycleState::Closed, 5);
     let short = [3, 4, 5].map(|number| (number, of(3, State::Closed, 5)));
