@@ -205,7 +205,8 @@ impl ContainerStore {
             done.push((deletion, removed));
         }
         // Files and the tree go first: the transactions are what repeats their removal after a power cut.
-        if round.files > 0 && container.host().is_dir(&container.chunks_dir()) {
+        // A packed block may have had a file, too, whose removal a killed sweep did not sync.
+        if round.blocks > 0 && container.host().is_dir(&container.chunks_dir()) {
             container.sync_chunks_dir()?;
         }
         // Without that record, a replica that was away would bring the blocks back. On a full disk, the files have made space for it.
