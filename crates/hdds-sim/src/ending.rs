@@ -76,12 +76,21 @@ impl World {
         let (now, mut ids, has_lost) =
             (self.now, self.container_ids(), self.oracle.has_lost_hardware);
         ids.retain(|id| has_lost || self.oracle.blocks_of(*id).next().is_none());
+        let closed = &mut self.oracle.closed_by_operator;
         self.scms.lead(now, |core| {
             if has_lost {
                 core.force_exit_safe_mode(now);
             }
             // SCM rejects those that are not stuck.
-            ids.into_iter().for_each(|id| drop(core.declare_origins_lost(id, now)));
+            for id in ids {
+                let was_stuck = core
+                    .ledger
+                    .container(id)
+                    .is_some_and(|it| it.state == ContainerState::QuasiClosed);
+                if core.declare_origins_lost(id, now).is_ok() && was_stuck {
+                    closed.insert(id);
+                }
+            }
         });
     }
 

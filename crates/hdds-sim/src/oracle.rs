@@ -71,6 +71,8 @@ pub struct Oracle {
     corrupt: BTreeSet<(usize, ContainerId)>,
     /// Datanodes that do not sync chunks, and on which a sync may fail.
     unreliable: BTreeSet<usize>,
+    /// Containers that an operator has had closed without their lost origins.
+    pub closed_by_operator: BTreeSet<ContainerId>,
     /// A disk or a replica was lost, so that SCM may need an operator.
     pub has_lost_hardware: bool,
 
@@ -181,8 +183,10 @@ impl Oracle {
         for (key, block) in self.blocks.range_mut((id, 0)..=(id, i64::MAX)) {
             let Some((_, bcsid)) = block.acknowledged else { continue };
             if !block.is_readable((store, replica), *key) {
-                missing =
-                    missing.or((is_trusted && bcsid <= replica.committed_bcsid()).then_some(*key));
+                // The replica of a deposed leader can reach beyond a block that only the lost origins had.
+                let is_given_up = block.is_excused && self.closed_by_operator.contains(&id);
+                let is_due = is_trusted && !is_given_up && bcsid <= replica.committed_bcsid();
+                missing = missing.or(is_due.then_some(*key));
             } else if state.is_closed() || !self.unreliable.contains(&node) {
                 // An UNHEALTHY replica may serve from the page cache what its disk does not have.
                 let holding = if state == ReplicaState::Unhealthy {
