@@ -145,7 +145,7 @@ impl ContainerStore {
     /// Removes what was noted, in closed containers that `may_delete` allows, up to the round's
     /// limit. Blocks on the disks; run it on a thread of its own.
     pub fn delete_blocks(&self, may_delete: &dyn Fn(&Container) -> bool) -> DeletionRound {
-        self.serve_shadowed_by_empty();
+        self.resolve_shadowed(may_delete);
         let pending = |c: &Container| c.counters.pending_deletes.load(Ordering::Acquire);
         let mut candidates: Vec<Arc<Container>> = self
             .containers()

@@ -6,6 +6,7 @@
 //! | replica | it is empty | closed, no row, no data |
 //! | replica | SCM keeps others | its committed BCSID is not above theirs |
 //! | replica | it moved to another volume | the one that is served there is as recent |
+//! | replica | it is a second one, and its blocks were deleted | it has no row, or the empty first one is as recent |
 //! | replica | its creation or import failed | it is not served |
 //! | replica | a crash interrupted one of these | its descriptor or its place says so |
 //! | block file | SCM deleted the block | the replica takes no writes |
@@ -109,12 +110,7 @@ impl ContainerStore {
                 }
             }
         }
-        let Some(path) = foreign_file(container.host(), container.dir(), id) else { return Ok(()) };
-        let message = format!(
-            "container {id} is not deleted because of {}, which is none of its files: move it away",
-            path.display()
-        );
-        Err(StoreError::new(Code::ContainerInternalError, message))
+        check_no_foreign_file(container)
     }
 
     /// Removes what a move has left on the old volume.
@@ -133,6 +129,28 @@ impl ContainerStore {
         let trash = move_to_trash(old)?;
         old.set_presence(gone(format!("container {id} is on another disk now")));
         empty_trash_of(old, &trash)
+    }
+
+    /// Removes a second replica of which `first` shows that it holds only deleted and uncommitted blocks.
+    pub(crate) fn remove_shadowed(
+        &self,
+        second: &Arc<Container>,
+        first: &Container,
+    ) -> Result<(), StoreError> {
+        let id = second.id();
+        ensure(is_obsolete(second, first), id, "it may hold blocks that were not deleted")?;
+        check_no_foreign_file(second)?;
+        let mut shadowed = self.shadowed.lock();
+        let Some(at) = shadowed.iter().position(|it| Arc::ptr_eq(it, second)) else {
+            // It is served by now.
+            return Ok(());
+        };
+        let trash = move_to_trash(second)?;
+        shadowed.remove(at);
+        drop(shadowed);
+        second.set_presence(gone(format!("container {id} is on another volume")));
+        tracing::info!(container = %id, dir = %second.dir().display(), "removed a second replica whose blocks were deleted");
+        empty_trash_of(second, &trash)
     }
 
     /// Removes a replica whose creation or import failed.
@@ -168,6 +186,24 @@ impl ContainerStore {
         self.witness.removed(id)?;
         empty_trash(volume, id, schema == Schema::Three, &trash)
     }
+}
+
+/// Whether a second replica has no committed block, or none that `first` has not had and deleted.
+pub(crate) fn is_obsolete(second: &Container, first: &Container) -> bool {
+    let is_empty = |it| has_blocks(it).is_ok_and(|any| !any);
+    let has_deleted_all =
+        first.state().is_closed() && first.committed_bcsid() >= second.bcsid() && is_empty(first);
+    second.doubt().is_none() && (has_deleted_all || is_empty(second))
+}
+
+fn check_no_foreign_file(container: &Container) -> Result<(), StoreError> {
+    let id = container.id();
+    let Some(path) = foreign_file(container.host(), container.dir(), id) else { return Ok(()) };
+    let message = format!(
+        "container {id} is not deleted because of {}, which is none of its files: move it away",
+        path.display()
+    );
+    Err(StoreError::new(Code::ContainerInternalError, message))
 }
 
 /// What speaks against SCM's claim that other replicas hold everything.

@@ -67,7 +67,7 @@ fn load_volume(
                     container.finalized.write().extend(blocks);
                 }
                 count += 1;
-                enter(store, container);
+                store.enter(container);
             }
             Ok(None) => {}
             Err(error) => {
@@ -144,44 +144,6 @@ fn load_container(
     Ok(Some(container))
 }
 
-/// Of two replicas on different disks the more useful one counts; the other waits until that is deleted. Copies of an erasure coded
-/// group cannot be compared: the first one stays (`ContainerReader.resolveDuplicate`).
-fn enter(store: &ContainerStore, container: Container) {
-    let rank = |c: &Container| {
-        let state = match c.state() {
-            ReplicaState::Closed => 3,
-            ReplicaState::QuasiClosed => 2,
-            ReplicaState::Unhealthy | ReplicaState::Invalid => 0,
-            _ => 1,
-        };
-        (state, c.bcsid())
-    };
-    let promise = |container: &Container, sign: i64| {
-        if container.state() == ReplicaState::Open {
-            let bytes = container.promise(container.bytes_used());
-            container.volume().space.add_committed(sign * bytes);
-        }
-    };
-    let container = Arc::new(container);
-    let mut containers = store.containers.write();
-    if let Some(other) = containers.get(&container.id()) {
-        let is_coded = other.replica_index() > 0 || container.replica_index() > 0;
-        let first_stays = is_coded || rank(other) >= rank(&container);
-        let (kept, left) = if first_stays { (other, &container) } else { (&container, other) };
-        tracing::error!(
-                    container = %container.id(), kept = %kept.dir().display(), left = %left.dir().display(),
-                    "a container is on two disks"
-        );
-        store.shadowed.lock().push(left.clone());
-        if first_stays {
-            return;
-        }
-        promise(other, -1);
-    }
-    promise(&container, 1);
-    containers.insert(container.id(), container);
-}
-
 pub(crate) fn load_rows(container: &Container) -> Result<(), StoreError> {
     let rows = container.rows()?;
     load_counters(container, &rows)?;
@@ -192,9 +154,8 @@ pub(crate) fn load_rows(container: &Container) -> Result<(), StoreError> {
     let nothing_counted =
         container.bcsid() == 0 && container.blocks() == 0 && container.bytes_used() == 0;
     if nothing_counted && container.has_files() && !rows.any()? {
-        // An open container may have data that nobody committed yet, unless its table was made after them.
-        let closed = !container.state().takes_writes();
-        if closed || is_younger_than_data(container) {
+        // A replica that never closed may have data that nobody committed yet, unless its table was made after them.
+        if container.state().is_closed() || is_younger_than_data(container) {
             let reason = "its block table has no row of it, but there are block files: is the database a new one?";
             container.set_doubt(reason.to_owned());
         }

@@ -1,44 +1,107 @@
 //! Second replicas of a container on one datanode. SCM knows one replica per datanode, so only one is served at a time.
+//!
+//! The second gets no deletions. It is served once the first is deleted. If the first becomes empty and stays, the second is
+//! removed where the first proves that all its blocks were deleted, and served otherwise.
 
 use std::sync::Arc;
 
 use hdds_types::ContainerId;
 
+use crate::destroy::is_obsolete;
 use crate::{Container, ContainerStore, ReplicaState};
 
+/// An open replica has space reserved on its volume while it is served.
+fn reserve_space(container: &Container, sign: i64) {
+    if container.state() == ReplicaState::Open {
+        let bytes = container.promise(container.bytes_used());
+        container.volume().space.add_committed(sign * bytes);
+    }
+}
+
+fn rank(container: &Container) -> (u8, u64) {
+    let state = match container.state() {
+        ReplicaState::Closed => 3,
+        ReplicaState::QuasiClosed => 2,
+        ReplicaState::Unhealthy | ReplicaState::Invalid => 0,
+        _ => 1,
+    };
+    (state, container.bcsid())
+}
+
+fn is_empty(container: &Container) -> bool {
+    container.blocks() == 0 && container.bytes_used() == 0
+}
+
 impl ContainerStore {
+    /// At the start: of two replicas the more useful one is served. Those of an erasure-coded group cannot be compared: the
+    /// first one stays (`ContainerReader.resolveDuplicate`).
+    pub(crate) fn enter(&self, container: Container) {
+        let container = Arc::new(container);
+        let mut containers = self.containers.write();
+        if let Some(other) = containers.get(&container.id()) {
+            let is_coded = other.replica_index() > 0 || container.replica_index() > 0;
+            let first_stays = is_coded || rank(other) >= rank(&container);
+            let (kept, left) = if first_stays { (other, &container) } else { (&container, other) };
+            tracing::error!(
+                container = %container.id(), kept = %kept.dir().display(), left = %left.dir().display(),
+                "a container is on two disks"
+            );
+            self.shadowed.lock().push(left.clone());
+            if first_stays {
+                return;
+            }
+            reserve_space(other, -1);
+        }
+        reserve_space(&container, 1);
+        containers.insert(container.id(), container);
+    }
+
     /// A second replica of a deleted container is reported, so that SCM decides about it as about any other.
     pub(crate) fn serve_shadowed(&self, id: ContainerId) {
         let is_next = |it: &mut Arc<Container>| it.id() == id && !it.volume().is_failed();
         let next = self.shadowed.lock().extract_if(.., is_next).next();
         if let Some(container) = next {
-            self.containers.write().entry(id).or_insert_with(|| container.clone());
+            self.containers.write().entry(id).or_insert_with(|| {
+                reserve_space(&container, 1);
+                container.clone()
+            });
             self.changed(&container);
         }
     }
 
-    /// An empty UNHEALTHY replica changes places with a second one that has data. SCM keeps the former while the container has no
-    /// healthy replica, and the latter would neither be read nor get deletions meanwhile.
-    pub(crate) fn serve_shadowed_by_empty(&self) {
-        let is_empty = |it: &Container| it.blocks() == 0 && it.bytes_used() == 0;
+    /// Removes or serves the second replicas behind empty ones, which SCM keeps while their containers are not healthy.
+    pub(crate) fn resolve_shadowed(&self, may_delete: &dyn Fn(&Container) -> bool) {
         let candidates = self.shadowed.lock().clone();
-        for second in candidates.iter().filter(|it| !is_empty(it) && !it.volume().is_failed()) {
+        for second in candidates.iter().filter(|it| !it.volume().is_failed()) {
             let Some(first) = self.get(second.id()) else { continue };
-            if first.state() != ReplicaState::Unhealthy || !is_empty(&first) {
+            let is_settled = first.state().is_closed() || first.state() == ReplicaState::Unhealthy;
+            if !is_settled || !is_empty(&first) || second.replica_index() > 0 || !second.has_files()
+            {
                 continue;
             }
-            // A deletion of the first replica removes whichever is served under its id.
-            let Some(_content) = first.content.try_write() else { continue };
-            let mut containers = self.containers.write();
-            let served = containers.get_mut(&second.id()).filter(|it| Arc::ptr_eq(it, &first));
-            let Some(served) = served else { continue };
-            *served = second.clone();
-            let mut shadowed = self.shadowed.lock();
-            shadowed.retain(|it| !Arc::ptr_eq(it, second));
-            shadowed.push(first.clone());
-            drop((shadowed, containers));
-            tracing::warn!(container = %second.id(), dir = %second.dir().display(), "serving the second replica: the first is unhealthy and empty");
-            self.changed(second);
+            if is_obsolete(second, &first) && may_delete(second) {
+                if let Err(error) = self.remove_shadowed(second, &first) {
+                    tracing::warn!(container = %second.id(), %error, "failed to remove a second replica");
+                }
+            } else if !is_empty(second) {
+                self.serve_instead(second, &first);
+            }
         }
+    }
+
+    fn serve_instead(&self, second: &Arc<Container>, first: &Arc<Container>) {
+        // A deletion of the first replica removes whichever is served under its id.
+        let Some(_content) = first.content.try_write() else { return };
+        let mut containers = self.containers.write();
+        let served = containers.get_mut(&second.id()).filter(|it| Arc::ptr_eq(it, first));
+        let Some(served) = served else { return };
+        *served = second.clone();
+        let mut shadowed = self.shadowed.lock();
+        shadowed.retain(|it| !Arc::ptr_eq(it, second));
+        shadowed.push(first.clone());
+        drop((shadowed, containers));
+        reserve_space(second, 1);
+        tracing::warn!(container = %second.id(), dir = %second.dir().display(), "serving the second replica: the first is empty");
+        self.changed(second);
     }
 }

@@ -12,6 +12,7 @@ use container_store::{
     ChunkWrite, Code, Container, ContainerStore, NewContainer, ReplicaDeletion, ReplicaState,
 };
 use hdds_proto::datanode::ChunkInfo;
+use hdds_proto::hdds::DeletedBlocksTransaction;
 use ozone_db::{Batch, Durability};
 
 fn open(store: &ContainerStore) -> Arc<Container> {
@@ -139,16 +140,51 @@ fn with_two_replicas(node: &Node, blocks: [i64; 2]) -> ContainerStore {
 }
 
 #[test]
-fn an_empty_unhealthy_replica_does_not_hide_a_second_one_with_blocks() {
+fn an_empty_replica_does_not_hide_a_second_one_with_later_blocks() {
+    for is_unhealthy in [false, true] {
+        let node = Node::new();
+        let store = with_two_replicas(&node, [0, 2]);
+        let first = store.get(ID).unwrap();
+        assert_eq!(first.blocks(), 0);
+        if is_unhealthy {
+            store.mark_unhealthy(&first, "a test").unwrap();
+        }
+        store.delete_blocks(&|_| true);
+        assert!(store.delete_container(&first, kept(2)).is_err());
+        assert_readable(&store, &store.get(ID).unwrap(), 2);
+    }
+}
+
+#[test]
+fn a_second_replica_is_removed_once_the_first_has_deleted_all_its_blocks() {
     let node = Node::new();
-    let store = with_two_replicas(&node, [0, 2]);
-    let first = store.get(ID).unwrap();
-    store.delete_blocks(&|_| true);
-    assert_eq!(store.get(ID).unwrap().blocks(), 0);
-    store.mark_unhealthy(&first, "a test").unwrap();
-    store.delete_blocks(&|_| true);
-    assert!(store.delete_container(&first, kept(2)).is_err());
-    assert_readable(&store, &store.get(ID).unwrap(), 2);
+    let store = with_two_replicas(&node, [3, 2]);
+    let replicas =
+        || store.volumes().iter().filter(|volume| volume.container_dir(ID).exists()).count();
+    for (tx_id, local_id, left) in [(1, vec![1, 2], 2), (2, vec![3], 1)] {
+        let container_id = ID.0.cast_signed();
+        let deletion =
+            DeletedBlocksTransaction { tx_id, container_id, local_id, ..Default::default() };
+        store.accept_deletion(&deletion).unwrap();
+        store.delete_blocks(&|_| true);
+        store.delete_blocks(&|_| true);
+        assert_eq!(replicas(), left);
+    }
+    assert_eq!(store.get(ID).unwrap().bcsid(), 3);
+}
+
+#[test]
+fn a_replica_that_became_unhealthy_before_its_first_commit_has_not_lost_its_rows() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let container = open(&store);
+    store.mark_unhealthy(&container, "a test").unwrap();
+    fs::create_dir_all(container.block_path(1).parent().unwrap()).unwrap();
+    fs::write(container.block_path(1), "not committed").unwrap();
+    drop((container, store));
+    let store = node.start("dn-1");
+    let container = store.get(ID).unwrap();
+    assert_eq!((container.state(), container.doubt()), (ReplicaState::Unhealthy, None));
 }
 
 #[test]
