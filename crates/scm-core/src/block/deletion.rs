@@ -151,12 +151,11 @@ impl Core {
     /// One round: sends what datanodes can take, forgets what needs no deletion any more.
     pub fn delete_blocks(&mut self, now: Millis) {
         let waiting = self.safe_mode.waits_after_exit(now, self.rules.wait_after_safe_mode_ms);
-        if self.leader_term.is_none()
-            || waiting
-            || self.deletion.acknowledged.len() >= self.rules.deletion_acks_max
-        {
+        if self.leader_term.is_none() || waiting {
             return;
         }
+        // At the limit, only transactions that have begun go on; they make room.
+        let is_at_limit = self.deletion.acknowledged.len() >= self.rules.deletion_acks_max;
         let nodes: FxHashMap<DatanodeId, usize> = self.deleting_nodes();
         let per_node = self.blocks_per_node(nodes.len());
         let mut budget = self.rules.deletion_blocks_max;
@@ -192,6 +191,9 @@ impl Core {
             let Some(targets) = self.deletion_targets(container) else { continue };
             if self.deletion.is_acknowledged_by(transaction.tx_id, &targets) {
                 needless.extend(is_fully_replicated(container).then_some(transaction.tx_id));
+                continue;
+            }
+            if is_at_limit && !self.deletion.acknowledged.contains_key(&transaction.tx_id) {
                 continue;
             }
             for target in targets {

@@ -442,3 +442,14 @@ fn deletions_have_no_sizes_before_the_upgrade_is_final() {
     };
     assert_eq!((transactions[0].total_block_size, summary), (None, &None));
 }
+
+#[test]
+fn a_transaction_that_has_begun_finishes_at_the_limit_of_confirmations() {
+    let mut world = World::ready(3);
+    let (_, commands) = pending_deletion(&mut world);
+    world.core.rules.deletion_acks_max = 1;
+    acknowledge(&mut world, 1, &commands);
+    world.core.deletion.forget_node(crate::test_world::node_id(3));
+    world.core.delete_blocks(world.now);
+    assert_eq!(kinds(&world.beat_plain(3)), [Type::DeleteBlocksCommand]);
+}
