@@ -34,6 +34,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "InterSCMProtocolService",
         ],
         daemon_fields: &[
+            ("CloseContainerCommandProto", "originNodeId"),
+            ("CloseContainerCommandProto", "lastSequenceId"),
             ("ContainerInfoProto", "reported"),
             ("ContainerReplicaProto", "lastLogTerm"),
             ("ContainerReplicaProto", "tailSequenceId"),

@@ -118,12 +118,12 @@ impl World {
 
     fn close_container(&mut self, node: usize, command: &CloseContainerCommandProto) {
         let Some(container) = self.replica_for_command(node, command.container_id) else { return };
-        let (now, force) = (self.now, command.force());
+        let now = self.now;
         let process = self.process(node);
         let group = convert::pipeline_id(&command.pipeline_id).map(|id| id.0);
         let member = group.and_then(|group| process.members.get_mut(&group));
         let closing =
-            log_failure(process.dispatcher.close_replica(&container, force, member.is_some()));
+            log_failure(process.dispatcher.close_replica(&container, command, member.is_some()));
         if let (Some(Closing::ThroughPipeline), Some(member)) = (closing, member) {
             let request = Request {
                 cmd_type: Type::CloseContainer.into(),

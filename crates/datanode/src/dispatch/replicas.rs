@@ -6,8 +6,8 @@ use container_store::{Container, DeleteOutcome, ReplicaDeletion, ReplicaState, S
 use hdds_proto::hdds::container_blocks_deletion_ack_proto::DeleteBlockTransactionResult;
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{
-    CommandStatus, ContainerBlocksDeletionAckProto, DeleteBlocksCommandProto,
-    DeleteContainerCommandProto, command_status,
+    CloseContainerCommandProto, CommandStatus, ContainerBlocksDeletionAckProto,
+    DeleteBlocksCommandProto, DeleteContainerCommandProto, command_status,
 };
 use hdds_types::ContainerId;
 use ratis_proto::common::CommitInfoProto;
@@ -30,6 +30,12 @@ pub fn deletion_reason(command: &DeleteContainerCommandProto) -> ReplicaDeletion
         true => ReplicaDeletion::Redundant { kept_bcsid: command.kept_sequence_id },
         false => ReplicaDeletion::Empty,
     }
+}
+
+/// Whether this is the replica that SCM has chosen. Another may have taken its place since.
+fn is_meant(container: &Container, command: &CloseContainerCommandProto) -> bool {
+    command.origin_node_id.as_deref().is_none_or(|origin| origin == container.origin_node())
+        && command.last_sequence_id.is_none_or(|bcsid| bcsid <= container.bcsid())
 }
 
 impl Dispatcher {
@@ -58,17 +64,21 @@ impl Dispatcher {
             && container.origin_node() == self.store.datanode()
     }
 
-    /// Closes a replica: through its pipeline if that runs here; else for good with `force`, and quasi without.
+    /// Closes a replica: through its pipeline if that runs here; else for good if the command says `force`, and quasi without.
     ///
     /// # Errors
     /// I/O failed.
     pub fn close_replica(
         &self,
         container: &Container,
-        force: bool,
+        command: &CloseContainerCommandProto,
         pipeline_runs: bool,
     ) -> Result<Closing, StoreError> {
-        let store = &self.store;
+        let (store, force) = (&self.store, command.force());
+        if force && !is_meant(container, command) {
+            tracing::warn!(container = %container.id(), "rejected a forced close that was meant for another replica");
+            return Ok(Closing::Done);
+        }
         match container.state() {
             ReplicaState::QuasiClosed if force => store.close_container(container)?,
             ReplicaState::Open | ReplicaState::Closing => {

@@ -353,11 +353,11 @@ async fn close_container(
     if drain_stopped_log(services, &container).await {
         return;
     }
-    let force = command.force.unwrap_or(false);
+    let command = command.clone();
     let group = convert::pipeline_id(&command.pipeline_id).map(|id| id.0);
     let group = group.filter(|group| services.raft.info(*group).is_some());
     let closing = on_disk(services, &container, move |services, container| {
-        services.dispatcher.close_replica(container, force, group.is_some())
+        services.dispatcher.close_replica(container, &command, group.is_some())
     });
     if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
         let (node, services) = (node.clone(), services.clone());

@@ -442,7 +442,7 @@ async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
             container_id: CONTAINER,
             pipeline_id: convert::pipeline_id_proto(pipeline),
             cmd_id: 2,
-            force: None,
+            ..Default::default()
         })),
         ..ScmCommandProto::default()
     });

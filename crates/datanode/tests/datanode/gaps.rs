@@ -5,6 +5,7 @@ use datanode::dispatch::Dispatcher;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, DeleteContainerRequestProto, Type,
 };
+use hdds_proto::hdds::CloseContainerCommandProto;
 use hdds_types::ContainerId;
 use multiraft::Committed;
 
@@ -171,4 +172,28 @@ async fn a_replica_that_closed_by_itself_is_not_closed_for_good_by_the_log_that_
     dn.store.quasi_close(&dn.store.get(ID).unwrap()).unwrap();
     machine.apply(later);
     assert_eq!(reach(&dn), Some((ReplicaState::QuasiClosed, 1)));
+}
+
+#[tokio::test]
+async fn a_forced_close_is_rejected_by_another_replica_than_the_one_it_names() {
+    let disks = Disks::new();
+    let dn = disks.start();
+    run(&open(&disks, &dn), &mut Vec::new(), large_block(1)).await;
+    let container = dn.store.get(ID).unwrap();
+    dn.store.quasi_close(&container).unwrap();
+    let (origin, bcsid) = (container.origin_node(), container.bcsid());
+    for (origin, bcsid, state) in [
+        ("another", bcsid, ReplicaState::QuasiClosed),
+        (origin, bcsid + 1, ReplicaState::QuasiClosed),
+        (origin, bcsid, ReplicaState::Closed),
+    ] {
+        let command = CloseContainerCommandProto {
+            force: Some(true),
+            origin_node_id: Some(origin.to_owned()),
+            last_sequence_id: Some(bcsid),
+            ..Default::default()
+        };
+        dn.close_replica(&container, &command, false).unwrap();
+        assert_eq!(container.state(), state);
+    }
 }

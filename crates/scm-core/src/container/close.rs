@@ -129,7 +129,13 @@ impl Core {
         for member in members {
             self.send_timely(
                 member,
-                Command::CloseContainer { container: id, pipeline, force },
+                Command::CloseContainer {
+                    container: id,
+                    pipeline,
+                    force,
+                    origin: None,
+                    sequence: None,
+                },
                 now,
             );
         }

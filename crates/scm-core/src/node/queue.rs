@@ -10,7 +10,7 @@ use hdds_proto::hdds::{
     ReconcileContainerCommandProto, ReplicateContainerCommandProto, ReplicationCommandPriority,
     ReregisterCommandProto, ScmCommandProto, SetNodeOperationalStateCommandProto,
 };
-use hdds_types::{ContainerId, OperationalState, PipelineId};
+use hdds_types::{ContainerId, DatanodeId, OperationalState, PipelineId};
 use rustc_hash::FxHashMap;
 
 use crate::{Millis, convert};
@@ -30,6 +30,10 @@ pub enum Command {
         pipeline: PipelineId,
         /// Without the pipeline's agreement.
         force: bool,
+        /// The origin of the replica that is meant, if known.
+        origin: Option<DatanodeId>,
+        /// The highest sequence id of the replica that is meant.
+        sequence: Option<i64>,
     },
     /// Delete your copy.
     DeleteContainer {
@@ -97,13 +101,15 @@ impl Command {
                 proto.delete_blocks_command_proto = Some(command);
                 Type::DeleteBlocksCommand
             }
-            Self::CloseContainer { container, pipeline, force } => {
+            Self::CloseContainer { container, pipeline, force, origin, sequence } => {
                 proto.close_container_command_proto = Some(Box::new(CloseContainerCommandProto {
                     container_id: container.0.cast_signed(),
                     pipeline_id: convert::pipeline_id_proto(pipeline),
                     // Java's datanodes take this for the container.
                     cmd_id: container.0.cast_signed(),
                     force: Some(force),
+                    origin_node_id: origin.map(|id| id.to_string()),
+                    last_sequence_id: sequence.map(i64::cast_unsigned),
                 }));
                 Type::CloseContainerCommand
             }
@@ -215,7 +221,7 @@ impl CommandQueue {
         commands
     }
 
-    /// Drops the commands that close a replica by force.
+    /// Drops the commands that close a replica by force: Java's datanodes do not check which replica is meant.
     pub(crate) fn drop_forced_closes(&mut self) {
         self.waiting.retain(|command| {
             !command.close_container_command_proto.as_ref().is_some_and(|close| close.force())

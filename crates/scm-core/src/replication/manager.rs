@@ -12,6 +12,7 @@ use super::health::Book;
 use super::pending::Pending;
 use super::retry::Failures;
 use super::{Copying, DeleteReason, Health, Kind, Order, Plan, Planned, Step};
+use crate::ledger::Replica;
 use crate::node::{Command, NodeIndex};
 use crate::placement::{Candidate, Wanted, choose};
 use crate::{Call, Core, Millis};
@@ -489,9 +490,18 @@ impl Core {
                 if self.is_ordered(id, node, kind) {
                     return Outcome::Done;
                 }
-                let pipeline = self.ledger.container(id).and_then(|container| container.pipeline);
-                let pipeline = pipeline.unwrap_or(PipelineId(uuid::Uuid::nil()));
-                let command = Command::CloseContainer { container: id, pipeline, force };
+                let container = self.ledger.container(id);
+                let pipeline = container.and_then(|container| container.pipeline);
+                let replica = container.and_then(|it| {
+                    it.replicas.iter().find(|replica| force && replica.node == node)
+                });
+                let command = Command::CloseContainer {
+                    container: id,
+                    pipeline: pipeline.unwrap_or(PipelineId(uuid::Uuid::nil())),
+                    force,
+                    origin: replica.and_then(|it| self.nodes.id(it.origin?)),
+                    sequence: replica.map(Replica::last_sequence),
+                };
                 let until = now + self.rules.close_resend_ms;
                 self.order(id, Order::on(node, kind, now, until), node, command, now)
             }

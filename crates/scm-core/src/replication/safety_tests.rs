@@ -151,6 +151,15 @@ fn the_first_replica_to_return_to_a_container_closed_as_empty_is_not_closed_by_f
 }
 
 #[test]
+fn a_forced_close_names_the_origin_and_the_sequence_id_of_its_replica() {
+    let mut world = world(3, LifeCycleState::QuasiClosed, 0);
+    let told = report(&mut world, &[(3, quasi(3, 5)), (2, quasi(2, 7)), (1, quasi(1, 9))]);
+    let closes = told.iter().filter_map(|(_, it)| it.close_container_command_proto.as_ref());
+    let named: Vec<_> = closes.map(|it| (it.origin_node_id.clone(), it.last_sequence_id)).collect();
+    assert_eq!(named, [(Some(node_id(1).to_string()), Some(9))]);
+}
+
+#[test]
 fn a_forced_close_does_not_reach_the_replica_that_a_restarted_datanode_has_instead() {
     let mut world = world(3, LifeCycleState::QuasiClosed, 0);
     for (number, replica) in [(3, quasi(3, 5)), (2, quasi(2, 9)), (1, quasi(1, 9))] {
