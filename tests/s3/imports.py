@@ -279,6 +279,18 @@ class Imports(Case):
         self.s3.put_object(Bucket=self.bucket, Key="a", Body=b"a", ContentType="text/x-new")
         self.imported("^1 copied")
 
+    def test_user_metadata_of_directories_with_entries_are_copied_and_verified(self):
+        self.bucket += "-tree"
+        for bucket in (self.bucket, self.copy):
+            ozone("sh", "bucket", "create", "-l", "FILE_SYSTEM_OPTIMIZED", f"/s3v/{bucket}")
+        self.put("a/b/file")
+        self.s3.put_object(Bucket=self.bucket, Key="a/", Metadata={"mode": "493"})
+        self.expect(0, "^2 copied")
+        self.assertEqual(self.s3.head_object(Bucket=self.copy, Key="a/")["Metadata"], {"mode": "493"})
+        self.expect(0, "^2 identical .* 0 different", "--verify")
+        self.s3.delete_object(Bucket=self.copy, Key="a/")
+        self.assertEqual(self.expect(255, "1 different", "--verify"), "a/: differs in metadata\n")
+
     def test_objects_with_sse_s3_are_checked_against_their_etag(self):
         def encrypted(request):
             status, headers, data = damaging(request)

@@ -4,6 +4,7 @@ use anyhow::ensure;
 use chrono::{TimeDelta, Timelike};
 use http::{HeaderMap, Method, StatusCode};
 
+use crate::directories::has_user_metadata;
 use crate::history::{self, Stored};
 use crate::listing::{Listing, Version};
 use crate::properties::Properties;
@@ -140,9 +141,14 @@ impl Run<'_> {
         let differences = wanted.compare(&self.target_properties(copy).await?);
         let mut kept = Vec::new();
         if differences.metadata {
-            // The metadata of a version cannot change, and not every layout keeps those of a directory.
-            let can_replace = !self.buckets.versioned && !version.is_directory();
-            if can_replace && (overwrite || self.source_is_newer(version, copy).await?) {
+            // The metadata of a version cannot change, and not every layout keeps the content headers of a directory.
+            let has_metadata = has_user_metadata(&wanted.head);
+            let can_replace = !self.buckets.versioned && (!version.is_directory() || has_metadata);
+            // A directory also comes into being with its first entry.
+            let is_implicit = version.is_directory() && !has_user_metadata(&copy.headers);
+            if can_replace
+                && (overwrite || is_implicit || self.source_is_newer(version, copy).await?)
+            {
                 return Ok(true);
             }
             kept.push(match can_replace {

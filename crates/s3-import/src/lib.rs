@@ -12,6 +12,7 @@
 //! Start reading at [`Import::run`].
 
 mod bucket;
+mod directories;
 mod history;
 mod key;
 mod listing;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use bucket::Buckets;
+use directories::Directories;
 use listing::{Listing, Version};
 pub use store::{Credentials, Store};
 
@@ -161,9 +163,25 @@ impl<'a> Run<'a> {
         let histories = stream::try_unfold(listing, |mut listing| async move {
             anyhow::Ok(listing.next_history().await?.map(|history| (history, listing)))
         });
-        let work = &work;
-        let outcomes = histories.map_ok(|history| async move {
-            Ok((history[0].key.escape_debug().to_string(), work(history).await))
+        let (work, mut directories) = (&work, Directories::default());
+        // A bucket with versions has no directories.
+        let has_directories =
+            std::ptr::eq(store, &raw const self.import.source) && !self.buckets.versioned;
+        let entries = histories.map_ok(|history| {
+            let parents = has_directories
+                .then(|| directories.new_parents(&history[0].key, &self.import.prefix));
+            let parents = parents.into_iter().flatten().map(|key| (key, None));
+            stream::iter(parents.chain([(history[0].key.clone(), Some(history))]).map(anyhow::Ok))
+        });
+        let outcomes = entries.try_flatten().map_ok(|(key, listed)| async move {
+            let outcome = match listed {
+                Some(history) => work(history).await,
+                None => match directories::with_metadata(store, &key).await {
+                    Ok(Some(directory)) => work(vec![directory]).await,
+                    absent => absent.map(|_| Outcome::default()),
+                },
+            };
+            Ok((key.escape_debug().to_string(), outcome))
         });
         let mut outcomes = pin!(outcomes.try_buffer_unordered(self.import.parallel.max(1)));
         self.report_warnings(tally, report);

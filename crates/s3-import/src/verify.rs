@@ -7,6 +7,7 @@ use http_body_util::BodyExt;
 use md5::{Digest, Md5};
 use tokio::time::timeout;
 
+use crate::directories::has_user_metadata;
 use crate::history::{self, Stored};
 use crate::listing::{Listing, Version};
 use crate::properties::ENCRYPTION;
@@ -36,10 +37,14 @@ impl Run<'_> {
         let target = self.target_history(&first.key).await?;
         if target.is_empty() {
             // A store with directories shows one that has entries as a common prefix only.
-            if first.is_directory() && Listing::has_keys(&self.import.target, &first.key).await? {
-                outcome.tally.present = 1;
-            } else {
+            if !first.is_directory() || !Listing::has_keys(&self.import.target, &first.key).await? {
                 outcome.differences.push("missing in the target".to_owned());
+            } else if first.etag.is_some()
+                && has_user_metadata(&self.source_properties(first).await?.head)
+            {
+                outcome.differences.push("differs in metadata".to_owned());
+            } else {
+                outcome.tally.present = 1;
             }
             return Ok(outcome);
         }
