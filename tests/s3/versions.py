@@ -1,6 +1,8 @@
 """What users of S3 expect of buckets that keep versions, and of objects that can be locked."""
 
 import datetime
+import os
+import tempfile
 
 from cases import Case, client, ozone
 
@@ -173,6 +175,18 @@ class Locks(Case):
         self.refused("AccessDenied", 403, self.s3.delete_object, **name, VersionId=head["VersionId"])
         self.s3.delete_object(**name, VersionId=head["VersionId"], BypassGovernanceRetention=True)
         self.refused("NoSuchKey", 404, self.s3.get_object, **name)
+
+    def test_fs_put_works_under_a_default_retention_and_leaves_no_temporary_version(self):
+        bucket = f"{self.bucket}-files"
+        ozone("sh", "bucket", "create", "-l", "LEGACY", f"/s3v/{bucket}")
+        self.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}
+        self.s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule})
+        with tempfile.NamedTemporaryFile() as file:
+            file.truncate(5 << 20)
+            ozone("fs", "-put", file.name, f"ofs://{os.environ['OM']}/s3v/{bucket}/a")
+        self.assertEqual([row["Key"] for row in self.s3.list_object_versions(Bucket=bucket)["Versions"]], ["a"])
+        self.assertEqual(self.s3.head_object(Bucket=bucket, Key="a")["ObjectLockMode"], "GOVERNANCE")
 
     def test_a_copy_by_ozone_has_no_lock_and_a_rewrite_keeps_it(self):
         self.s3.put_object(Bucket=self.bucket, Key="a", Body=b"1", ObjectLockLegalHoldStatus="ON", Tagging="t=1")

@@ -1,7 +1,7 @@
 //! Commands with a destination: `-put`, `-get`, `-cp`, `-mv`, `-moveFromLocal`.
 //!
-//! A new file is written beside its name (`NAME._COPYING_`) and then renamed, so that nobody sees half of it,
-//! unless `-d` says that it is not needed, or it goes the way of small files (`many.rs`). One that is there stays until the new one is whole.
+//! Nobody sees half of a file, and one that is replaced stays until the new one is whole: a key appears when it is committed, and a
+//! local file is renamed into place. So no key gets Hadoop's temporary name, which a default retention would lock, and `-d` changes nothing.
 
 use std::collections::HashSet;
 
@@ -14,13 +14,12 @@ use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
 use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
-use crate::leaving::Step;
+
 use crate::progress::Progress;
 
 /// Fewer arguments are copied one after the other.
 const TOGETHER_MIN: usize = 8;
 /// What a file is called while it is copied.
-const COPYING: &str = "._COPYING_";
 
 /// Which of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +44,6 @@ pub struct Transfer {
     /// The targets before it entered those.
     above: Vec<(Option<Item>, bool)>,
     overwrite: bool,
-    direct: bool,
     write_crc: bool,
     keep_times: bool,
     keep_mode: bool,
@@ -68,7 +66,7 @@ impl Transfer {
             target: None,
             above: Vec::new(),
             overwrite: false,
-            direct: false,
+
             write_crc: false,
             keep_times: false,
             keep_mode: false,
@@ -238,29 +236,9 @@ impl Transfer {
     /// Writes all of `reader` to `target`. What is there stays until the new file is whole.
     fn write(&self, mut reader: Reader, size: u64, target: &Item) -> Outcome {
         let verb = if self.verb == Verb::Get { "get" } else { "put" };
-        // A local file is put together beside its place anyhow; one of Ozone that is replaced changes at once
-        // when the new one is whole, while it would be gone between deleting and renaming.
-        if self.direct || target.exists() || target.system.is_local() {
-            let mut writer = self.create(target, size)?;
-            pour(&mut reader, &mut writer, verb)?;
-            return writer.close();
-        }
-        let aside = target.with_suffix(COPYING);
-        let mut writer = self.create(&aside, size)?;
+        let mut writer = self.create(target, size)?;
         pour(&mut reader, &mut writer, verb)?;
-        // From here on there is something on the cluster: whoever stops us gets it under its name, or not at all.
-        let _step = Step::begin();
-        let written = writer.close().and_then(|()| {
-            if target.system.rename(&aside.path, &target.path)? {
-                return Ok(());
-            }
-            Err(Trouble::failed_to("rename", &aside.text, Some(&target.text)))
-        });
-        if written.is_err() {
-            // The trouble is told; what is left of the copy is of no use.
-            let _ = target.system.delete(&aside.path, false);
-        }
-        written
+        writer.close()
     }
 
     fn create(&self, item: &Item, size: u64) -> Result<Writer, Trouble> {
@@ -339,7 +317,7 @@ impl Command for Transfer {
                 let given = format.parse(arguments)?;
                 self.threads = check_threads(&given)?;
                 self.overwrite = given.has("f");
-                self.direct = given.has("d");
+
                 // What may be written to disk later is kept once.
                 self.single = given.has("l");
                 if given.has("p") {
@@ -364,7 +342,7 @@ impl Command for Transfer {
                     Format::new(2, MANY, &["f", "d"]).with_values(values).parse(arguments)?;
                 self.threads = check_threads(&given)?;
                 self.overwrite = given.has("f");
-                self.direct = given.has("d");
+
                 self.remote_target(shell, arguments)
             }
             Verb::Move => {
