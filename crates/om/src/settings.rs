@@ -223,6 +223,23 @@ fn own_key(conf: &Configuration, key: &str, service: &str, node: &str) -> String
     if conf.is_set(&own) { own } else { key.to_owned() }
 }
 
+/// Whether requests are authorized. As in Java Ozone, that takes a secure cluster: elsewhere a client can claim any name.
+fn acls_enforced(conf: &Configuration) -> anyhow::Result<bool> {
+    if !conf.boolean("ozone.acl.enabled", false)?
+        || !conf.boolean("ozone.authorization.enabled", true)?
+    {
+        return Ok(false);
+    }
+    let is_enforced = conf.boolean("ozone.security.enabled", false)?
+        || conf.boolean("ozone.test.authorization.enabled", false)?;
+    if !is_enforced {
+        tracing::warn!(
+            "ozone.acl.enabled has no effect without ozone.security.enabled: the Ozone Manager enforces neither ACLs nor policies"
+        );
+    }
+    Ok(is_enforced)
+}
+
 /// Which of the authorizers is set.
 fn native_authorizer(conf: &Configuration) -> anyhow::Result<bool> {
     let key = "ozone.acl.authorizer.class";
@@ -326,10 +343,7 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         )?,
         blacklist: named(conf, "ozone.blacklist.users", "ozone.blacklist.groups")?,
         read_blacklist: named(conf, "ozone.read.blacklist.users", "ozone.read.blacklist.groups")?,
-        acls_enforced: conf.boolean("ozone.acl.enabled", false)?
-            && conf.boolean("ozone.authorization.enabled", true)?
-            && (conf.boolean("ozone.security.enabled", false)?
-                || conf.boolean("ozone.test.authorization.enabled", false)?),
+        acls_enforced: acls_enforced(conf)?,
         native_authorizer: native_authorizer(conf)?,
         key_provider,
         hsync: conf.boolean("ozone.fs.hsync.enabled", default.hsync)?
