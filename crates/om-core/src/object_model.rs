@@ -33,11 +33,11 @@ pub(crate) enum Operation {
 impl Operation {
     /// Whether the result has this property of the existing object.
     pub fn keeps(self, property: Property) -> bool {
-        use Property::{Checksums, CreationTime, Encryption, Owner, OzoneAcl, Parts, Tags};
+        use Property::{CreationTime, Owner, OzoneAcl};
         match self {
             Self::Overwrite => false,
             Self::OverwriteOwn => matches!(property, Owner | OzoneAcl | CreationTime),
-            Self::Copy => matches!(property, Tags | Checksums | Parts | Encryption),
+            Self::Copy => property.is_copied(),
             Self::Rewrite | Self::InPlace => true,
         }
     }

@@ -68,6 +68,11 @@ pub enum Property {
 }
 
 impl Property {
+    /// Whether `ozone sh key cp` keeps it.
+    pub fn is_copied(self) -> bool {
+        matches!(self, Self::Tags | Self::Checksums | Self::Parts | Self::Encryption)
+    }
+
     /// The property that an entry of a key's metadata belongs to.
     pub fn of_metadata(name: &str) -> Option<Self> {
         let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));

@@ -85,6 +85,12 @@ impl Model {
         actions.iter().map(of_action).fold(lookup, Access::min)
     }
 
+    /// Whether the ACL of a key lets the caller commit it again.
+    pub fn may_rewrite(&self, caller: Caller, object: &Object) -> bool {
+        self.runs_as_owner(caller, &[Action::PutObject], Resource::Absent(""))
+            || caller.user.is_some_and(|user| has_right(&object.rights[user as usize], 'w'))
+    }
+
     /// Whether a policy has an explicit Deny.
     pub fn is_denied(&self, caller: Caller, action: Action, resource: Resource<'_>) -> bool {
         let mut statements = self.user_policies.iter().chain(&self.bucket_policy);

@@ -477,6 +477,10 @@ impl Request {
         let Some(object) = self.next.current(name).cloned() else { return Some(false) };
         self.needs(&[Action::GetObject], name, None);
         self.create(name, object.content, object.properties);
+        if !self.next.is_tree() && !self.next.may_rewrite(self.caller, &object) {
+            // A policy may allow it instead.
+            self.access = self.access.min(Access::Unspecified);
+        }
         Some(self.next.write(name, object))
     }
 

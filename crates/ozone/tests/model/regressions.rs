@@ -37,6 +37,8 @@ pub fn all() -> Vec<(&'static str, Run)> {
         names_link: false,
         needs_tag: false,
     };
+    let deny_acls =
+        Statement { user: ALICE.user, actions: vec![Action::PutObjectAcl], ..deny.clone() };
     let via_link = Caller { via_link: true, ..BOB };
     let copy =
         Operation::Copy { from: "a", version: None, to: "d", properties: Properties::default() };
@@ -69,8 +71,12 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (shell, Operation::AddKeyAcl("a", User::Bob, "r")),
         (BOB, Operation::SetPublic("a", false)),
     ];
-    let public_file =
-        vec![(files, put("a")), (ALICE, Operation::SetPublic("a", true)), (shell, copy)];
+    let public_file = vec![
+        (files, put("a")),
+        (ALICE, Operation::SetPublic("a", true)),
+        (ALICE, Operation::SetBucketPolicy(vec![deny_acls])),
+        (shell, copy),
+    ];
     vec![
         ("a new directory replaces no older version null", run(Layout::Legacy, directory)),
         ("a new bucket policy holds at once through a link", run(Layout::ObjectStore, policy)),
@@ -83,6 +89,6 @@ pub fn all() -> Vec<(&'static str, Run)> {
             run(Layout::FileSystemOptimized, batch),
         ),
         ("an unchanged ACL takes the right to change it", run(Layout::ObjectStore, same_acl)),
-        ("a copy of a public file is private", run(Layout::Legacy, public_file)),
+        ("a copy of a public file is private, and sets no ACL", run(Layout::Legacy, public_file)),
     ]
 }

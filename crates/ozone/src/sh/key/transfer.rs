@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use hdds_types::ReplicationConfig;
+use om_proto::s3::Property;
 use ozone_client::key::{Condition, KeyReader, KeyWriter, NewKey, gdpr};
 use ozone_client::{Bucket, OzoneClient};
 use sha2::{Digest, Sha256};
@@ -208,6 +209,8 @@ pub fn copy(session: &Session, args: &CopyArgs) -> Result<(), Failure> {
         let replication = args.replication.given_or_configured(session)?;
         let mut reader = client.read_key(&address.volume, &address.bucket, from).await?;
         let mut metadata = client.metadata_with_parts(reader.key()).await?;
+        // The Ozone Manager would drop the others, but first ask for the right to set them.
+        metadata.retain(|name, _| Property::of_metadata(name).is_none_or(Property::is_copied));
         gdpr::forget_secret(&mut metadata);
         if gdpr::is_on(&bucket.metadata) {
             metadata.insert(gdpr::FLAG.to_owned(), true.to_string());
