@@ -27,7 +27,7 @@ use crate::repair::RepairArgs;
 use crate::s3::S3Args;
 use crate::sh::ShArgs;
 
-/// Apache Ozone, in one program.
+/// Ozonide: a distributed object store and file system, compatible with Apache Ozone.
 #[derive(Parser, Debug)]
 #[command(name = "ozone", version = crate::version::SHORT, propagate_version = true)]
 #[command(subcommand_value_name = "COMMAND", max_term_width = 100)]
