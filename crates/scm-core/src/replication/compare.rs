@@ -65,7 +65,11 @@ impl Replica {
         let is_more_up_to_date =
             other.log_term > 0 && (self.log_term, own) >= (other.log_term, theirs);
         let is_same_log = self.has_origin_of(other) || self.has_checksum_of(other);
+        // Two origins are a majority: the more up-to-date log has all that a reconciliation can have added to the other.
+        let are_two_origins =
+            self.origin.zip(other.origin).is_some_and(|(own, theirs)| own != theirs);
         let may_be_reconciled = other.is_sound()
+            && !are_two_origins
             && own == theirs
             && self.sequence < other.sequence
             && self.may_differ_from(other);

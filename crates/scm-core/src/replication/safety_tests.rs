@@ -210,6 +210,18 @@ fn the_later_term_wins_against_the_longer_tail() {
 }
 
 #[test]
+fn the_later_term_wins_against_a_tail_of_the_same_length_with_more_known_commits() {
+    let mut world = world(3, LifeCycleState::Closing, 0);
+    let with_checksum =
+        |sum, replica| ContainerReplicaProto { data_checksum: Some(sum), ..replica };
+    let replicas = [
+        (1, with_checksum(1, in_doubt(1, 1, (1, 7)))),
+        (2, with_checksum(2, in_doubt(2, 0, (2, 7)))),
+    ];
+    assert_eq!(forced(&report(&mut world, &replicas)), [2]);
+}
+
+#[test]
 fn a_replica_without_a_term_is_no_witness_and_cannot_be_ordered_against_a_tail() {
     let mut world = world(3, LifeCycleState::Closing, 0);
     let replicas = [(1, in_doubt(1, 2, (1, 20))), (2, quasi(2, 7)), (3, quasi(3, 7))];
