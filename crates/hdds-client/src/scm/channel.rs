@@ -23,6 +23,9 @@ const SOON: Duration = Duration::from_secs(5);
 /// Shorter waits are not worth a word.
 const WAIT_TOLD: Duration = Duration::from_millis(500);
 
+/// How long a request to all SCMs waits for each of them, once one has served it.
+const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// All SCMs of a service at one port, and which of them answered last. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Channel {
@@ -108,6 +111,25 @@ impl Channel {
         self.call_method(self.shared.method, request)
     }
 
+    /// Sends an idempotent request to every SCM. One must serve it; a failure of the others, which may be down, is a warning.
+    pub async fn call_all(&self, request: Bytes) -> Result<Bytes, ScmError> {
+        let (shared, request) = (&*self.shared, &request);
+        let response = self.call(request.clone()).await?;
+        let calls =
+            (0..shared.nodes.len()).filter(|_| shared.nodes.len() > 1).map(|at| async move {
+                let call =
+                    shared.try_once(at, shared.method, shared.rpc.next_call(), request.clone());
+                let error = match tokio::time::timeout(BROADCAST_TIMEOUT, call).await {
+                    Ok(Ok(_)) => return,
+                    Ok(Err(error)) => error.to_string(),
+                    Err(_) => "timed out".to_owned(),
+                };
+                shared.warn(&format!("the request failed on SCM {}: {error}", shared.nodes[at]));
+            });
+        futures_util::future::join_all(calls).await;
+        Ok(response)
+    }
+
     /// As [`Self::call`], for another method of the protocol.
     pub fn call_method(
         &self,
@@ -177,9 +199,13 @@ impl Shared {
         let text = error.to_string();
         let reason = text.lines().next().unwrap_or_default();
         let reason = format!("SCM at {node} does not serve: {reason}; trying again for {most:?}");
+        self.warn(&reason);
+    }
+
+    fn warn(&self, message: &str) {
         match self.observer.read().clone() {
-            Some(observer) => observer(&reason),
-            None => warn!("{reason}"),
+            Some(observer) => observer(message),
+            None => warn!("{message}"),
         }
     }
 

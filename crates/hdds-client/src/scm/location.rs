@@ -544,7 +544,14 @@ impl ScmClient {
         request: &ScmContainerLocationRequest,
     ) -> Result<ScmContainerLocationResponse, ScmError> {
         use scm_container_location_response::Status;
-        let bytes = self.channel.call(Bytes::from(request.encode_to_vec())).await?;
+        let encoded = Bytes::from(request.encode_to_vec());
+        let bytes = match request.cmd_type() {
+            // These are not replicated, and a follower serves them too.
+            Type::ForceExitSafeMode
+            | Type::StartReplicationManager
+            | Type::StopReplicationManager => Box::pin(self.channel.call_all(encoded)).await?,
+            _ => self.channel.call(encoded).await?,
+        };
         let response = ScmContainerLocationResponse::decode(bytes)
             .map_err(|error| ScmError::Malformed(error.to_string()))?;
         if response.status != i32::from(Status::Ok) {

@@ -135,6 +135,26 @@ async fn who_waits_for_an_scm_is_told_once_which_and_why() {
 }
 
 #[tokio::test]
+async fn a_forced_exit_from_safe_mode_reaches_every_scm_and_names_one_that_is_down() {
+    let exits = |_, _: &CallContext, _| {
+        let mut response = hdds_proto::container::ScmContainerLocationResponse::default();
+        response.force_exit_safe_mode_response.get_or_insert_default().exited_safe_mode = true;
+        Ok(Bytes::from(response.encode_to_vec()))
+    };
+    let (_s1, follower, _) = scm(exits).await;
+    let (down, gone, _) = scm(exits).await;
+    down.shutdown().await;
+    let (_s3, leader, third) = scm(exits).await;
+    let client = ScmClient::new(vec![follower, gone.clone(), leader], settings(), "operator");
+    let warnings = Arc::new(Mutex::new(Vec::new()));
+    let observed = warnings.clone();
+    client.observe(Arc::new(move |warning| observed.lock().push(warning.to_owned())));
+    assert!(client.force_exit_safe_mode().await.unwrap());
+    assert_eq!(third.seen.lock().len(), 1);
+    assert!(matches!(&warnings.lock()[..], [only] if only.contains(&gone.to_string())));
+}
+
+#[tokio::test]
 async fn a_leader_that_is_not_ready_is_asked_again() {
     let class = "org.apache.hadoop.hdds.scm.ha.RetriableWithNoFailoverException";
     let (_s1, first, one) = scm(move |count, _, request| match count {
