@@ -1,7 +1,7 @@
 //! Making directories and files, times, and checksums.
 
 use hdds_types::{ReplicationConfig, ReplicationFactor};
-use om_proto::{OmRequest, SetTimesRequest, Status, Type};
+use om_proto::{BucketLayoutProto, OmRequest, SetTimesRequest, Status, Type};
 
 use super::{FsError, OzoneFileSystem, Place};
 #[cfg(doc)]
@@ -102,6 +102,13 @@ impl OzoneFileSystem {
         let found = self.bucket_or_new(&volume, &bucket).await?;
         let new =
             NewKey { size, replication: Some(replication(&found, wanted)), ..NewKey::default() };
+        // Only in this layout does a key get its parent directories, and the checks of a file.
+        if overwrite
+            && found.layout == BucketLayoutProto::FileSystemOptimized
+            && let Some(writer) = self.client.small_key(&volume, &bucket, &key, &new)?
+        {
+            return Ok(writer);
+        }
         let writer = self.client.create_file(&volume, &bucket, &key, new, true, overwrite).await;
         writer.map_err(|error| match error.status() {
             Some(status @ (Status::FileAlreadyExists | Status::NotAFile)) => {

@@ -182,14 +182,7 @@ impl OzoneClient {
         overwrite: bool,
     ) -> Result<KeyWriter, ClientError> {
         let (args, create) = self.opening(volume, bucket, path, &new)?;
-        // A file that replaces whatever is there is a key like any other.
-        if recursive
-            && overwrite
-            && is_small(&args)
-            && let Some(block) = self.ahead.take(self, &create)
-        {
-            return Ok(SmallKey::new(self, args, create, new.metadata, block).into());
-        }
+
         let create = CreateFileRequest {
             key_args: KeyArgs { latest_version_location: Some(true), ..create },
             is_recursive: recursive,
@@ -197,6 +190,19 @@ impl OzoneClient {
             client_id: None,
         };
         Ok(Box::pin(self.open_file(args, create, new.metadata)).await?.into())
+    }
+
+    /// A writer that needs one request to the Ozone Manager, if the key is small and a block is reserved.
+    pub(crate) fn small_key(
+        &self,
+        volume: &str,
+        bucket: &str,
+        key: &str,
+        new: &NewKey,
+    ) -> Result<Option<KeyWriter>, ClientError> {
+        let (args, create) = self.opening(volume, bucket, key, new)?;
+        let block = is_small(&args).then(|| self.ahead.take(self, &create)).flatten();
+        Ok(block.map(|block| SmallKey::new(self, args, create, new.metadata.clone(), block).into()))
     }
 
     /// What every request about the new key says, and what the one that opens it adds.
