@@ -237,6 +237,11 @@ fn acls_enforced(conf: &Configuration) -> anyhow::Result<bool> {
             "ozone.acl.enabled has no effect without ozone.security.enabled: the Ozone Manager enforces neither ACLs nor policies"
         );
     }
+    if is_enforced && !native_authorizer(conf)? {
+        tracing::warn!(
+            "ozone.acl.enabled is set, but ozone.acl.authorizer.class allows every user everything; set it to OzoneNativeAuthorizer"
+        );
+    }
     Ok(is_enforced)
 }
 

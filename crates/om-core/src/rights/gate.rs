@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use om_proto::ozone_acl_info::OzoneAclType;
 use om_proto::ozone_obj::ObjectType;
-use om_proto::{OmRequest, OzoneAclInfo, Status};
+use om_proto::{KeyInfo, OmRequest, OzoneAclInfo, Status};
 use prost::Message;
 use s3_policy::Verdict;
 
@@ -364,7 +364,11 @@ impl<'a> Gate<'a> {
         if right == Right::Write {
             // Who has a key open may write it; rows of trees are not found by name.
             let open = self.ns.get(&tables::OPEN_KEY, &bucket.flat_row(key))?;
-            return Ok(open.is_none_or(|open| self.granted(&open.acls, right)));
+            // An overwrite by the owner keeps the ACL, which may not name them; anybody else's gets a new one.
+            let is_own = |open: &KeyInfo| {
+                self.ns.has_object_model() && open.owner_name() == self.caller.user
+            };
+            return Ok(open.is_none_or(|open| is_own(&open) || self.granted(&open.acls, right)));
         }
         let found = status::find(self.ns, bucket, &bucket.key_name(key))?;
         match found {

@@ -1,8 +1,8 @@
 //! Shrunk runs that once differed from the model. Seeds would not do: they change with the generator.
 
 use crate::step::{
-    Action, Api, Caller, Content, Encryption, Layout, Operation, Properties, Run, Statement, Step,
-    User,
+    Action, Api, BucketAcl, Caller, Content, Encryption, Layout, Operation, Properties, Run,
+    Statement, Step, User,
 };
 
 const ALICE: Caller = Caller::OWNER;
@@ -77,7 +77,16 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (ALICE, Operation::SetBucketPolicy(vec![deny_acls])),
         (shell, copy),
     ];
+    let small_files = ["a", "d/y", "secret/k"].map(|name| (files, put(name))).into();
+    let own_key = vec![
+        (ALICE, Operation::SetBucketAcl(BucketAcl::Write(User::Bob))),
+        (BOB, put("a")),
+        bob_writes(),
+        (Caller { api: Api::Shell, ..BOB }, put("a")),
+    ];
     vec![
+        ("the owner of a key overwrites it, whatever its ACL", run(Layout::Legacy, own_key)),
+        ("each of many small files gets its directory", run(Layout::Legacy, small_files)),
         ("a new directory replaces no older version null", run(Layout::Legacy, directory)),
         ("a new bucket policy holds at once through a link", run(Layout::ObjectStore, policy)),
         (
