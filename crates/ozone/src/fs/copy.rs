@@ -19,7 +19,6 @@ use crate::progress::Progress;
 
 /// Fewer arguments are copied one after the other.
 const TOGETHER_MIN: usize = 8;
-/// What a file is called while it is copied.
 
 /// Which of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
