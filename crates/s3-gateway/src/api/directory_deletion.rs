@@ -14,6 +14,7 @@ use s3s::S3Result;
 
 use crate::api::deletion::{DELETIONS_AT_ONCE, Deleted};
 use crate::api::object_names::PathKind;
+use crate::authn::caller::Caller;
 use crate::http::errors;
 use crate::service::Service;
 
@@ -76,7 +77,16 @@ impl Service {
         if kind == PathKind::Unnormalized {
             return Ok(Deleted::Nothing);
         }
-        let is_named = match client.is_directory(self.volume(), bucket, path(name)).await {
+        let mut is_directory = client.is_directory(self.volume(), bucket, path(name)).await;
+        let is_denied =
+            matches!(&is_directory, Err(it) if it.status() == Some(Status::PermissionDenied));
+        if is_denied
+            && kind == PathKind::Directory
+            && let Some(found) = Box::pin(self.is_directory_for_owner(client, bucket, name)).await
+        {
+            is_directory = Ok(found);
+        }
+        let is_named = match is_directory {
             Ok(true) => kind == PathKind::Directory || was_parent,
             Ok(false) => kind == PathKind::File,
             // The caller may delete a file without the permission to read it, and a missing one may get a delete marker.
@@ -92,6 +102,18 @@ impl Service {
             Box::pin(self.delete_directory_metadata(client, bucket, name)).await?;
         }
         Ok(deleted)
+    }
+
+    /// Looks up a path that the caller cannot read: deleting `a/` takes no permission on the file `a`.
+    async fn is_directory_for_owner(
+        &self,
+        client: &OzoneClient,
+        bucket: &str,
+        name: &str,
+    ) -> Option<bool> {
+        let owner = client.bucket(self.volume(), bucket).await.ok()?.owner?;
+        let client = self.client_of(&Caller::new(owner));
+        client.is_directory(self.volume(), bucket, path(name)).await.ok()
     }
 
     /// The directories of a FILE_SYSTEM_OPTIMIZED bucket, if it holds no file. They are what remains after a client
