@@ -287,13 +287,16 @@ impl OzoneFileSystem {
     /// when that is gone.
     async fn keep_parent(&self, path: &str) -> Result<(), FsError> {
         let Some(parent) = parent(path).filter(|parent| *parent != "/") else { return Ok(()) };
-        if let Place::Key { volume, bucket, key, .. } = self.place(parent)?
-            && !key.is_empty()
-            && !self.exists(parent).await?
-        {
-            self.client.create_directory(&volume, &bucket, &key).await?;
+        let Place::Key { volume, bucket, key, .. } = self.place(parent)? else { return Ok(()) };
+        if key.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        match self.exists(parent).await {
+            Ok(false) => Ok(self.client.create_directory(&volume, &bucket, &key).await?),
+            // A directory without a key has the ACL of its first entry, which may be another user's.
+            Err(error) if error.status() != Some(Status::PermissionDenied) => Err(error),
+            _ => Ok(()),
+        }
     }
 }
 
