@@ -236,7 +236,10 @@ pub fn rewrite(session: &Session, args: RewriteArgs) -> Result<(), Failure> {
     session.block_on_transfer(async {
         bucket::find(&client, &address).await?;
         let (volume, bucket, name) = (&address.volume, &address.bucket, &address.key);
-        let key = client.key(volume, bucket, name, false).await?;
+        let mut key = client.key(volume, bucket, name, false).await?;
+        // The response names the source of a link, and a policy may name the link.
+        key.summary.volume.clone_from(volume);
+        key.summary.bucket.clone_from(bucket);
         let wanted = options.given_or_configured(session)?;
         let Some(wanted) = wanted.filter(|wanted| Some(*wanted) != key.summary.replication) else {
             let now = key.summary.replication.map(|now| now.to_string()).unwrap_or_default();
