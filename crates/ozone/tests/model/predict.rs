@@ -343,7 +343,10 @@ impl Request {
     fn delete_version(&mut self, name: &'static str, age: Age, bypass: bool) -> Outcome {
         self.next.version(name, age)?;
         let actions = [Action::DeleteObjectVersion, Action::BypassGovernanceRetention];
-        self.needs(&actions[..=usize::from(bypass)], name, Some(age));
+        let actions = &actions[..=usize::from(bypass)];
+        self.needs(actions, name, Some(age));
+        let resource = self.next.resource(name, Some(age));
+        let bypass = bypass && self.next.runs_as_owner(self.caller, actions, resource);
         Some(self.next.remove_version(name, age).object.is_none_or(|it| !it.is_locked(bypass)))
     }
 

@@ -1,8 +1,8 @@
 //! Shrunk runs that once differed from the model. Seeds would not do: they change with the generator.
 
 use crate::step::{
-    Action, Api, BucketAcl, Caller, Content, Encryption, Layout, Operation, Properties, Run,
-    Statement, Step, User,
+    Action, Api, BucketAcl, Caller, Content, Encryption, Layout, Operation, Properties, Retention,
+    Run, Statement, Step, User,
 };
 
 const ALICE: Caller = Caller::OWNER;
@@ -39,6 +39,7 @@ pub fn all() -> Vec<(&'static str, Run)> {
     };
     let deny_acls =
         Statement { user: ALICE.user, actions: vec![Action::PutObjectAcl], ..deny.clone() };
+    let deny_link = Statement { user: ALICE.user, names_link: true, ..deny.clone() };
     let via_link = Caller { via_link: true, ..BOB };
     let copy =
         Operation::Copy { from: "a", version: None, to: "d", properties: Properties::default() };
@@ -84,7 +85,31 @@ pub fn all() -> Vec<(&'static str, Run)> {
         bob_writes(),
         (Caller { api: Api::Shell, ..BOB }, put("a")),
     ];
+    let shared_directory = vec![
+        bob_writes(),
+        (ALICE, put("d/y")),
+        (BOB, put("d/x")),
+        (Caller { api: Api::FileSystem, ..BOB }, Operation::Delete("d/x")),
+    ];
+    let beside_file =
+        vec![bob_writes(), (ALICE, put("a")), (BOB, Operation::DeleteObjects(vec![("a/", None)]))];
+    let rewrite =
+        vec![(ALICE, put("a")), (Caller { via_link: true, ..shell }, Operation::Rewrite("a"))];
+    let rewrite =
+        Run { user_policies: vec![deny_link], ..run(Layout::FileSystemOptimized, rewrite) };
+    let bypass = vec![
+        bob_writes(),
+        (ALICE, put("a")),
+        (ALICE, Operation::SetRetention("a", Retention::Governance)),
+        (shell, Operation::AddKeyAcl("a", User::Bob, "a")),
+        (BOB, Operation::DeleteVersion { name: "a", version: 0, bypass: true }),
+    ];
+    let bypass = Run { has_object_lock: true, ..run(Layout::Legacy, bypass) };
     vec![
+        ("deleting a file takes no right on its siblings", run(Layout::Legacy, shared_directory)),
+        ("deleting a/ takes no right on the file a", run(Layout::FileSystemOptimized, beside_file)),
+        ("a Deny that names a link holds for a rewrite", rewrite),
+        ("no Ozone ACL lets a user bypass governance retention", bypass),
         ("the owner of a key overwrites it, whatever its ACL", run(Layout::Legacy, own_key)),
         ("each of many small files gets its directory", run(Layout::Legacy, small_files)),
         ("a new directory replaces no older version null", run(Layout::Legacy, directory)),
