@@ -105,7 +105,15 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (BOB, Operation::DeleteVersion { name: "a", version: 0, bypass: true }),
     ];
     let bypass = Run { has_object_lock: true, ..run(Layout::Legacy, bypass) };
+    let noted = Properties { note: Some(1), ..Properties::default() };
+    let self_copy = vec![
+        bob_writes(),
+        (ALICE, put("a")),
+        (shell, Operation::AddKeyAcl("a", User::Bob, "r")),
+        (ALICE, Operation::Copy { from: "a", version: None, to: "a", properties: noted }),
+    ];
     vec![
+        ("a copy onto itself gets a new Ozone ACL", run(Layout::ObjectStore, self_copy)),
         ("deleting a file takes no right on its siblings", run(Layout::Legacy, shared_directory)),
         ("deleting a/ takes no right on the file a", run(Layout::FileSystemOptimized, beside_file)),
         ("a Deny that names a link holds for a rewrite", rewrite),

@@ -6,11 +6,11 @@
 use om_proto::s3::{COMMIT_TIME, VERSION_ID};
 use om_proto::{KeyArgs, KeyInfo, SetKeyPropertiesRequest, Status};
 
-use crate::FeatureLevel;
-use crate::error::OmError;
+use crate::error::{Failure, OmError};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::versions::Versioning;
+use crate::{FeatureLevel, acl};
 
 /// The version id of a replacement in the log.
 pub(super) const IN_LOG: &str = "replacement";
@@ -27,6 +27,25 @@ pub(super) fn take_mark(request: &mut SetKeyPropertiesRequest) -> Result<bool, O
     let mark = properties.iter().position(|pair| pair.key == VERSION_ID && pair.value.is_none());
     let may_replace = args.expected_data_generation.is_some() && args.version_id().is_empty();
     Ok(mark.filter(|_| may_replace).map(|at| properties.remove(at)).is_some())
+}
+
+/// An overwrite gives the key a new Ozone ACL. A replacement changes none: that would grant access to the old data.
+///
+/// # Errors
+/// The key's ACL is not the one that a new key of `user` would get.
+pub(super) fn check_acl(
+    args: &KeyArgs,
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    user: &str,
+    key: &KeyInfo,
+) -> Result<(), Failure> {
+    let new = acl::of_key_in(ns, bucket, &bucket.walk(ns, &args.key_name, false)?, user, args)?;
+    if new.len() == key.acls.len() && new.iter().all(|entry| key.acls.contains(entry)) {
+        return Ok(());
+    }
+    let message = format!("Failed to replace key {} in place: its ACL would change", args.key_name);
+    Err(Failure::new(Status::NotSupportedOperation, message))
 }
 
 /// Gives the key the times of a new object.

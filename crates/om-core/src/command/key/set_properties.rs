@@ -39,6 +39,7 @@ impl Write for SetKeyPropertiesRequest {
         }
         if is_replacement {
             self.key_args.version_id = Some(replacement::IN_LOG.to_owned());
+            super::stamp_new(&mut self.key_args, caller);
         }
         Ok(None)
     }
@@ -55,6 +56,7 @@ impl Write for SetKeyPropertiesRequest {
         self.check_locks(&key, &bucket)?;
         if is_replacement {
             replacement::renew(args, tx.ns, &bucket, &mut key)?;
+            replacement::check_acl(args, tx.ns, &bucket, tx.user, &key)?;
         }
         self.change(&mut key);
         if self.replaces_tags.unwrap_or(false) {
