@@ -104,10 +104,11 @@ impl Core {
         for peer in staging.new.iter().filter_map(|id| leading.progress.get(id)) {
             let silence = self.now.saturating_sub(peer.last_reply.max(staging.since));
             gone |= silence >= settings.staging_timeout();
-            let near =
-                after(peer.matched).saturating_add(settings.staging_gap_max) > after(self.commit);
+            // In an idle group no entry follows a snapshot, so none is ever acknowledged.
+            let reached = peer.matched.max(peer.snapshot);
+            let near = after(reached).saturating_add(settings.staging_gap_max) > after(self.commit);
             let lively = silence <= settings.election_timeout_max;
-            all_close &= near && lively && peer.matched.is_some() && peer.matched >= conf_index;
+            all_close &= near && lively && reached.is_some() && reached >= conf_index;
             all_know &= staging.told_after.is_some_and(|call| peer.acked_call > call);
         }
         if gone {

@@ -213,3 +213,30 @@ fn what_waits_for_a_leader_ends_with_its_leadership() {
     assert!(a.did.contains(&Effect::Finished(RequestId(1), Outcome::LeadershipLost)));
     assert!(a.did.contains(&Effect::Finished(RequestId(2), Outcome::Done)));
 }
+
+#[test]
+fn a_new_peer_whose_snapshot_covers_the_whole_log_joins_an_idle_group() {
+    use ratis_proto::common::install_snapshot_reply_proto::InstallSnapshotReplyBody;
+    use ratis_proto::common::{InstallSnapshotReplyProto, InstallSnapshotResult};
+
+    let mut a = lone();
+    let last = a.commit().unwrap();
+    change(&mut a, &["a", "b"]).unwrap();
+    let installed = InstallSnapshotReplyProto {
+        result: InstallSnapshotResult::SnapshotInstalled.into(),
+        install_snapshot_reply_body: Some(InstallSnapshotReplyBody::SnapshotIndex(last)),
+        ..Default::default()
+    };
+    a.act(|core, now| core.snapshot_reply(now, &PeerId::from("b"), &installed));
+    for _ in 0..20 {
+        a.wait(100);
+        for (request, _) in a.appends_to("b").into_iter().filter(|(_, entries)| entries.is_empty())
+        {
+            a.replied("b", &request, AppendResult::Success, None, last + 1);
+        }
+        if a.core.configuration().peers.len() == 2 {
+            return;
+        }
+    }
+    panic!("b was not added");
+}
