@@ -165,8 +165,8 @@ async fn execute(node: &Arc<Node>, order: Order) {
             }
         }
         Type::CloseContainerCommand => {
-            if let Some(command) = command.close_container_command_proto {
-                close_container(node, &services, &command).await;
+            if let Some(close) = command.close_container_command_proto {
+                close_container(node, &services, &close, command.encoded_token).await;
             }
         }
         Type::DeleteContainerCommand => {
@@ -344,6 +344,7 @@ async fn close_container(
     node: &Arc<Node>,
     services: &Arc<Services>,
     command: &CloseContainerCommandProto,
+    token: Option<String>,
 ) {
     let id = ContainerId(command.container_id.cast_unsigned());
     let Some(container) = services.store.get(id) else {
@@ -362,7 +363,7 @@ async fn close_container(
     if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
         let (node, services) = (node.clone(), services.clone());
         // The command that the leader got does the work.
-        tokio::spawn(async move { submit_close(&node, &services, group, id).await });
+        tokio::spawn(async move { submit_close(&node, &services, group, id, token).await });
     }
 }
 
@@ -375,8 +376,16 @@ async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
         && !matches!(services.raft.remove_group(group).await, Err(RaftError::GroupMismatch(_)))
 }
 
-async fn submit_close(node: &Node, services: &Services, group: GroupId, id: ContainerId) {
+/// `token` is SCM's container token: in a secure cluster the pipeline verifies it as for any client.
+async fn submit_close(
+    node: &Node,
+    services: &Services,
+    group: GroupId,
+    id: ContainerId,
+    token: Option<String>,
+) {
     let request = ContainerCommandRequestProto {
+        encoded_token: token,
         cmd_type: ContainerCommand::CloseContainer.into(),
         trace_id: Some(String::new()),
         container_id: id.0.cast_signed(),
