@@ -47,8 +47,7 @@ impl Login {
         if let Some(header) = self.key_header() {
             return header;
         }
-        let login = self.principal()?;
-        let realm = login.rsplit_once('@').map_or("", |(_, realm)| realm);
+        let realm = self.service_realms(host, None)?.swap_remove(0);
         let ticket = self.ticket(&format!("HTTP/{host}@{realm}"))?;
         let flags = krb5::initiator::GSS_C_MUTUAL_FLAG | krb5::initiator::GSS_C_INTEG_FLAG;
         let (_, token) = krb5::InitiatorContext::new(&ticket, flags)?;

@@ -5,7 +5,8 @@
 //!  servers have it                    alice has it                       never sent
 //! ```
 //! A file has a line for each key: a name, `*` for that of the cluster, then `<id>:<Base64>`. The newest key of the cluster stands
-//! first; older ones go on being accepted as long as they stand there.
+//! first; older ones go on being accepted as long as they stand there. A process proves itself with the key that was first
+//! when it started, and also accepts those that were added to its file since.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -38,6 +39,8 @@ const HEADER_LIFE: Duration = Duration::from_secs(300);
 pub struct Keys {
     cluster: Vec<Key>,
     names: BTreeMap<String, Key>,
+    /// Where they were read from.
+    path: Option<PathBuf>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -129,7 +132,8 @@ impl Keys {
             ));
         }
         let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
-        Self::parse(&text).map_err(|error| failed(error.to_string()))
+        let keys = Self::parse(&text).map_err(|error| failed(error.to_string()))?;
+        Ok(Self { path: Some(path.to_owned()), ..keys })
     }
 
     /// Those of the file that a configuration names. Everybody in this process shares them.
@@ -187,7 +191,9 @@ impl Keys {
         if realm != REALM || name.is_empty() || principal.contains(char::is_whitespace) {
             return None;
         }
-        let key = self.cluster.iter().find(|key| key.id == id)?.of(first(principal));
+        let of =
+            |keys: &Self| Some(keys.cluster.iter().find(|key| key.id == id)?.of(first(principal)));
+        let key = of(self).or_else(|| of(&Self::read(self.path.as_ref()?).ok()?))?;
         Some((principal.to_owned(), time, sign(&key.bytes, identifier)))
     }
 
@@ -216,6 +222,12 @@ impl Keys {
             && given.iter().zip(&password).fold(0, |found, (a, b)| found | (a ^ b)) == 0;
         (is_right && now().abs_diff(time) <= HEADER_LIFE.as_secs()).then_some(principal)
     }
+}
+
+/// The id of the key that an identifier was made with; `None` if it is a token's.
+pub fn key_id(identifier: &[u8]) -> Option<&str> {
+    let id = std::str::from_utf8(identifier).ok()?.strip_prefix(MARK)?.split(' ').next()?;
+    id.chars().all(|c| c.is_ascii_graphic()).then_some(id)
 }
 
 /// Principals of daemons in such a cluster, by what their settings begin with.
@@ -277,6 +289,23 @@ mod tests {
         assert!(Keys::parse(&new).unwrap().password(&identifier).is_none());
         let error = Keys::parse("alice\n").unwrap_err().to_string();
         assert!(error.contains("line 1"), "{error}");
+    }
+
+    #[test]
+    fn a_running_daemon_accepts_a_key_that_was_added_to_its_file_and_goes_on_with_the_old_one() {
+        use std::os::unix::fs::PermissionsExt;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
+        let (old, new) = (Keys::new_cluster(), Keys::new_cluster());
+        std::fs::write(&file, &old).unwrap();
+        let running = Keys::read(file.path()).unwrap();
+        let (identifier, _) = Keys::parse(&new).unwrap().prove("dn/h@KEYS").unwrap();
+        assert!(running.password(&identifier).is_none());
+
+        std::fs::write(&file, format!("{new}{old}")).unwrap();
+        assert!(running.password(&identifier).is_some());
+        let (own, _) = running.prove("om/h@KEYS").unwrap();
+        assert!(Keys::parse(&old).unwrap().password(&own).is_some());
     }
 
     #[test]

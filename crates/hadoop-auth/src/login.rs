@@ -79,7 +79,9 @@ impl Login {
             return Ok(Arc::new(Self { source, tickets: Mutex::default() }));
         }
         let source = match (conf.get(LOGIN_PRINCIPAL)?, conf.get(LOGIN_KEYTAB)?) {
-            (Some(principal), Some(path)) => Source::Keytab { principal, path: path.into() },
+            (Some(principal), Some(path)) => {
+                Source::Keytab { principal: in_default_realm(principal), path: path.into() }
+            }
             (None, None) => Source::Cache(None),
             (Some(principal), None) => {
                 return Err(conf.malformed(LOGIN_PRINCIPAL, &principal, "a keytab beside it"));
@@ -113,6 +115,22 @@ impl Login {
                 Ok(self.granting(&mut tickets)?.client.to_string())
             }
         }
+    }
+
+    /// The realms that a service on `host` may be in, the most likely first: that of `[domain_realm]`, the `configured` one,
+    /// and that of this login.
+    ///
+    /// # Errors
+    /// There is no ticket.
+    pub fn service_realms(
+        &self,
+        host: &str,
+        configured: Option<&str>,
+    ) -> Result<Vec<String>, AuthError> {
+        let (conf, own) = (krb5_conf().ok(), self.principal()?);
+        let mapped = conf.as_ref().and_then(|conf| conf.host_realm(host));
+        let own = own.rsplit_once('@').map_or("", |(_, realm)| realm);
+        Ok([mapped, configured, Some(own)].into_iter().flatten().map(str::to_owned).collect())
     }
 
     /// The host in the name of a service that has a keytab.
@@ -220,6 +238,14 @@ fn krb5_conf() -> Result<Krb5Conf, AuthError> {
     Krb5Conf::load_default().map_err(|error| AuthError::new(format!("krb5.conf: {error}")))
 }
 
+fn in_default_realm(principal: String) -> String {
+    let conf = krb5_conf().ok().filter(|_| !principal.contains('@'));
+    match conf.as_ref().and_then(Krb5Conf::default_realm) {
+        Some(realm) => format!("{principal}@{realm}"),
+        None => principal,
+    }
+}
+
 fn center(conf: &Krb5Conf, realm: &str) -> Result<KdcClient, AuthError> {
     KdcClient::from_config(conf, realm)
         .map_err(|error| AuthError::new(format!("no key distribution center of {realm}: {error}")))
@@ -235,7 +261,12 @@ fn from_keytab(principal: &str, path: &Path) -> Result<Credentials, AuthError> {
 }
 
 fn absent(why: impl std::fmt::Display) -> AuthError {
-    AuthError::new(format!("no Kerberos ticket ({why}): run kinit"))
+    let why = why.to_string();
+    let advice = match why.contains("not supported") {
+        true => "set KRB5CCNAME=FILE:<path> and run kinit",
+        false => "run kinit",
+    };
+    AuthError::new(format!("no Kerberos ticket ({why}): {advice}"))
 }
 
 fn read_cache(path: Option<&Path>) -> Result<CCache, AuthError> {

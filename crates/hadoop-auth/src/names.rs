@@ -11,6 +11,8 @@ use crate::{AuthError, Method, keys};
 const KEY: &str = "hadoop.security.auth_to_local";
 const MECHANISM_KEY: &str = "hadoop.security.auth_to_local.mechanism";
 
+const POSIX_CLASSES: [&str; 7] = ["Alnum", "Alpha", "Digit", "Lower", "Punct", "Upper", "XDigit"];
+
 /// The rules of one configuration.
 #[derive(Clone, Debug)]
 pub struct NameRules {
@@ -108,6 +110,9 @@ impl NameRules {
             }
             return Ok(found);
         }
+        if self.any_result {
+            return Ok(principal.to_owned());
+        }
         Err(AuthError::new(format!("No rules applied to {principal}: see {KEY}")))
     }
 }
@@ -177,7 +182,7 @@ fn made(text: &str) -> Option<(Made, &str)> {
     let mut wanted = None;
     if let Some(after) = rest.strip_prefix('(') {
         let (pattern, after) = after.split_once(')')?;
-        wanted = Some(Regex::new(&format!("^(?:{pattern})$")).ok()?);
+        wanted = Some(Regex::new(&format!("^(?:{})$", expression(pattern))).ok()?);
         rest = after;
     }
     let mut change = None;
@@ -185,7 +190,8 @@ fn made(text: &str) -> Option<(Made, &str)> {
         let (from, after) = after.split_once('/')?;
         let (to, after) = after.split_once('/')?;
         let (all, after) = after.strip_prefix('g').map_or((false, after), |after| (true, after));
-        change = Some(Change { from: Regex::new(from).ok()?, to: replacement(to), all });
+        change =
+            Some(Change { from: Regex::new(&expression(from)).ok()?, to: replacement(to), all });
         rest = after;
     }
     let slashless = rest.strip_prefix('/').unwrap_or(rest);
@@ -198,6 +204,33 @@ fn made(text: &str) -> Option<(Made, &str)> {
     }
     let components = components.parse().ok()?;
     Some((Made { components, format: format.to_owned(), wanted, change, lower }, rest))
+}
+
+/// A regular expression of Java in the syntax of `regex`: `\Q…\E` and POSIX classes such as `\p{Alpha}` are translated.
+fn expression(java: &str) -> String {
+    let (mut out, mut rest) = (String::new(), java);
+    while let Some((before, escaped)) = rest.split_once('\\') {
+        out.push_str(before);
+        if let Some(quoted) = escaped.strip_prefix('Q') {
+            let (literal, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
+            out.push_str(&regex_lite::escape(literal));
+            rest = after;
+        } else if let Some((class, after)) =
+            escaped.strip_prefix("p{").and_then(|class| class.split_once('}'))
+            && POSIX_CLASSES.contains(&class)
+        {
+            let is_in_class = out.matches('[').count() > out.matches(']').count();
+            let class = format!("[:{}:]", class.to_ascii_lowercase());
+            out.push_str(&if is_in_class { class } else { format!("[{class}]") });
+            rest = after;
+        } else {
+            let mut chars = escaped.chars();
+            out.push('\\');
+            out.extend(chars.next());
+            rest = chars.as_str();
+        }
+    }
+    out + rest
 }
 
 /// Java's `$1` ends with the digit, ours with a brace.
@@ -266,6 +299,28 @@ mod tests {
     fn groups_of_a_match_go_into_the_name() {
         let rules = rules(r"RULE:[1:$1@$0](.*@.*)s/(.*)@(.*)\..*/$1_$2/");
         assert_eq!(rules.short("alice@PARTNER.ORG").unwrap(), "alice_PARTNER");
+    }
+
+    #[test]
+    fn rules_are_regular_expressions_of_java() {
+        for rule in [
+            r"RULE:[1:$1@$0](.*@\QCORP.TEST\E$)s/@\QCORP.TEST\E$//",
+            r"RULE:[1:$1@$0](\p{Lower}[\p{Alnum}_]*@CORP\.TEST)s/@.*//",
+        ] {
+            let mut conf = Configuration::default();
+            conf.set(KEY, rule);
+            let rules = NameRules::in_realm(&conf, None).unwrap();
+            assert_eq!(rules.short("bob@CORP.TEST").unwrap(), "bob", "{rule}");
+            rules.short("bob@CORPxTEST").unwrap_err();
+        }
+    }
+
+    #[test]
+    fn with_mit_rules_a_principal_without_a_rule_keeps_its_full_name() {
+        let mut conf = Configuration::default();
+        conf.set(MECHANISM_KEY, "mit");
+        let rules = NameRules::in_realm(&conf, None).unwrap();
+        assert_eq!(rules.short("bob@CORP.TEST").unwrap(), "bob@CORP.TEST");
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub struct ServicePrincipal {
     text: String,
     /// `<key>.pattern`: any principal that this matches will do.
     pattern: Option<String>,
+    /// A site file has `text`; the default names no real realm.
+    is_set: bool,
 }
 
 impl std::fmt::Display for ServicePrincipal {
@@ -35,7 +37,8 @@ impl ServicePrincipal {
         if exact.is_none() && pattern.is_none() {
             return Ok(None);
         }
-        Ok(Some(Self { text: exact.map(|exact| exact.text).unwrap_or_default(), pattern }))
+        let text = exact.map(|exact| exact.text).unwrap_or_default();
+        Ok(Some(Self { text, pattern, is_set: conf.is_set(key) }))
     }
 
     /// From the setting `key` alone. What servers know their callers by: the pattern is for clients, and lets everybody pass by
@@ -48,7 +51,12 @@ impl ServicePrincipal {
             Method::Keys => keys::daemon(key),
             _ => conf.get_or_default(key)?.filter(|text| !text.is_empty()),
         };
-        Ok(text.map(|text| Self { text, pattern: None }))
+        Ok(text.map(|text| Self { text, pattern: None, is_set: conf.is_set(key) }))
+    }
+
+    /// The realm that the configuration names.
+    pub fn realm(&self) -> Option<&str> {
+        self.text.rsplit_once('@').filter(|_| self.is_set).map(|(_, realm)| realm)
     }
 
     /// The principal on `host`: `_HOST` is replaced where the setting has exactly the form `service/_HOST@REALM`.

@@ -57,14 +57,17 @@ impl Servers {
         SERVERS.iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether the server of `protocol` at `address` may be this principal.
-    fn allow(&self, protocol: &str, principal: &str, address: SocketAddr) -> bool {
+    /// The principals that the server of `protocol` may have.
+    fn of(&self, protocol: &str) -> impl Iterator<Item = &ServicePrincipal> {
         let begin =
             self.0.iter().map(|(begin, _)| *begin).find(|begin| protocol.starts_with(begin));
-        let mut named = self.0.iter().filter(|(known, _)| Some(*known) == begin);
-        named.any(|(_, server)| {
-            server.as_ref().is_some_and(|server| server.allows(principal, address.ip()))
-        })
+        let named = self.0.iter().filter(move |(known, _)| Some(*known) == begin);
+        named.filter_map(|(_, server)| server.as_ref())
+    }
+
+    /// Whether the server of `protocol` at `address` may be this principal.
+    fn allow(&self, protocol: &str, principal: &str, address: SocketAddr) -> bool {
+        self.of(protocol).any(|server| server.allows(principal, address.ip()))
     }
 }
 
@@ -247,21 +250,21 @@ impl<'a> Negotiation<'a> {
     ) -> Result<(String, (GssapiClient, Vec<u8>)), CallError> {
         let security = self.security.clone();
         let (address, protocol) = (self.address, self.protocol);
-        let service = format!(
-            "{}/{}",
-            auth.protocol.as_deref().unwrap_or_default(),
-            auth.server_id.as_deref().unwrap_or_default()
-        );
+        let host = auth.server_id.clone().unwrap_or_default();
+        let service = format!("{}/{host}", auth.protocol.as_deref().unwrap_or_default());
         let work = move || {
             let login = security.login.principal()?;
-            let realm = login.rsplit_once('@').map_or("", |(_, realm)| realm);
-            let service = format!("{service}@{realm}");
-            if !security.servers.allow(protocol, &service, address) {
+            let configured = security.servers.of(protocol).find_map(ServicePrincipal::realm);
+            let realms = security.login.service_realms(&host, configured)?;
+            let mut names = realms.iter().map(|realm| format!("{service}@{realm}"));
+            let Some(service) = names.find(|name| security.servers.allow(protocol, name, address))
+            else {
                 return Err(AuthError::new(format!(
-                    "Server has invalid Kerberos principal: {service}, which the settings here do not \
-                     name for {protocol} at {address}"
+                    "Server has invalid Kerberos principal: {service}@{}, which the settings here do not \
+                     name for {protocol} at {address}",
+                    realms[0]
                 )));
-            }
+            };
             let ticket = security.login.ticket(&service)?;
             let begun = GssapiClient::new(&ticket, security.protections.clone())?;
             Ok((login, begun))

@@ -205,6 +205,9 @@ impl Negotiation {
         let (owner, proof) = match keys.and_then(|keys| keys.password(&identifier)) {
             Some((user, password)) => (TokenOwner { password, user, real_user: None }, Proof::Key),
             None => {
+                if let Some(id) = keys.and(hadoop_auth::keys::key_id(&identifier)) {
+                    return Err(refused(AuthError::new(format!("key {id} is not known here"))));
+                }
                 let tokens = self.security.tokens.as_ref().ok_or_else(malformed)?;
                 let owner = tokens.find(&identifier);
                 (owner.map_err(|error| (class::INVALID_TOKEN, error.0))?, Proof::Token)
