@@ -10,9 +10,12 @@ mod key_pair;
 mod request;
 mod store;
 
+use std::net::IpAddr;
+
 use ozone_transport::rustls::pki_types::CertificateDer;
+use rcgen::SanType;
 use thiserror::Error;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub use authority::{Authority, Role};
 pub use key_pair::KeyPair;
@@ -78,6 +81,23 @@ pub fn about(certificate: &CertificateDer<'_>) -> Result<About, CertificateError
             .and_then(|name| name.as_str().ok())
             .unwrap_or_default()
             .to_owned(),
+    })
+}
+
+/// Whether a certificate is valid for every name and IPv4 address that `host` has now. IPv6 addresses are left out: they
+/// change all the time.
+pub fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
+    let names = &names.value.general_names;
+    own_names(host).iter().all(|name| match name {
+        SanType::DnsName(name) if name.as_str() != "localhost" => {
+            names.contains(&GeneralName::DNSName(name.as_str()))
+        }
+        SanType::IpAddress(IpAddr::V4(address)) if !address.is_loopback() => {
+            names.contains(&GeneralName::IPAddress(&address.octets()))
+        }
+        _ => true,
     })
 }
 

@@ -112,7 +112,12 @@ fn is_due(
         || settings.root_rotation().is_outlived(first_end(chain), last_root_ends, now_ms())
 }
 
-/// Renews the certificate before its end, and learns new roots, until `stop`. `changed` is told each new number.
+fn names_host(holder: &Holder, serial: &str) -> bool {
+    let chain = holder.store.chain(serial).ok().flatten().unwrap_or_default();
+    chain.first().is_none_or(|own| certificate::names_host(own, holder.member.host()))
+}
+
+/// Renews the certificate before its end or if the host has a new name or address, and learns new roots, until `stop`. `changed` is told each new number.
 pub async fn renew_certificates(
     holder: Holder,
     mut serial: String,
@@ -122,6 +127,8 @@ pub async fn renew_certificates(
     // The first look is at once: there may be a new root since this daemon last ran.
     let mut looks = tokio::time::interval(holder.settings.root_rotation().look());
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    // Once for each start: an SCM that leaves a name out would otherwise be asked for ever.
+    let mut has_moved = !names_host(&holder, &serial);
     while stop.run_until_cancelled(looks.tick()).await.is_some() {
         let Some(roots) = stop.run_until_cancelled(holder.scm.roots()).await else { return };
         match roots {
@@ -134,8 +141,11 @@ pub async fn renew_certificates(
             }
             Err(error) => tracing::debug!(%error, "the root certificates are not known anew"),
         }
-        match keep_certificate(&holder, Some(&serial)).await {
+        let kept = keep_certificate(&holder, Some(&*serial).filter(|_| !has_moved));
+        let Some(kept) = stop.run_until_cancelled(kept).await else { return };
+        match kept {
             Ok(now) if now != serial => {
+                has_moved = false;
                 changed(&now);
                 serial = now;
             }

@@ -94,3 +94,11 @@ fn a_daemon_finds_what_it_kept() {
     std::fs::write(&path, "-----BEGIN CERT").unwrap();
     assert!(store.chain("5").unwrap_err().to_string().contains("certs/5.crt"));
 }
+
+#[test]
+fn a_certificate_does_not_name_a_host_that_has_another_name_or_address_now() {
+    let root = root();
+    assert!(names_host(&root.chain()[0], "host1"));
+    assert!(!names_host(&root.chain()[0], "host1.example.com"));
+    assert!(!names_host(&root.chain()[0], "192.0.2.7"));
+}
