@@ -417,6 +417,7 @@ impl OmClient {
         let first = inner.leader.load(Ordering::Relaxed);
         let mut failover = Failover::new(inner.targets.len(), first, &inner.settings);
         let mut retry = id.retry;
+        let mut unreachable = Vec::new();
         loop {
             let call = CallId { retry, ..id };
             let (at, answer) = self.call_or_find(failover.target(), method, call, &body).await;
@@ -430,16 +431,21 @@ impl OmClient {
                 Err(error) => error,
             };
             retry = retry.saturating_add(1);
-            match failover.on(failover::classify(&error, &inner.targets)) {
+            let outcome = failover::classify(&error, &inner.targets);
+            unreachable.resize(inner.targets.len(), false);
+            unreachable[at] = outcome == failover::Outcome::Unreachable;
+            match failover.on(outcome) {
                 Next::Retry { wait } => {
                     if wait >= WAIT_TOLD.min(inner.settings.wait) {
-                        self.tell(&inner.waiting(target, &error));
+                        let quorum = inner.missing_quorum(&unreachable);
+                        self.tell(&(quorum + &inner.waiting(target, &error)));
                     }
                     tokio::time::sleep(wait).await;
                 }
                 Next::Fail => return Err(ClientError::Rpc(first_line(&error), Some(error))),
                 Next::GiveUp => {
-                    return Err(ClientError::Rpc(inner.given_up(retry, &error), Some(error)));
+                    let text = inner.given_up(retry, &inner.missing_quorum(&unreachable), &error);
+                    return Err(ClientError::Rpc(text, Some(error)));
                 }
             }
         }
@@ -484,11 +490,22 @@ impl Inner {
     }
 
     /// The end of a search: where, how often, and what was answered last.
-    fn given_up(&self, tries: i32, error: &CallError) -> String {
+    /// A sentence if so many members of an HA service are unreachable that none can lead; otherwise empty.
+    fn missing_quorum(&self, unreachable: &[bool]) -> String {
+        let down = self.targets.iter().zip(unreachable).filter(|(_, is_down)| **is_down);
+        let mut down: Vec<&str> = down.map(|(target, _)| target.node.as_str()).collect();
+        if self.targets.len() == 1 || 2 * down.len() < self.targets.len() {
+            return String::new();
+        }
+        down.sort_unstable();
+        format!("No quorum of Ozone Managers: {} not reachable. ", down.join(", "))
+    }
+
+    fn given_up(&self, tries: i32, quorum: &str, error: &CallError) -> String {
         let places: Vec<String> =
             self.targets.iter().map(|target| target.rpc.to_string()).collect();
         format!(
-            "Could not determine or connect to OM Leader. {tries} tries at {}; the last answer: {}",
+            "Could not determine or connect to OM Leader. {quorum}{tries} tries at {}; the last answer: {}",
             places.join(", "),
             first_line(error)
         )
