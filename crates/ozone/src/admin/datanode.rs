@@ -55,7 +55,7 @@ pub enum DatanodeCommand {
 #[group(multiple = false)]
 pub struct Selection {
     /// Its id
-    #[arg(long, alias = "id", value_name = "UUID")]
+    #[arg(long, aliases = ["id", "uuid"], value_name = "UUID")]
     pub(super) node_id: Option<String>,
     /// Its host
     #[arg(long)]

@@ -1,6 +1,9 @@
 //! The command line: options for all commands, the tree of commands, and what is said about a wrong
 //! one. First lines of errors and exit codes are those of the genuine tools; the help is ours.
 
+mod missing;
+mod spellings;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -107,11 +110,11 @@ pub enum Command {
     Freon(freon::FreonArgs),
     /// Files and directories: ls, put, get, mv, rm and others, as `hadoop fs`
     Fs(FsArgs),
-    /// What operators ask of a running cluster: upgrades, roles, open files
+    /// Operate a running cluster: status, backup, fsck, datanodes, upgrades
     Admin(AdminArgs),
     /// Keys of users and daemons, in a secure cluster without Kerberos
     Keys(KeysArgs),
-    /// What mends a cluster: accounts of quotas
+    /// Restore or recover an Ozone Manager or SCM; repair quota usage
     Repair(RepairArgs),
     /// A whole cluster in this process
     #[cfg(feature = "daemons")]
@@ -155,53 +158,12 @@ impl Command {
 /// # Errors
 /// The exit code to leave with.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
-    let mut arguments: Vec<OsString> = arguments.into_iter().collect();
-    // The words behind `fs` are its own, and those behind `--` names.
-    let own = arguments.iter().position(|word| word == "fs" || word == "--");
-    let own = own.unwrap_or(arguments.len());
-    let admin = arguments.iter().position(|word| word == "admin").unwrap_or(own);
-    for (position, argument) in arguments[..own].iter_mut().enumerate() {
-        let modern = if position > admin { modern_admin } else { modern };
-        *argument = modern(std::mem::take(argument));
-    }
+    let arguments = spellings::normalized(arguments.into_iter().collect());
     let cli = Cli::try_parse_from(&arguments).map_err(|error| refuse(&error, &arguments))?;
     if cli.command.lacks_subcommand() {
         return Err(refuse(&clap::Error::new(ErrorKind::MissingSubcommand), &arguments));
     }
     Ok(cli)
-}
-
-/// Spellings with one dash that clap does not know.
-fn modern(argument: OsString) -> OsString {
-    match argument.to_str() {
-        Some("-conf") => "--conf".into(),
-        Some("-getlevel") => "getlevel".into(),
-        Some("-setlevel") => "setlevel".into(),
-        Some("-protocol") => "--protocol".into(),
-        Some("-al") => "--acls".into(),
-        Some("-confKey") => "confKey".into(),
-        Some("-ozonemanagers") => "ozonemanagers".into(),
-        Some("-storagecontainermanagers") => "storagecontainermanagers".into(),
-        Some(text) if text.starts_with("-conf=") => format!("-{text}").into(),
-        _ => argument,
-    }
-}
-
-/// As [`modern`], for options of `ozone admin` only.
-fn modern_admin(argument: OsString) -> OsString {
-    match argument.to_str() {
-        Some("-id") => "--service-id".into(),
-        Some("-host") => "--service-host".into(),
-        Some("-nodeid") => "--nodeid".into(),
-        Some("-hostname") => "--node-host-address".into(),
-        Some("-tawt") => "--transaction-apply-wait-timeout".into(),
-        Some("-tact") => "--transaction-apply-check-interval".into(),
-        Some("-pct") => "--prepare-check-interval".into(),
-        Some("-pt") => "--prepare-timeout".into(),
-        Some("-ffc") => "--filter-by-factor".into(),
-        Some("-fst") => "--filter-by-state".into(),
-        _ => modern(argument),
-    }
 }
 
 fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
@@ -210,6 +172,10 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
         let _ = error.print();
         return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(EXIT_USAGE));
     };
+    if let Some(advice) = missing::advice(arguments) {
+        tell!("{advice}");
+        return ExitCode::from(EXIT_USAGE);
+    }
     tell!("{line}");
     if let Some(hint) = suggestion(error) {
         tell!("Did you mean {hint}?");
@@ -246,7 +212,7 @@ fn first_line(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
         ErrorKind::ArgumentConflict if argument.contains("--all") || prior.contains("--all") => {
             "Error: --length=<limit>, --all are mutually exclusive (specify only one)".to_owned()
         }
-        ErrorKind::MissingRequiredArgument => missing(error),
+        ErrorKind::MissingRequiredArgument => missing_arguments(error),
         ErrorKind::ArgumentConflict if argument.contains("--interactive") => {
             let prior = prior.replacen(' ', "=", 1);
             format!("Error: {argument}, {prior} are mutually exclusive (specify only one)")
@@ -322,7 +288,7 @@ fn unmatched(words: &[String], arguments: &[OsString]) -> String {
     format!("Unmatched argument{plural} {place} index {index}: {quoted}")
 }
 
-fn missing(error: &clap::Error) -> String {
+fn missing_arguments(error: &clap::Error) -> String {
     let names = match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::Strings(names)) => names.clone(),
         Some(other) => vec![other.to_string()],
@@ -369,7 +335,7 @@ mod tests {
     use super::*;
 
     fn line(text: &str) -> String {
-        let arguments: Vec<OsString> = text.split(' ').map(|w| modern(w.into())).collect();
+        let arguments = spellings::normalized(text.split(' ').map(OsString::from).collect());
         match Cli::try_parse_from(&arguments) {
             Ok(cli) if cli.command.lacks_subcommand() => {
                 first_line(&clap::Error::new(ErrorKind::MissingSubcommand), &arguments)

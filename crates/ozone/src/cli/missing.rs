@@ -1,0 +1,81 @@
+//! Commands of Apache Ozone that Ozonide lacks, and what serves instead.
+
+use std::ffi::OsString;
+
+use clap::CommandFactory;
+
+use super::Cli;
+
+const JAVA: &str = "The tool of Apache Ozone 2.2.0 works with Ozonide";
+const RECOVERY: &str = "Use `ozone repair reset`, `recover` or `restore`";
+
+/// A command that exists, the words below it that do not, and the advice.
+const MISSING: [(&str, &str, &str); 16] = [
+    (
+        "",
+        "debug",
+        "Use `ozone admin status`, `fsck` and `container info --explain`, or the tool of Apache Ozone 2.2.0",
+    ),
+    ("", "genconf", "docs/daemons.md has a minimal ozone-site.xml"),
+    ("", "--daemon", "Daemons run in the foreground; docs/daemons.md has a systemd unit"),
+    ("", "recon httpfs csi ratis insight vapor dtutil", "Use that of Apache Ozone 2.2.0"),
+    ("sh", "snapshot", "Existing snapshots can be read below BUCKET/.snapshot"),
+    ("admin", "reconfig", "Change ozone-site.xml and restart the daemon"),
+    ("admin", "cert", JAVA),
+    ("admin", "namespace", "Use `ozone fs -du` or `ozone fs -count`"),
+    ("admin", "--interactive --execute", "Use `ozone interactive`"),
+    ("tenant", "--interactive --execute", "Use `ozone interactive`"),
+    ("admin om", "snapshot updateranger", "Ozonide creates no snapshots and does not use Ranger"),
+    ("admin scm", "rotate", JAVA),
+    ("admin container", "upgrade", "Use that of Apache Ozone 2.2.0 on the stopped datanode"),
+    ("repair", "ldb scm", RECOVERY),
+    ("repair om", "compact fso-tree snapshot update-transaction skip-ratis-transaction", RECOVERY),
+    (
+        "freon",
+        "ddsg dfs-directory-generator dfsg dfs-file-generator dfsv dfs-file-validator dtsg dfs-tree-generator fr follower-reader \
+         hg hsync-generator obrwf om-bucket-read-write-file-ops obrwk om-bucket-read-write-key-ops occ ozone-client-creator ork \
+         s3bg s3-bucket-generator s3kg s3-key-generator",
+        JAVA,
+    ),
+];
+
+/// What to print for a rejected command line that names a missing command.
+pub(super) fn advice(arguments: &[OsString]) -> Option<String> {
+    let root = Cli::command();
+    let (mut command, mut path) = (&root, Vec::new());
+    for word in arguments.iter().skip(1).filter_map(|word| word.to_str()?.split('=').next()) {
+        if let Some(below) = command.find_subcommand(word) {
+            command = below;
+            path.push(below.get_name());
+            continue;
+        }
+        let parent = path.join(" ");
+        let names_word = |words: &str| words.split(' ').any(|missing| missing == word);
+        if let Some((.., advice)) =
+            MISSING.iter().find(|(of, words, _)| *of == parent && names_word(words))
+        {
+            path.push(word);
+            return Some(format!(
+                "Ozonide does not have `ozone {}` yet. {advice}.",
+                path.join(" ")
+            ));
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_command_is_named_and_a_misspelt_one_is_not() {
+        let of = |line: &str| advice(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+        let text = of("ozone --config /etc admin reconfig --service=OM start").unwrap();
+        assert!(
+            text.starts_with("Ozonide does not have `ozone admin reconfig` yet. Change"),
+            "{text}"
+        );
+        assert_eq!(of("ozone sh key putt debug"), None);
+    }
+}
