@@ -42,6 +42,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ("ContainerReplicaProto", "hasPendingDeletions"),
             ("ContainerReplicaProto", "deletedBlocksChecksum"),
             ("DeleteContainerCommandProto", "keptSequenceId"),
+            ("Node", "millisSinceHeartbeat"),
+            ("Node", "fullVolumes"),
+            ("Node", "failedLogVolumes"),
             ("SCMCloseContainerRequestProto", "originsLost"),
         ],
         ..Default::default()

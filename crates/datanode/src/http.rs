@@ -13,12 +13,13 @@ use crate::node::Node;
 pub fn serve(ports: Ports, node: &Arc<Node>, conf: &Configuration) -> HttpServer {
     let registry = ozone_http::registry("HddsDatanode", &node.settings.host_name);
     crate::metrics::register(&registry, node);
-    let seen = Arc::clone(node);
+    let (seen, probed) = (Arc::clone(node), Arc::clone(node));
     let daemon = Daemon {
         title: "Datanode",
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![info(&seen)]),
+        readiness: ozone_http::health::probe(move || crate::readiness::of(&probed).into()),
     };
     HttpServer::serve(ports, &node.settings.http, daemon, Router::new())
 }

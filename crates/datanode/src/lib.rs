@@ -25,6 +25,7 @@ pub mod node;
 mod pace;
 pub mod pipeline;
 mod raft_logs;
+mod readiness;
 mod security;
 pub mod settings;
 pub mod unpack;
@@ -55,7 +56,7 @@ use settings::DatanodeSettings;
 /// How the datanode introduces itself to SCM's RPC.
 const USER: &str = "hdds";
 /// How long a stop waits for calls under way.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Why a datanode ends by itself.
 const NO_DISK_LEFT: &str =
     "every disk of hdds.datanode.dir was given up: mend one and start the datanode again";

@@ -93,6 +93,7 @@ pub fn bytes_of(request: &Request) -> u64 {
 pub struct HeartbeatMetrics {
     took: Timer,
     failures: Counter,
+    succeeded: parking_lot::Mutex<Option<std::time::Instant>>,
 }
 
 impl HeartbeatMetrics {
@@ -102,6 +103,16 @@ impl HeartbeatMetrics {
         if failed {
             self.failures.inc();
         }
+    }
+
+    /// An SCM has accepted a registration or a heartbeat.
+    pub fn reached_scm(&self) {
+        *self.succeeded.lock() = Some(std::time::Instant::now());
+    }
+
+    /// How long ago that was.
+    pub fn since_success(&self) -> Option<Duration> {
+        self.succeeded.lock().map(|at| at.elapsed())
     }
 }
 

@@ -14,6 +14,7 @@ use container_store::{ContainerStore, OpenDatabase, StoreSettings};
 use hadoop_rpc::server::RpcServer;
 use multiraft::MultiRaft;
 use ozone_daemon::audit::AuditLog;
+use ozone_daemon::permissions;
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_transport::{Dialer, Peers};
@@ -212,6 +213,7 @@ impl Node {
         };
         let (for_clients, for_copies) = (port(Peers::Anybody)?, port(Peers::Daemons)?);
         let raft = MultiRaft::start(raft_settings, pipelines).await?;
+        self.restrict_directories().await?;
         let copies = self.listen_for_copies().await?;
         let copies_port = copies.local_addr()?.port();
         let streams = self.listen_for_streams().await?;
@@ -261,6 +263,15 @@ impl Node {
         }
         tracing::info!(cluster = cluster_id, address = %self.address, "datanode serves");
         Ok(self.services.get_or_init(|| services).clone())
+    }
+
+    async fn restrict_directories(&self) -> anyhow::Result<()> {
+        let (settings, mode) = (&self.settings, self.settings.data_mode);
+        let disks = settings.disks().into_iter().chain(settings.store.database_dirs.clone());
+        let directories: Vec<PathBuf> =
+            disks.map(|disk| disk.join("hdds")).chain(settings.ratis_storage.clone()).collect();
+        let restrict = move || directories.iter().for_each(|it| permissions::restrict(it, mode));
+        Ok(tokio::task::spawn_blocking(restrict).await?)
     }
 
     async fn listen_for_streams(&self) -> anyhow::Result<Option<TcpListener>> {

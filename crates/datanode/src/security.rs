@@ -116,7 +116,9 @@ impl Security {
             };
             let serial = loop {
                 let known = node.identity.lock().certificate.clone();
-                match keep_certificate(&holder, known.as_deref()).await {
+                let kept = stop.run_until_cancelled(keep_certificate(&holder, known.as_deref()));
+                let Some(kept) = kept.await else { return };
+                match kept {
                     Ok(serial) => break serial,
                     Err(error) => tracing::warn!(%error, "this datanode has no certificate yet"),
                 }

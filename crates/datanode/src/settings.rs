@@ -11,7 +11,7 @@ use hdds_client::scm::ScmClientSettings;
 use multiraft::{PeerId, RaftSettings};
 use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::{metadata_directory, security_directory};
-use ozone_daemon::location;
+use ozone_daemon::{location, permissions};
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 use crate::care::CareSettings;
@@ -50,6 +50,8 @@ pub struct DatanodeSettings {
     pub host_name: String,
     /// `hdds.datanode.use.datanode.hostname`, false: peers use names instead of addresses.
     pub use_host_names: bool,
+    /// `hdds.datanode.data.dir.permissions`, 700: of the directories with containers, block tables and Raft logs.
+    pub data_mode: u32,
     /// `ozonide.datanode.bind.host`, 0.0.0.0: address or name that all ports listen on, the HTTP port included.
     pub bind_address: IpAddr,
     /// Ports.
@@ -175,8 +177,9 @@ impl DatanodeSettings {
             },
             host_name: match conf.get("hdds.datanode.hostname")? {
                 Some(name) => name,
-                None => system_host_name(),
+                None => ozone_daemon::host_name(),
             },
+            data_mode: permissions::mode(conf, "hdds.datanode.data.dir.permissions")?,
             use_host_names: conf.boolean("hdds.datanode.use.datanode.hostname", false)?,
             bind_address: bind_address(conf)?,
             ports: ports(conf)?,
@@ -376,12 +379,6 @@ fn close_threshold(conf: &Configuration) -> anyhow::Result<f64> {
         (0.0..=1.0).contains(&number).then_some(number)
     };
     Ok(conf.typed(KEY, 0.9, accepted, parse)?)
-}
-
-fn system_host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let name = name.trim();
-    if name.is_empty() { "localhost".to_owned() } else { name.to_owned() }
 }
 
 #[cfg(test)]

@@ -4,6 +4,9 @@ use std::fmt;
 
 use thiserror::Error;
 
+/// The owner of a container that SCM has adopted without knowing which service wrote it.
+pub const UNKNOWN_OWNER: &str = "unknown";
+
 /// States of a container in SCM (`HddsProtos.LifeCycleState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ContainerState {

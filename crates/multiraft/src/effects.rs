@@ -192,13 +192,13 @@ impl Actor {
     fn leadership(&mut self, new: ratis_core::Leadership) {
         let new =
             Leadership { group: self.group.id, term: new.term, role: new.role, leader: new.leader };
-        tracing::info!(
-            group = %new.group,
-            term = new.term,
-            role = ?new.role,
-            leader = new.leader.as_ref().map(|l| &*l.0),
-            "raft leadership"
-        );
+        let had_leader = self.group.leadership.borrow().leader.is_some();
+        // A member without a quorum campaigns many times a second.
+        if had_leader || new.leader.is_some() {
+            let leader = new.leader.as_ref().map(|leader| &*leader.0);
+            tracing::info!(group = %new.group, term = new.term, role = ?new.role, leader, "raft leadership");
+            *self.group.leaderless_since.lock() = leader.is_none().then(std::time::Instant::now);
+        }
         let leads = matches!(new.role, ratis_core::Role::Leader { .. });
         self.group.leadership.send_replace(new.clone());
         self.changed = true;

@@ -184,6 +184,7 @@ pub(crate) struct Group {
     pub directory: PathBuf,
     pub retry: Mutex<RetryCache>,
     pub leadership: watch::Sender<Leadership>,
+    pub leaderless_since: Mutex<Option<std::time::Instant>>,
     /// When the loop wants a tick, in the engine's milliseconds.
     pub deadline: AtomicU64,
     /// A tick is in the mailbox.
@@ -220,6 +221,7 @@ impl Group {
             directory,
             retry: Mutex::new(retry),
             leadership: watch::Sender::new(leadership),
+            leaderless_since: Mutex::new(Some(std::time::Instant::now())),
             deadline: AtomicU64::new(0),
             ticking: AtomicBool::new(false),
             metrics,
@@ -310,6 +312,7 @@ impl Group {
             applied: index(&self.applied),
             commits: self.commits().as_ref().clone(),
             directory: self.directory.clone(),
+            without_leader: self.leaderless_since.lock().map(|since| since.elapsed()),
         }
     }
 

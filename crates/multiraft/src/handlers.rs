@@ -133,6 +133,14 @@ impl Engine {
             Ok(group) => group,
             Err(exception) => return future::ready(Err(exception)).boxed(),
         };
+        // A replacement at the address of a lost member must not vote or acknowledge for both.
+        if let Some(meant) = header.map(|header| &header.reply_id)
+            && !meant.is_empty()
+            && *meant != self.settings.id.0.as_bytes()
+        {
+            let message = format!("this is {}, not {}", self.settings.id, meant.escape_ascii());
+            return future::ready(Err(Exception::GroupMismatch(message))).boxed();
+        }
         let (sink, reply) = oneshot::channel();
         group.send(Event::Request(Box::new(request(sink))));
         async move {

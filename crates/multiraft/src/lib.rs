@@ -34,6 +34,7 @@ mod durability;
 mod effects;
 mod engine;
 mod error;
+mod force;
 mod gate;
 mod give_way;
 mod group;
@@ -54,7 +55,8 @@ mod watches;
 
 pub use engine::MultiRaft;
 pub use error::{RaftError, StartError};
-pub use look::look_behind;
+pub use force::force_sole_member;
+pub use look::{has_log, look_behind};
 pub use open::{Stored, open_stored};
 pub use ratis_core::{PeerId, Role, TermIndex};
 pub use ratis_log::Workload;

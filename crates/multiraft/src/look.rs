@@ -50,6 +50,14 @@ pub fn look_behind(
     Ok(())
 }
 
+/// Whether the log of `group` below `directory` has a segment.
+///
+/// # Errors
+/// The disk cannot be read.
+pub fn has_log(directory: &Path, group: GroupId) -> io::Result<bool> {
+    Ok(!segments(&directory.join(group.to_string()).join("current"))?.is_empty())
+}
+
 /// The segments in order, each with its last index if it is closed.
 fn segments(current: &Path) -> io::Result<Vec<(Option<u64>, PathBuf)>> {
     let entries = match fs::read_dir(current) {

@@ -163,7 +163,7 @@ fn runs(terms: &[(u64, u64)], next: u64) -> Vec<(u64, u64)> {
 }
 
 /// A configuration with the peers that a new group was created with; it never was in a log.
-fn first_configuration(peers: &[RaftPeerProto]) -> LogEntryProto {
+pub(crate) fn first_configuration(peers: &[RaftPeerProto]) -> LogEntryProto {
     let is_listener =
         |p: &&RaftPeerProto| p.startup_role() == RaftPeerRole::Listener && p.startup_role.is_some();
     // Java always writes the role of a peer.

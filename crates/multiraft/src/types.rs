@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ratis_core::{PeerId, Role};
@@ -64,4 +65,35 @@ pub struct GroupInfo {
     pub commits: Vec<CommitInfoProto>,
     /// Where the group's log lives.
     pub directory: PathBuf,
+    /// For how long this member has known no leader.
+    pub without_leader: Option<Duration>,
+}
+
+impl GroupInfo {
+    /// A follower that is further behind the highest commit index is catching up.
+    const LAG_ENTRIES_MAX: u64 = 10_000;
+
+    /// The role of the member `own`.
+    ///
+    /// # Errors
+    /// Why it does not take part in the group.
+    pub fn readiness(&self, own: &str) -> Result<String, String> {
+        let Leadership { term, role, leader, .. } = &self.leadership;
+        let is_member = self.peers.iter().any(|peer| peer.id == own.as_bytes());
+        let highest = self.commits.iter().map(|info| info.commit_index);
+        // Ratis reports -1 for a member that has committed nothing.
+        let highest = highest.filter(|index| *index != u64::MAX).max().unwrap_or(0);
+        let lag = highest.saturating_sub(self.applied.unwrap_or(0));
+        match (role, leader) {
+            (Role::Leader { ready: true }, _) => Ok(format!("leader in term {term}")),
+            (Role::Leader { ready: false }, _) => Err("the leader is applying its log".to_owned()),
+            (_, None) if !is_member => Err("waiting for a leader to add this member".to_owned()),
+            (_, None) => Err("no leader: a majority of the members is not reachable".to_owned()),
+            _ if self.applied.is_none() || lag > Self::LAG_ENTRIES_MAX => {
+                Err(format!("catching up: {lag} entries behind the leader"))
+            }
+            (Role::Listener, Some(leader)) => Ok(format!("listener of {leader} in term {term}")),
+            (_, Some(leader)) => Ok(format!("follower of {leader} in term {term}")),
+        }
+    }
 }

@@ -251,6 +251,27 @@ fn is_expired(
     Ok(open.modification_time < before || !ns.has(&tables::BUCKET, &bucket)?)
 }
 
+/// Removes the open keys that would expire, and leaves their blocks: in a restored database they may have been committed since.
+///
+/// # Errors
+/// The store failed.
+pub fn forget_open_keys(
+    store: &dyn ozone_db::Store,
+    batch: &mut ozone_db::Batch,
+) -> Result<(), DbError> {
+    for table in [&tables::OPEN_KEY, &tables::OPEN_FILE] {
+        store.visit(table.def.name, ozone_db::Range::ALL, &mut |row, value| {
+            let open = table.decode(row, bytes::Bytes::copy_from_slice(value));
+            let name = String::from_utf8_lossy(row);
+            if open.is_ok_and(|open| !is_upload(&open) && !lease::is_hsynced(&name, &open)) {
+                batch.delete(table.def.name, row.to_vec());
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(())
+}
+
 /// The open key of a multipart upload, which expires with its upload.
 fn is_upload(key: &KeyInfo) -> bool {
     key.key_location_list.last().is_some_and(|list| list.is_multipart_key.unwrap_or(false))

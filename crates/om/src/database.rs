@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use om_core::{TableCache, parts, tables};
+use om_core::{Applied, TableCache, parts, tables};
 use ozone_daemon::archive::Copy;
 use ozone_daemon::exchange;
 use ozone_db::DbError;
@@ -17,6 +17,12 @@ pub(crate) fn path(directory: &Path) -> PathBuf {
 /// Opens the database at `path` read-only.
 pub(crate) fn look(path: &Path) -> Result<RocksStore, DbError> {
     RocksStore::open_read_only(path, &tables::ALL, &RocksSettings::default())
+}
+
+/// The last entry that it has; `None` if it is absent or new.
+pub(crate) fn applied(directory: &Path) -> Result<Option<Applied>, DbError> {
+    let path = path(directory);
+    if path.join("CURRENT").exists() { Applied::in_store(&look(&path)?) } else { Ok(None) }
 }
 
 /// Completes a snapshot installation that a crash interrupted, and removes leftover checkpoints.

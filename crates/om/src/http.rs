@@ -6,12 +6,14 @@ use hadoop_rpc::server::RpcServer;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
 use ozone_http::axum::{Router, response::IntoResponse, routing::get};
-use ozone_http::{Bean, Daemon, HttpServer, Ports, digests};
+use ozone_http::health::{self, Probe, Readiness};
+use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests};
 use serde_json::{Map, Value, json};
 
 use crate::ids::now_ms;
 use crate::parts::Service;
-use crate::ring::{checkpoint, feature_level};
+use crate::ring::checkpoint::Checkpoints;
+use crate::ring::feature_level;
 use crate::service_list::ServiceList;
 
 /// Serves the port until it is shut down.
@@ -32,9 +34,23 @@ pub(crate) fn serve(
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![info(&seen, started_ms)]),
+        readiness: readiness(service),
     };
     let settings = service.settings.http_server.clone();
     HttpServer::serve(ports, &settings, daemon, own_routes(service))
+}
+
+fn readiness(service: &Service) -> Probe {
+    let (raft, buffer) = (service.raft.clone(), service.tables.buffer.clone());
+    let node = service.settings.node.clone();
+    health::probe(move || {
+        let Some(info) = raft.server.info(raft.group) else {
+            return Err("its Raft group has stopped".to_owned()).into();
+        };
+        let database = buffer.check().map_err(|_| "om.db cannot be written".to_owned());
+        let state = database.and_then(|()| info.readiness(&node));
+        Readiness::from(state).of_member(info.applied, info.without_leader)
+    })
 }
 
 fn own_routes(service: &Service) -> Router {
@@ -48,7 +64,10 @@ fn own_routes(service: &Service) -> Router {
     let tables = service.tables.current.clone();
     Router::new()
         .route("/serviceList", get(page))
-        .merge(checkpoint::routes(&service.raft, &service.tables))
+        .merge(checkpoint::routes(Checkpoints {
+            raft: service.raft.clone(),
+            tables: service.tables.clone(),
+        }))
         .merge(feature_level::route())
         .merge(digests::page(move || tables.get().digests()))
 }

@@ -79,6 +79,19 @@ async fn prepare(conf: &Configuration) -> anyhow::Result<Initialized> {
     Ok(Initialized { cluster_id: info.cluster_id, om_id, is_new: true })
 }
 
+/// Writes the file for a restored `om.db`. Without a `layout` it is that of the database, or of this software.
+pub(crate) fn write_restored(
+    settings: &Settings,
+    cluster_id: &str,
+    layout: Option<u32>,
+) -> anyhow::Result<()> {
+    let layout =
+        layout.or(upgraded_to(&settings.directory.join("om.db"))?).unwrap_or(LAYOUT_VERSION);
+    let path = version_path(&settings.directory);
+    let pairs = new_version(settings, cluster_id.to_owned(), layout);
+    properties::write(&path, &pairs).with_context(|| format!("writing {}", path.display()))
+}
+
 fn new_version(settings: &Settings, cluster_id: String, layout: u32) -> BTreeMap<String, String> {
     let pairs = [
         ("nodeType", "OM".to_owned()),

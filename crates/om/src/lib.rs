@@ -35,6 +35,7 @@ mod parts;
 mod prepare;
 mod quota_repair;
 mod raft_handle;
+pub mod recovery;
 mod reference_scan;
 mod reserved_blocks;
 mod ring;
@@ -58,6 +59,7 @@ mod users;
 mod vault;
 
 pub use init::{Initialized, init};
+pub use ring::empty::choose_start;
 pub use server::{Om, Start};
 pub use settings::Settings;
 pub use upgrade::cancel_prepare;

@@ -152,6 +152,7 @@ impl Opened<'_> {
             raft: self.raft.clone(),
             pages: self.storage.installer.pages.clone(),
             ours: digests::Ours::default(),
+            changing: tokio::sync::Mutex::default(),
         })
     }
 

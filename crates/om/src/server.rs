@@ -22,7 +22,7 @@ use crate::grpc::GrpcServer;
 use crate::parts::{Opened, Service};
 use crate::reference_scan::ReferenceScans;
 use crate::ring::change::Newcomer;
-use crate::ring::{Member, agreement, feature_level};
+use crate::ring::{agreement, empty, feature_level};
 use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
 use crate::service::expired_leases::LeaseRecovery;
@@ -35,6 +35,9 @@ use crate::state_machine::OmStateMachine;
 use crate::storage::{self, Storage};
 use crate::{encryption, http, init, users};
 
+/// How long a shutdown waits for the background services to finish their round.
+const SERVICES_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// How an Ozone Manager begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Start {
@@ -46,6 +49,8 @@ pub enum Start {
         /// Does not ask first whether the others have it in their configuration.
         force: bool,
     },
+    /// Empty, in a service that has existed before: it serves and votes once a leader has brought it up to date.
+    Replacement,
 }
 
 /// A running Ozone Manager.
@@ -110,8 +115,13 @@ impl Om {
         let http = http::serve(http_ports, &service, &rpc, conf);
         let mut background = spawn_leader_services(&service, scm_blocks, datanodes, &stop);
         background.extend(spawn_member_services(&service, &stop));
-        if start != Start::Member {
-            newcomer(conf, &service.settings)?.join().await?;
+        match start {
+            Start::Member => {}
+            Start::Newcomer { .. } => Newcomer::of(conf, &service.settings)?.join().await?,
+            Start::Replacement => {
+                background
+                    .push(tokio::spawn(empty::rejoin(service.membership.clone(), stop.clone())));
+            }
         }
         Ok(Self { service, machine: storage.machine, rpc, grpc, http, stop, background })
     }
@@ -151,8 +161,13 @@ impl Om {
             grpc.ended().await;
         }
         self.http.shutdown().await;
-        for task in self.background {
-            let _ = task.await;
+        // A service may be waiting for an SCM that is away.
+        let deadline = tokio::time::Instant::now() + SERVICES_STOP_TIMEOUT;
+        for mut task in self.background {
+            if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
+                task.abort();
+                let _ = task.await;
+            }
         }
         self.service.raft.server.shutdown().await;
         let tables = self.service.tables.clone();
@@ -170,7 +185,7 @@ async fn initialize(
     start: Start,
 ) -> anyhow::Result<init::Version> {
     if let Start::Newcomer { force } = start {
-        let newcomer = newcomer(conf, settings)?;
+        let newcomer = Newcomer::of(conf, settings)?;
         if !force {
             newcomer.check().await?;
         }
@@ -289,11 +304,4 @@ fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<Joi
         tasks.extend(secured.security.run(&service.settings.directory, stop));
     }
     tasks
-}
-
-fn newcomer<'a>(conf: &'a Configuration, settings: &'a Settings) -> anyhow::Result<Newcomer<'a>> {
-    let (own, others): (Vec<&Member>, Vec<&Member>) =
-        settings.members.iter().partition(|member| member.node == settings.node);
-    let own = own.into_iter().next().context("the service does not list this node")?;
-    Ok(Newcomer { conf, user: users::process_user(), own, others })
 }

@@ -51,6 +51,8 @@ pub struct Settings {
     pub metadata_directory: PathBuf,
     /// `ozone.om.ratis.storage.dir`, else `om.ratis` in the metadata directory.
     pub ratis_directory: PathBuf,
+    /// Its permissions: those of the database.
+    pub directory_mode: u32,
     /// The log and its elections.
     pub(crate) raft: Tuning,
     /// Who keeps the keys of encrypted buckets.
@@ -158,6 +160,7 @@ impl Settings {
             directory,
             metadata_directory,
             ratis_directory,
+            directory_mode: ozone_daemon::permissions::mode(conf, "ozone.om.db.dirs.permissions")?,
             raft: Tuning::read(conf)?,
             rules: rules(conf, encryption.address.is_some())?,
             encryption,

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use hadoop_rpc::name_uuid_from_bytes;
 use multiraft::{GroupId, Leadership, MultiRaft, PeerId, RaftSettings, Role, TermIndex};
 use om_core::{TableCache, command, tables};
-use ozone_daemon::{durable, outvoted};
+use ozone_daemon::{durable, outvoted, permissions};
 use ozone_http::PageClient;
 use ozone_transport::Credentials;
 use parking_lot::Mutex;
@@ -38,6 +38,7 @@ const GATHER_MAX: Duration = Duration::from_millis(1);
 pub(crate) fn recover(settings: &Settings) -> anyhow::Result<()> {
     let group = group_id(&settings.service);
     outvoted::check(&settings.directory, "om")?;
+    ozone_daemon::recovery::check(&settings.directory, "om")?;
     database::recover(&settings.directory)?;
     keep_log(settings, group)?;
     takeover::check(settings, group)?;
@@ -45,7 +46,7 @@ pub(crate) fn recover(settings: &Settings) -> anyhow::Result<()> {
 }
 
 /// The id of the Raft group of an HA service.
-fn group_id(service: &str) -> GroupId {
+pub(crate) fn group_id(service: &str) -> GroupId {
     Uuid::from_bytes(name_uuid_from_bytes(service.as_bytes()))
 }
 
@@ -134,6 +135,7 @@ async fn start_server(
 ) -> anyhow::Result<MultiRaft> {
     let log = &settings.ratis_directory;
     durable::create_directory(log).with_context(|| format!("creating {}", log.display()))?;
+    permissions::restrict(log, settings.directory_mode);
     let id = PeerId::from(settings.node.as_str());
     let raft_settings = RaftSettings {
         server_address: SocketAddr::new(rpc.ip(), settings.ratis_port),
@@ -148,13 +150,13 @@ async fn start_server(
         // A newcomer learns from the leader who the members are.
         let peers = match start {
             Start::Member => settings.members.iter().map(Member::peer).collect(),
-            Start::Newcomer { .. } => Vec::new(),
+            Start::Newcomer { .. } | Start::Replacement => Vec::new(),
         };
         // One that is there and could not be opened is tried again, and says why.
         raft.add_group(group, peers).await.with_context(|| {
             format!(
-                "the Raft log in {} cannot be used with {}; if that was lost or is an old copy, put the newest \
-                 copy there",
+                "the Raft log in {} cannot be used with {}; replace this member with `ozone repair reset --om`, or \
+                 restore it from a backup (docs/recovery.md)",
                 settings.ratis_directory.display(),
                 settings.directory.join("om.db").display()
             )

@@ -7,11 +7,11 @@ use std::ops::ControlFlow;
 
 use anyhow::{Context, bail};
 use multiraft::{GroupId, TermIndex};
-use om_core::{Agreed, Applied, command, tables};
+use om_core::{Agreed, command};
 use om_proto::OmRequest;
-use ozone_db_rocks::{RocksSettings, RocksStore};
 use prost::Message;
 
+use crate::database;
 use crate::settings::Settings;
 
 /// What helps when an entry cannot be carried out.
@@ -23,13 +23,7 @@ pub(crate) const WAY_OUT: &str = "Start the Java Ozone Manager once on this dire
 /// # Errors
 /// An entry cannot be carried out, or the disk cannot be read.
 pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
-    let path = settings.directory.join("om.db");
-    let flushed = if path.join("CURRENT").exists() {
-        let store = RocksStore::open_read_only(&path, &tables::ALL, &RocksSettings::default())?;
-        Applied::in_store(&store)?
-    } else {
-        None
-    };
+    let flushed = database::applied(&settings.directory)?;
     let mut unserved = None;
     let after = flushed.map(|at| at.index);
     multiraft::look_behind(&settings.ratis_directory, group, after, &mut |at, entry| {

@@ -6,13 +6,13 @@ use std::time::SystemTime;
 use anyhow::{Context, bail};
 use ozone_config::Configuration;
 
-use crate::{durable, location};
+use crate::{durable, location, permissions};
 
 /// The metadata directory of every daemon.
 const METADATA_DIRS: &str = "ozone.metadata.dirs";
 
 /// The one directory of `key`, else of `ozone.metadata.dirs` (`ServerUtils.getDirectoryFromConfig`,
-/// `getOzoneMetaDirPath`). It is created.
+/// `getOzoneMetaDirPath`). It is created, and gets the permissions of `<key>.permissions`.
 ///
 /// # Errors
 /// Neither is set, more than one directory is named, or it cannot be created.
@@ -25,12 +25,21 @@ pub fn metadata_directory(conf: &Configuration, key: &str) -> anyhow::Result<Pat
                 let path = location::directory(&listed.remove(0));
                 durable::create_directory(&path)
                     .with_context(|| format!("{key}: cannot create {}", path.display()))?;
+                permissions::restrict(&path, permissions::mode(conf, permissions_key(key))?);
                 return Ok(path);
             }
             _ => bail!("{key} names {} directories; only one is supported", listed.len()),
         }
     }
     bail!("{METADATA_DIRS} must be set to a directory on a disk that survives restarts")
+}
+
+fn permissions_key(directory_key: &str) -> &'static str {
+    match directory_key {
+        "ozone.om.db.dirs" => "ozone.om.db.dirs.permissions",
+        "ozone.scm.db.dirs" => "ozone.scm.db.dirs.permissions",
+        _ => permissions::METADATA,
+    }
 }
 
 /// Where a daemon keeps keys and certificates: below `hdds.metadata.dir`, else below its metadata directory.

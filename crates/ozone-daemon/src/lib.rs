@@ -10,6 +10,8 @@
 //! - [`discard`]: the one checked way to remove a database or a checkpoint.
 //! - [`archive`], [`exchange`]: a database handed from one member of a ring to another, and put in the place of its own.
 //! - [`outvoted`]: keeps a member whose rows differ from those of the others from starting.
+//! - [`recovery`]: the steps of `ozone repair restore`, `recover` and `reset`.
+//! - [`permissions`]: directories for their owner only.
 //! - [`properties`]: Java properties text, the form of `VERSION` and `raft-meta` files.
 
 pub mod archive;
@@ -18,19 +20,17 @@ pub mod directories;
 pub mod discard;
 pub mod durable;
 pub mod exchange;
+mod host;
 pub mod limits;
 pub mod location;
 pub mod logging;
 pub mod master_keys;
 pub mod outvoted;
+pub mod permissions;
 pub mod properties;
 pub mod racks;
+pub mod recovery;
 pub mod stop;
 pub mod topology_schema;
 
-/// What this machine calls itself; `localhost` where it does not say.
-pub fn host_name() -> String {
-    let name = nix::unistd::gethostname().ok();
-    let name = name.map(|name| name.to_string_lossy().into_owned());
-    name.filter(|name| !name.is_empty()).unwrap_or_else(|| "localhost".to_owned())
-}
+pub use host::host_name;

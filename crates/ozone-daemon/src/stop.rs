@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -25,6 +26,7 @@ pub struct Stop {
     terminate: Signal,
     interrupt: Signal,
     asked: Option<Asked>,
+    deadline: Option<Duration>,
 }
 
 /// The process was asked to stop.
@@ -44,7 +46,29 @@ impl Stop {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             asked: None,
+            deadline: None,
         })
+    }
+
+    /// Ends the process if it is still there so long after it was asked to stop.
+    #[must_use]
+    pub fn within(self, deadline: Duration) -> Self {
+        Self { deadline: Some(deadline), ..self }
+    }
+
+    fn begin(&mut self, exit_code: u8) -> Asked {
+        if let Some(deadline) = self.deadline {
+            std::thread::spawn(move || {
+                std::thread::sleep(deadline);
+                tracing::warn!(
+                    ?deadline,
+                    "shutdown timed out; the next start replays the Raft log"
+                );
+                // SAFETY: `_exit` has no preconditions. `exit` would run RocksDB's destructors under its running threads.
+                unsafe { libc::_exit(exit_code.into()) }
+            });
+        }
+        *self.asked.insert(Asked { exit_code })
     }
 
     /// Returns when the process is asked to stop; at once if it was before.
@@ -56,13 +80,11 @@ impl Stop {
         let number = tokio::select! {
             _ = self.terminate.recv() => SignalKind::terminate(),
             _ = self.interrupt.recv() => SignalKind::interrupt(),
-            Ok(_) = gave_up.wait_for(|gave_up| *gave_up) => {
-                return *self.asked.insert(Asked { exit_code: EXIT_CODE_FAILED });
-            }
+            Ok(_) = gave_up.wait_for(|gave_up| *gave_up) => return self.begin(EXIT_CODE_FAILED),
         };
         tracing::info!("asked to stop");
         let exit_code = u8::try_from(128 + number.as_raw_value()).unwrap_or(u8::MAX);
-        *self.asked.insert(Asked { exit_code })
+        self.begin(exit_code)
     }
 
     /// Does something, unless the process is asked to stop first: then it is left as it stands.

@@ -84,6 +84,11 @@ impl PageClient {
         Ok(Self { client: http_client(conf, is_secure)?, is_secure, login })
     }
 
+    /// The same without a login.
+    pub(crate) fn anonymous(&self) -> Self {
+        Self { login: None, ..self.clone() }
+    }
+
     /// Whether it goes to the ports of HTTPS.
     pub fn is_secure(&self) -> bool {
         self.is_secure

@@ -3,16 +3,19 @@
 //! ```text
 //!  listener (bounded connections, header timeout) ─► axum Router
 //!     /  /conf  /jmx  /prom  /logLevel  /stacks      the same on every daemon
+//!     /health/live  /health/ready                    likewise, without authentication
 //!     + routes of the daemon (OM: /serviceList)
 //! ```
 //! Paths, parameters, headers and shapes are those of Ozone's `BaseHttpServer` and its servlets, so that
 //! dashboards, `ozone daemonlog` and scripts work unchanged. Answers are made off the async runtime where
 //! they read files or databases. Start reading at [`HttpServer`] and [`Daemon`].
 
+pub mod checkpoint;
 mod client;
 mod conf;
 pub mod digests;
 mod guard;
+pub mod health;
 mod https;
 mod jmx;
 mod log_level;
@@ -63,6 +66,8 @@ pub struct Daemon {
     pub registry: Arc<Registry>,
     /// Its beans; the first one is shown on `/`.
     pub beans: Beans,
+    /// Whether it is ready.
+    pub readiness: health::Probe,
 }
 
 impl Daemon {
@@ -93,6 +98,7 @@ impl Daemon {
             Some(_) => guarded(pages).merge(metrics),
             None => guarded(pages.merge(metrics)),
         };
+        let pages = pages.merge(health::routes(self.readiness));
         pages.layer(axum::middleware::map_response(page::common_headers))
     }
 }

@@ -9,7 +9,8 @@ use serde_json::Value;
 use crate::Daemon;
 
 /// The pages that `/` names.
-const PAGES: [(&str, &str); 5] = [
+const PAGES: [(&str, &str); 6] = [
+    ("/health/ready", "whether this daemon is ready, with the reason"),
     ("/prom", "metrics for Prometheus"),
     ("/jmx", "metrics and state as beans, in JSON"),
     ("/conf", "settings in use, where each was written"),

@@ -53,7 +53,8 @@ fn daemon(set: &[(&str, &str)]) -> (Daemon, HttpSettings) {
         attributes: [("RpcPort".to_owned(), json!("9862"))].into_iter().collect(),
     };
     let beans = Arc::new(move || vec![bean.clone()]);
-    (Daemon { title: "Ozone Manager", conf: Arc::new(conf), registry, beans }, settings)
+    let readiness = crate::health::probe(|| Err("no leader".to_owned()).into());
+    (Daemon { title: "Ozone Manager", conf: Arc::new(conf), registry, beans, readiness }, settings)
 }
 
 async fn ask(

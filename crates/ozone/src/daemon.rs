@@ -11,7 +11,7 @@ use ozone_config::{ConfigError, Configuration, Daemon};
 use ozone_daemon::stop::Stop;
 use ozone_daemon::{limits, logging};
 use s3_gateway::Gateway;
-use scm::Scm;
+use scm::{Preparation, Scm};
 
 use crate::cli::GlobalArgs;
 
@@ -44,6 +44,9 @@ pub struct OmArgs {
     /// With --bootstrap: do not ask whether the others have this one in their configuration
     #[arg(long, requires = "bootstrap")]
     pub force: bool,
+    /// Start with an empty namespace although the cluster has data
+    #[arg(long, conflicts_with_all = ["init", "bootstrap"])]
+    pub empty: bool,
 }
 
 /// Options of `ozone s3g`.
@@ -60,22 +63,22 @@ pub struct DatanodeArgs {}
 /// The daemon could not be prepared or started.
 pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
-        let prepares = args.init || args.bootstrap;
-        if prepares && scm::begins_service(&conf)? == Some(args.bootstrap) {
-            // Scripts run both commands on every node.
-            tracing::info!(
-                "nothing to do: ozone.scm.primordial.node.id names the SCM that runs --init; all others run --bootstrap"
-            );
-            return Ok(None);
-        }
-        if args.init {
-            let initialized = scm::init_with(&conf, args.cluster_id.as_deref())?;
-            tracing::info!(?initialized, "SCM is initialized");
-            return Ok(None);
-        }
-        if args.bootstrap {
-            let initialized = scm::bootstrap(&conf).await?;
-            tracing::info!(?initialized, "SCM is ready to join the others: start it now");
+        if args.init || args.bootstrap {
+            let asked = match args.init {
+                true => Preparation::Init(args.cluster_id.as_deref()),
+                false => Preparation::Bootstrap,
+            };
+            match scm::prepare(&conf, asked).await? {
+                None => tracing::info!(
+                    "nothing to do: ozone.scm.primordial.node.id names the SCM that runs --init; all others run --bootstrap"
+                ),
+                Some(initialized) if args.init && initialized.first_scm == initialized.scm_id => {
+                    tracing::info!(?initialized, "SCM is initialized");
+                }
+                Some(initialized) => {
+                    tracing::info!(?initialized, "SCM is ready to join the others: start it now");
+                }
+            }
             return Ok(None);
         }
         let scm = Scm::start(&conf).await.context("starting SCM")?;
@@ -115,7 +118,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
         let start = if args.bootstrap {
             om::Start::Newcomer { force: args.force }
         } else {
-            om::Start::Member
+            om::choose_start(&conf, args.empty).await?
         };
         let om = Om::start_as(&conf, start).await.context("starting the Ozone Manager")?;
         tracing::info!(
@@ -183,6 +186,9 @@ pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode>
     })
 }
 
+/// Docker kills a process 10 s after SIGTERM.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
+
 /// Cores for which a daemon has one thread that serves connections.
 const CORES_PER_WORKER: usize = 4;
 
@@ -208,7 +214,7 @@ fn run<D>(
     let is_secure = conf.boolean("ozone.security.enabled", false)?;
     let runtime = runtime(workers)?;
     let ended = runtime.block_on(async {
-        let mut stop = Stop::listen()?;
+        let mut stop = Stop::listen()?.within(SHUTDOWN_TIMEOUT);
         match stop.before(start(conf)).await {
             Ok(Ok(Some(daemon))) => {
                 if !is_secure {

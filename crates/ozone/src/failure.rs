@@ -158,6 +158,12 @@ fn with_causes(error: &dyn std::error::Error) -> Failure {
     Failure::Failed { line: error.to_string(), causes }
 }
 
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::new(format!("{error:#}"))
+    }
+}
+
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         Self::new(error.to_string())

@@ -22,6 +22,7 @@ mod notify;
 mod pages;
 pub mod parsers;
 mod place;
+mod readiness;
 mod service;
 mod settings;
 mod sse;
@@ -94,7 +95,8 @@ impl Gateway {
         let audit = AuditLog::open(conf, "s3g", "S3GAudit", &host)?;
         let metrics = Arc::new(Metrics::new());
         let pages =
-            pages::start(conf, &settings.pages, &host, client.clone(), Arc::clone(&metrics)).await;
+            pages::start(conf, &settings.pages, &host_name(), client.clone(), Arc::clone(&metrics))
+                .await;
         let pages = pages.context("the pages of the S3 gateway")?;
         let webhooks = Webhooks::start(conf)?;
         let service =

@@ -43,6 +43,7 @@ pub async fn start(
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![bean.clone()]),
+        readiness: crate::readiness::probe(client.clone()),
     };
     let secrets = Secrets {
         is_open: conf.boolean("ozone.s3g.secret.http.enabled", false)?,

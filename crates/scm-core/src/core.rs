@@ -76,6 +76,8 @@ pub struct Core {
     pub(crate) strangers: FxHashSet<ContainerId>,
     /// Datanodes that reported containers which the log had not brought yet.
     pub(crate) early: FxHashSet<DatanodeId>,
+    /// Containers of a lost history that are on their way through the log.
+    pub(crate) adopting: FxHashSet<ContainerId>,
     notes: Vec<String>,
     errors: Vec<String>,
     #[cfg(any(test, feature = "planted-bugs"))]
@@ -155,6 +157,7 @@ impl Core {
             leads_since: now,
             strangers: FxHashSet::default(),
             early: FxHashSet::default(),
+            adopting: FxHashSet::default(),
             notes: Vec::new(),
             errors: Vec::new(),
             outbox: Vec::new(),
@@ -174,6 +177,8 @@ impl Core {
             // It has not seen enough to judge by: as after a start.
             *self = Self::new(self.identity.clone(), self.rules.clone(), ledger, seed, now);
             self.activity = activity;
+            // The tables are the leader's, and no change of leadership follows.
+            self.machine_is_ready(now);
             return;
         }
         for node in std::mem::take(&mut self.early) {
@@ -230,6 +235,7 @@ impl Core {
         self.outbox.clear();
         self.under_way.clear();
         self.coming.clear();
+        self.adopting.clear();
     }
 
     /// Proposes a change, unless the same is under way. Only the leader's wishes count.
@@ -275,6 +281,9 @@ impl Core {
             && let Some(id) = convert::pipeline_id(&wire.id)
         {
             self.coming.remove(&id);
+        }
+        if let Call::AddContainer(info) = call {
+            self.adoption_settled(ContainerId(info.container_id.cast_unsigned()), now);
         }
         if applied && self.leader_term.is_some() {
             self.follow_up(call, now);

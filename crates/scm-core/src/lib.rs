@@ -40,6 +40,7 @@ pub mod log;
 pub mod node;
 pub mod pipeline;
 pub mod placement;
+mod recovery;
 pub mod replication;
 pub mod rng;
 mod rules;

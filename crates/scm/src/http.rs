@@ -7,12 +7,14 @@ use std::sync::Arc;
 use hdds_types::ContainerState;
 use multiraft::{GroupId, MultiRaft};
 use ozone_config::Configuration;
-use ozone_http::{Bean, Daemon, HttpServer, digests};
+use ozone_http::health::{self, Probe, Readiness};
+use ozone_http::{Bean, Daemon, HttpServer, checkpoint, digests};
 use ozone_metrics::Records;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::machine::Machine;
+use crate::ring::checkpoint::HttpCheckpoints;
 use crate::rpc::Calls;
 use crate::settings::ScmSettings;
 use crate::shared::Shared;
@@ -107,14 +109,34 @@ pub async fn start(
     let registry = ozone_http::registry("StorageContainerManager", &about.host);
     let (machine, pages) = (Arc::clone(&sources.machine), Arc::clone(&sources.pages));
     crate::metrics::register(&registry, &about, sources);
+    let readiness = readiness(about.clone(), machine.clone());
+    let checkpoints = HttpCheckpoints { machine: machine.clone(), shared: about.shared.clone() };
     let daemon = Daemon {
+        readiness,
         title: "Storage Container Manager",
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![info(&about), nodes(&about), leaving(&about)]),
     };
     *pages.lock() = Some(daemon.clone());
-    HttpServer::start(&settings.http, daemon, digests::page(move || machine.digests())).await
+    let routes = digests::page(move || machine.digests()).merge(checkpoint::routes(checkpoints));
+    HttpServer::start(&settings.http, daemon, routes).await
+}
+
+fn readiness(about: About, machine: Arc<Machine>) -> Probe {
+    health::probe(move || {
+        let Some(info) = about.raft.info(about.group) else {
+            return Err("its Raft group has stopped".to_owned()).into();
+        };
+        let (id, in_safe_mode) =
+            about.shared.read(|core| (core.identity.scm_id.clone(), core.safe_mode.is_active()));
+        let state = match info.readiness(&id) {
+            _ if machine.is_in_trouble() => Err("scm.db cannot be written".to_owned()),
+            Ok(_) if in_safe_mode => Err("in safe mode".to_owned()),
+            state => state,
+        };
+        Readiness::from(state).of_member(info.applied, info.without_leader)
+    })
 }
 
 fn pairs(pairs: impl IntoIterator<Item = (String, Value)>) -> Value {

@@ -23,6 +23,8 @@ mod http;
 mod log_check;
 mod machine;
 mod metrics;
+mod prepare;
+pub mod recovery;
 mod replicate;
 mod restore;
 mod ring;
@@ -39,6 +41,7 @@ mod takeover_tests;
 #[cfg(test)]
 mod tests;
 
+pub use prepare::{Preparation, prepare};
 pub use server::Scm;
 pub use settings::ScmSettings;
 pub use storage::{Initialized, begins_service, bootstrap, init, init_with};

@@ -36,14 +36,19 @@ fn rings(ratis: &Path) -> Vec<(Uuid, Uuid)> {
     let Ok(entries) = fs::read_dir(ratis) else { return Vec::new() };
     let groups = entries.flatten().filter_map(|entry| {
         let group = entry.file_name().to_str()?.parse().ok()?;
-        let stored = fs::read(entry.path().join("current/raft-meta.conf")).ok()?;
-        match LogEntryProto::decode(stored.as_slice()).ok()?.log_entry_body? {
-            LogEntryBody::ConfigurationEntry(members) => match &members.peers[..] {
-                [only] => Some((group, std::str::from_utf8(&only.id).ok()?.parse().ok()?)),
-                _ => None,
-            },
-            _ => None,
-        }
+        let [only] = &voters(ratis, group)[..] else { return None };
+        Some((group, only.parse().ok()?))
     });
     groups.collect()
+}
+
+/// The ids in the last applied configuration of a group; none if that cannot be read.
+pub fn voters(ratis: &Path, group: Uuid) -> Vec<String> {
+    let stored = fs::read(ratis.join(group.to_string()).join("current/raft-meta.conf")).ok();
+    let entry = stored.and_then(|stored| LogEntryProto::decode(stored.as_slice()).ok());
+    let Some(LogEntryBody::ConfigurationEntry(members)) = entry.and_then(|it| it.log_entry_body)
+    else {
+        return Vec::new();
+    };
+    members.peers.iter().map(|peer| String::from_utf8_lossy(&peer.id).into_owned()).collect()
 }

@@ -2,6 +2,7 @@
 //!
 //! The secret keys in `scm/keys` are the same on all SCMs: the log brings them.
 
+mod root_origin;
 mod root_rotation;
 mod signers;
 
@@ -31,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::wall_now;
 use crate::rpc::Service;
 use crate::settings::ScmSettings;
+pub use root_origin::RootOrigin;
 use signers::{Own, Signers, serial};
 
 /// Pause between tries while the root cannot be asked.
@@ -95,7 +97,7 @@ impl Secrets {
 }
 
 /// Where an SCM keeps what concerns security.
-fn folder(conf: &Configuration) -> anyhow::Result<PathBuf> {
+pub(crate) fn folder(conf: &Configuration) -> anyhow::Result<PathBuf> {
     let metadata = directories::metadata_directory(conf, "ozone.metadata.dirs")?;
     Ok(directories::security_directory(conf, &metadata)?.join("scm"))
 }
@@ -177,12 +179,12 @@ impl Security {
         conf: &Configuration,
         scm: &ScmSettings,
         identity: &Identity,
-        is_first: bool,
+        origin: RootOrigin,
         version_file: &Path,
     ) -> anyhow::Result<Option<Arc<Self>>> {
         let Some(settings) = SecuritySettings::read(conf)? else { return Ok(None) };
         let own = Own::read(conf, settings.clone(), scm, identity, version_file)?;
-        let signers = Signers::open(own, is_first).await?;
+        let signers = Signers::open(own, &origin).await?;
         let mut admins = conf.list("ozone.administrators")?;
         let (principal, _) = SecuritySettings::principal(conf, Daemon::Scm, &scm.host)?;
         admins.push(NameRules::read(conf)?.short(&principal)?);
@@ -261,11 +263,14 @@ pub async fn run(
     let missing = Mutex::new(true);
     loop {
         let leads = service.shared.read(|core| core.leader_term.is_some());
-        let done = if leads {
-            turn(&service, &security, &missing).await
-        } else {
-            follow(&service, &conf).await
+        let step = async {
+            if leads {
+                turn(&service, &security, &missing).await
+            } else {
+                follow(&service, &conf).await
+            }
         };
+        let Some(done) = stop.run_until_cancelled(step).await else { return };
         let wait = match done {
             Ok(()) => security.settings.secret_check.min(security.settings.secret_rotation / 4),
             Err(error) => {

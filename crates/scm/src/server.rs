@@ -16,7 +16,7 @@ use multiraft::{GroupId, Leadership, MultiRaft, Role};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
-use ozone_daemon::{durable, outvoted};
+use ozone_daemon::{durable, outvoted, permissions, recovery};
 use ozone_db::Store;
 use ozone_http::{HttpServer, PageClient, digests};
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -35,10 +35,10 @@ use crate::rpc::security::RULES;
 use crate::rpc::{
     self, BlockProtocol, DatanodeProtocol, LocationProtocol, Service, audit, finalize,
 };
-use crate::security::{self, Secrets, Security};
+use crate::security::{self, RootOrigin, Secrets, Security};
 use crate::settings::ScmSettings;
 use crate::shared::{Shared, drive};
-use crate::{database, http, log_check};
+use crate::{database, http, log_check, restore};
 use crate::{services, storage};
 
 /// Ports open at the latest after this, even when the ring has no leader yet; callers are then told so.
@@ -94,9 +94,15 @@ impl Scm {
             clock,
         };
         outvoted::check(&base, "scm")?;
+        recovery::check(&base, "scm")?;
         database::recover(&opening.database)?;
+        let is_first = version.first_scm == identity.scm_id;
+        let founds_group = is_first && !(version.has_run && opening.has_lost_log(&settings)?);
         let opened = tokio::task::spawn_blocking(move || opening.open()).await?;
         let (store, ledger) = opened.context("cannot go on with what is on the disk")?;
+        let voters = restore::voters(&settings.ratis_directory, group);
+        let origin =
+            RootOrigin::read(&*store, &ledger, &identity.scm_id, &version.first_scm, &voters)?;
         let seed = rand::random();
         let rules = settings.rules.clone();
         let core = Core::new(identity.clone(), rules, ledger, seed, clock.now());
@@ -110,14 +116,15 @@ impl Scm {
         let machine = Machine::open(Arc::clone(&shared), store, group, file, keys)?;
         let machine = Arc::new(machine);
 
-        let is_first = version.first_scm == identity.scm_id;
-        let security = Security::open(conf, &settings, &identity, is_first, &version_file).await?;
+        let security = Security::open(conf, &settings, &identity, origin, &version_file).await?;
         let tls = security.as_ref().and_then(|security| security.tls());
         if let Some(tls) = &tls {
             machine.dial_by(Dialer::secure(tls.client(Peers::Daemons)?));
         }
         let for_scms = tls.as_ref().map(|tls| tls.server(Peers::Daemons)).transpose()?;
-        let raft = join_ring(&settings, &identity, group, tls, &machine, is_first).await?;
+        let raft = join_ring(&settings, &identity, group, tls, &machine, founds_group).await?;
+        let mode = permissions::mode(conf, "ozone.scm.db.dirs.permissions")?;
+        permissions::restrict(&settings.ratis_directory, mode);
         storage::note_ring(&version_file, &identity.scm_id)?;
         let (own, members) = (settings.own.clone(), settings.members.clone());
         let ring = Ring::new(raft.clone(), group, &identity.scm_id, own, members);
@@ -133,7 +140,7 @@ impl Scm {
         let is_alone = settings.members.len() == 1;
         let stop = stop_services.clone();
         tasks.spawn(checkpoint::serve(checkpoints, settings.grpc, for_scms, is_alone, stop).await?);
-        if !is_first {
+        if !founds_group {
             let client = ScmBlockClient::from_conf(conf, &storage::process_user())?;
             let (own, cluster) = (settings.own.clone(), identity.cluster_id.clone());
             tasks.spawn(ring.clone().join(own, cluster, client, stop_services.clone()));
@@ -352,6 +359,22 @@ struct Opening {
 }
 
 impl Opening {
+    /// Of an SCM that has run before: whether it must get the log from its peers instead of founding the group again.
+    ///
+    /// # Errors
+    /// It has neither peers, nor a log, nor tables.
+    fn has_lost_log(&self, settings: &ScmSettings) -> anyhow::Result<bool> {
+        let is_lost = !self.ratis.join(self.group.to_string()).exists();
+        let is_alone = settings.members.len() == 1;
+        anyhow::ensure!(
+            !(is_lost && is_alone) || self.database.exists(),
+            "this SCM has run before, but {} and its Raft log are missing. Mount its disk, or run `ozone repair restore \
+             DIR --scm` (docs/recovery.md)",
+            self.database.display()
+        );
+        Ok(is_lost && !is_alone)
+    }
+
     /// The database, and what it holds, once it is sure that this version can go on with it.
     fn open(self) -> anyhow::Result<(Arc<dyn Store>, Ledger)> {
         let now = self.clock.now();
@@ -393,7 +416,7 @@ async fn join_ring(
     group: GroupId,
     tls: Option<Credentials>,
     machine: &Arc<Machine>,
-    is_first: bool,
+    founds_group: bool,
 ) -> anyhow::Result<MultiRaft> {
     let log = &settings.ratis_directory;
     durable::create_directory(log).with_context(|| format!("creating {}", log.display()))?;
@@ -402,7 +425,7 @@ async fn join_ring(
     if !raft.groups().contains(&group) {
         let (ratis, ..) = raft.addresses();
         let address = format!("{}:{}", settings.host, ratis.port());
-        let peers = is_first.then(|| change::peer(&identity.scm_id, &address));
+        let peers = founds_group.then(|| change::peer(&identity.scm_id, &address));
         let peers = peers.into_iter().collect();
         raft.add_group(group, peers).await.context("cannot make the Raft group of SCM")?;
     }

@@ -17,7 +17,7 @@ use crate::restore;
 use crate::settings::{ScmSettings, raft_directory};
 
 /// Directory of `scm.db` and of the `VERSION` file.
-const DB_DIRS: &str = "ozone.scm.db.dirs";
+pub(crate) const DB_DIRS: &str = "ozone.scm.db.dirs";
 pub(crate) const CLUSTER_PREFIX: &str = "CID-";
 /// Key of the cluster's id.
 pub(crate) const CLUSTER_ID: &str = "clusterID";
@@ -27,6 +27,8 @@ const NODE_TYPE: &str = "nodeType";
 const LAYOUT: &str = "layoutVersion";
 const HAS_RING: &str = "scmHA";
 const FIRST_SCM: &str = "primaryScmNodeId";
+/// This SCM has had a Raft log. Java Ozone passes over the key.
+const HAS_RUN: &str = "ozonideHasRun";
 
 /// What `scm --init` left, or found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub struct Initialized {
     pub directory: PathBuf,
     /// False when it was there before; nothing was changed then.
     pub created: bool,
+    /// It has been started before.
+    pub has_run: bool,
 }
 
 /// Prepares the directory of a new SCM and cluster. Does nothing when that was done before.
@@ -141,6 +145,7 @@ fn create(base: &Path, cluster_id: String, first: Option<String>) -> anyhow::Res
         layout_version: LAYOUT_VERSION,
         directory: version_file(base),
         created: true,
+        has_run: false,
     };
     let pairs = [
         (NODE_TYPE, "SCM".to_owned()),
@@ -158,6 +163,17 @@ fn create(base: &Path, cluster_id: String, first: Option<String>) -> anyhow::Res
     Ok(created)
 }
 
+/// Writes the file of an SCM with a new id, whose tables come from a backup with this layout.
+pub(crate) fn create_restored(
+    base: &Path,
+    cluster_id: &str,
+    layout: u32,
+) -> anyhow::Result<Initialized> {
+    let created = create(base, cluster_id.to_owned(), None)?;
+    update(&created.directory, |pairs| drop(pairs.insert(LAYOUT.to_owned(), layout.to_string())))?;
+    Ok(Initialized { layout_version: layout, ..created })
+}
+
 /// The `VERSION` file of an initialized SCM.
 ///
 /// # Errors
@@ -166,7 +182,8 @@ pub fn require(conf: &Configuration) -> anyhow::Result<(PathBuf, Initialized)> {
     let base = directories::metadata_directory(conf, DB_DIRS)?;
     let Some(found) = read(conf, &base)? else {
         bail!(
-            "SCM is not initialized: {} is missing; run `ozone scm --init` first",
+            "SCM is not initialized: {} is missing; run `ozone scm --init` first, or `ozone scm --bootstrap` to join \
+             or replace a member of a running service",
             version_file(&base).display()
         );
     };
@@ -215,6 +232,7 @@ pub fn raise_layout(path: &Path, version: u32) -> anyhow::Result<()> {
 /// The file cannot be read or written.
 pub fn note_ring(path: &Path, scm_id: &str) -> anyhow::Result<()> {
     update(path, |pairs| {
+        pairs.insert(HAS_RUN.to_owned(), "true".to_owned());
         if pairs.get(HAS_RING).is_none_or(|value| !value.eq_ignore_ascii_case("true")) {
             pairs.insert(HAS_RING.to_owned(), "true".to_owned());
             pairs.insert(FIRST_SCM.to_owned(), scm_id.to_owned());
@@ -285,7 +303,7 @@ fn read_whole(
     Ok(Some(pairs))
 }
 
-fn read(conf: &Configuration, base: &Path) -> anyhow::Result<Option<Initialized>> {
+pub(crate) fn read(conf: &Configuration, base: &Path) -> anyhow::Result<Option<Initialized>> {
     let path = version_file(base);
     let Some(pairs) = read_whole(conf, &path)? else { return Ok(None) };
     let value = |key: &str| {
@@ -310,5 +328,6 @@ fn read(conf: &Configuration, base: &Path) -> anyhow::Result<Option<Initialized>
         layout_version,
         directory: path,
         created: false,
+        has_run: pairs.contains_key(HAS_RUN),
     }))
 }

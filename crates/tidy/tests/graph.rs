@@ -225,6 +225,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fsck",
         &["ozone-client", "om-proto", "hdds-client", "hdds-proto", "hdds-types", "ozone-config"],
     ),
+    ("backup", &["ozone-daemon", "ozone-db", "ozone-db-rocks", "ozone-http"]),
+    (
+        "cluster-status",
+        &["hadoop-rpc", "hdds-client", "hdds-proto", "om-proto", "ozone-config", "ozone-http"],
+    ),
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     (
@@ -274,6 +279,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "ozone",
         &[
             "ozone-http",
+            "backup",
+            "cluster-status",
             "freon",
             "fsck",
             "hadoop-auth",

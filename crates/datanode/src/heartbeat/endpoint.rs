@@ -72,6 +72,9 @@ impl Endpoint {
             let Some((next, outcome)) = tried else { return };
             let moved_on = !registered && matches!(next, State::Register(_) | State::Heartbeat(_));
             state = next;
+            if outcome.is_ok() && !self.passive && matches!(state, State::Heartbeat(_)) {
+                self.node.heartbeats.reached_scm();
+            }
             self.log(&outcome);
             if outcome.is_ok() && moved_on {
                 continue;

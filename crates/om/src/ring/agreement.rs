@@ -100,7 +100,7 @@ pub(crate) async fn watch(
     let compared =
         digests::outvoted(membership.pages.clone(), own, others, membership.ours.clone());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
-    let noted = outvoted::note(&membership.settings.directory, &reason);
+    let noted = outvoted::note(&membership.settings.directory, "om", &reason);
     tracing::error!(
         ?noted,
         "this Ozone Manager stops, since the others agree on other rows: {reason}"

@@ -38,6 +38,8 @@ pub(crate) struct Membership {
     pub pages: PageClient,
     /// The members that are known to run Ozonide.
     pub ours: digests::Ours,
+    /// Held during a change of the members: each starts from the result of the last.
+    pub changing: tokio::sync::Mutex<()>,
 }
 
 impl Membership {
@@ -64,6 +66,7 @@ impl Membership {
         &self,
         request: BootstrapOmRequest,
     ) -> Result<BootstrapOmResponse, RpcError> {
+        let _changing = self.changing.lock().await;
         self.raft.check_leader()?;
         let host = request.host_address.clone();
         let port = u16::try_from(request.ratis_port).unwrap_or_default();
@@ -101,6 +104,7 @@ impl Membership {
         &self,
         request: DecommissionOmRequest,
     ) -> Result<DecommissionOmResponse, RpcError> {
+        let _changing = self.changing.lock().await;
         self.raft.check_leader()?;
         let node = request.node_id;
         let refused =
@@ -186,22 +190,40 @@ fn active(member: &Member) -> OmNodeInfo {
 
 /// Asks the ring of a service to take this Ozone Manager in.
 pub(crate) struct Newcomer<'a> {
-    pub conf: &'a Configuration,
-    pub user: String,
-    pub own: &'a Member,
-    pub others: Vec<&'a Member>,
+    conf: &'a Configuration,
+    user: String,
+    own: &'a Member,
+    others: Vec<&'a Member>,
 }
 
-impl Newcomer<'_> {
-    /// Refuses to go on unless every other member has this one in its configuration: it could not heal from
+impl<'a> Newcomer<'a> {
+    /// # Errors
+    /// The service does not list this node.
+    pub fn of(conf: &'a Configuration, settings: &'a Settings) -> anyhow::Result<Self> {
+        let (own, others): (Vec<&Member>, Vec<&Member>) =
+            settings.members.iter().partition(|member| member.node == settings.node);
+        let own = own.into_iter().next().context("the service does not list this node")?;
+        Ok(Self { conf, user: crate::users::process_user(), own, others })
+    }
+
+    /// Checks that every other member that runs has this one in its configuration: it could not get a checkpoint from
     /// this one, or would drop it with the next change.
     ///
     /// # Errors
-    /// One does not, or does not answer.
+    /// One does not, or none responds.
     pub async fn check(&self) -> anyhow::Result<()> {
         let rpc = self.client()?;
+        let mut unreachable = 0;
         for member in &self.others {
-            let answer = call(&rpc, member, ADMIN, "getOMConfiguration", Vec::new()).await?;
+            let answer = match call(&rpc, member, ADMIN, "getOMConfiguration", Vec::new()).await {
+                Ok(answer) => answer,
+                Err(error) if unreachable + 1 == self.others.len() => return Err(error),
+                Err(error) => {
+                    tracing::warn!("failed to check the configuration of a member: {error:#}");
+                    unreachable += 1;
+                    continue;
+                }
+            };
             let answer = OmConfigurationResponse::decode(answer)?;
             let own = active(self.own);
             let knows = answer.nodes_in_new_conf.iter().any(|node| {
@@ -254,7 +276,7 @@ impl Newcomer<'_> {
             tokio::time::sleep(JOIN_PAUSE).await;
         }
         match last {
-            Some(error) => Err(error.context("no leader of the service was found")),
+            Some(error) => Err(error.context("the service has no leader (docs/recovery.md)")),
             None => bail!("ozone.om.nodes.<service> lists no other node to join"),
         }
     }

@@ -20,9 +20,9 @@ use ozone_daemon::discard::{Reason, discard};
 use ozone_daemon::durable;
 use ozone_daemon::exchange::{Exchanged, await_readers, exchange, sync_directory};
 use ozone_http::PageClient;
+use ozone_http::checkpoint::{self, Fetched, Places, SOURCE};
 use parking_lot::Mutex;
 
-use super::fetch::{self, Fetched, Places, discard_download};
 use super::member::Member;
 use crate::current::CurrentTables;
 use crate::database;
@@ -31,7 +31,7 @@ use crate::upgrade::Upgrade;
 /// Where files arrive.
 const FOLDER: &str = "om.db.fetched";
 /// Which files of `om.db` came from which leader, so that they need not come again.
-const ORIGIN: &str = "om.db.origin";
+pub(crate) const ORIGIN: &str = "om.db.origin";
 /// Between two attempts: the leader asks again at once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -72,7 +72,9 @@ impl Installer {
         let folder = self.directory.join(FOLDER);
         let source = source.pages(&self.pages).to_string();
         recall(&self.directory, &folder, &source)?;
-        let Fetched { places, received } = fetch::fetch(&self.pages, &source, &folder).await?;
+        prepare_download(&source, &folder)?;
+        let Fetched { places, received } =
+            checkpoint::fetch(&self.pages, &source, &folder, false).await?;
         let at = tokio::task::spawn_blocking(move || self.exchange(&places, &source)).await??;
         let took = begun.elapsed();
         tracing::info!(leader, %at, ?took, received, "the state of the leader is installed");
@@ -118,6 +120,22 @@ impl Installer {
         discard_download(&folder)?;
         Ok(at)
     }
+}
+
+/// Empties the folder unless its files are of this source.
+fn prepare_download(source: &str, folder: &Path) -> anyhow::Result<()> {
+    let mark = folder.join(SOURCE);
+    if fs::read_to_string(&mark).ok().as_deref() != Some(source) {
+        discard_download(folder)?;
+        fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+        fs::write(&mark, source)?;
+    }
+    Ok(())
+}
+
+/// Removes the folder, which is beside `om.db`.
+fn discard_download(folder: &Path) -> io::Result<()> {
+    discard(folder, Reason::Download, &folder.with_file_name(database::path(Path::new(""))))
 }
 
 /// Neither database is open, so nothing can be applied. The next start recovers one of them.
@@ -189,7 +207,7 @@ fn recall(directory: &Path, folder: &Path, source: &str) -> anyhow::Result<()> {
     if lines.next() != Some(source) {
         return Ok(());
     }
-    fetch::prepare(source, folder)?;
+    prepare_download(source, folder)?;
     let own = database::path(directory);
     for (file, name) in lines.filter_map(|line| line.split_once('\t')) {
         match fs::hard_link(own.join(file), folder.join(name)) {

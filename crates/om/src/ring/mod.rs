@@ -3,8 +3,8 @@
 //! ```text
 //!  members     who belongs to it, by the configuration
 //!  checkpoint  the state of this one, for others: GET /v2/dbCheckpoint
-//!  fetch       the state of the leader, file by file
-//!  install     puts what was fetched in the place of om.db, while everything runs
+//!  install     downloads the state of the leader, and puts it in the place of om.db while everything runs
+//!  empty       the start of a member without a state
 //!  agreement   whether all hold the same rows
 //!  feature_level  what all can apply
 //!  change      taking members in, and letting them go
@@ -14,8 +14,8 @@
 pub(crate) mod agreement;
 pub(crate) mod change;
 pub(crate) mod checkpoint;
+pub(crate) mod empty;
 pub(crate) mod feature_level;
-mod fetch;
 pub(crate) mod install;
 mod member;
 mod tuning;

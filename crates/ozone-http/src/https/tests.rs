@@ -103,7 +103,9 @@ async fn serve(conf: &Configuration) -> anyhow::Result<HttpServer> {
     let settings = HttpSettings::read(conf, &keys())?;
     let registry = crate::registry("OzoneManager", "h");
     let conf = Arc::new(conf.clone());
-    let daemon = Daemon { title: "Ozone Manager", conf, registry, beans: Arc::new(Vec::new) };
+    let (beans, readiness) =
+        (Arc::new(Vec::new), crate::health::probe(|| Ok(String::new()).into()));
+    let daemon = Daemon { title: "Ozone Manager", conf, registry, beans, readiness };
     let own = Router::new().route("/hello", get(|| std::future::ready("hello")));
     HttpServer::start(&settings, daemon, own).await
 }

@@ -1,5 +1,7 @@
 //! `ozone admin`: what operators ask of a running cluster.
 
+#[cfg(feature = "daemons")]
+mod backup;
 pub mod balancer;
 pub mod container;
 pub mod datanode;
@@ -21,6 +23,7 @@ pub mod safe_mode;
 pub mod scm;
 mod scm_ring;
 mod shapes;
+mod status;
 mod table;
 pub mod topology;
 mod upgrade;
@@ -45,6 +48,11 @@ pub struct AdminArgs {
 /// Kinds of daemons.
 #[derive(Subcommand, Debug)]
 pub enum AdminCommand {
+    /// The whole cluster on one screen, problems first
+    Status(status::StatusArgs),
+    /// Copy the metadata of the Ozone Managers and SCMs to a directory
+    #[cfg(feature = "daemons")]
+    Backup(backup::BackupArgs),
     /// Ozone Managers
     Om(om::OmAdminArgs),
     /// Storage Container Managers
@@ -85,6 +93,9 @@ pub enum AdminCommand {
 pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
     let session = Session::new(global.configuration()?, global.verbose);
     match command {
+        AdminCommand::Status(args) => status::run(&session, &args),
+        #[cfg(feature = "daemons")]
+        AdminCommand::Backup(args) => backup::run(&session, &args),
         AdminCommand::Om(args) => om::run(&session, args.command),
         AdminCommand::Scm(args) => scm::run(&session, args.command),
         AdminCommand::SafeMode(args) => safe_mode::run(&session, args.command),

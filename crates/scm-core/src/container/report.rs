@@ -138,6 +138,9 @@ impl Core {
             self.early.insert(node);
             return;
         }
+        if self.adopt(node, container, report, now) {
+            return;
+        }
         if self.deletes_unknown(container) {
             self.delete(
                 container,
@@ -147,7 +150,7 @@ impl Core {
         } else if self.strangers.len() < STRANGERS_MAX && self.strangers.insert(container) {
             self.note(format!(
                 "datanode {node} holds container {container}, which is not in scm.db; it is left alone. If there \
-                 are many, scm.db may be lost or older than the data: restore it from a copy"
+                 are many, scm.db may be lost or older than the data: see docs/recovery.md"
             ));
         }
     }

@@ -98,3 +98,12 @@ fn an_operator_can_end_safe_mode() {
     assert!(world.core.force_exit_safe_mode(world.now));
     assert!(!world.core.safe_mode.is_active());
 }
+
+#[test]
+fn a_follower_that_installs_the_leaders_tables_in_safe_mode_can_leave_it() {
+    let mut world = World::new(Rules::default());
+    world.core.become_follower();
+    let ledger = crate::Ledger::load(&world.store, world.now).unwrap();
+    world.core.take_over(ledger, 1, world.now);
+    assert!(holds(&world, "StateMachineReadyRule"));
+}

@@ -31,7 +31,7 @@ pub async fn watch(
     }
     let compared = digests::outvoted(pages, || machine.digests(), others, Ours::default());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
-    if let Err(error) = outvoted::note(machine.directory(), &reason) {
+    if let Err(error) = outvoted::note(machine.directory(), "scm", &reason) {
         tracing::error!(%error, "a later start will not know that the rows differ");
     }
     machine.stop(format!("the others agree on other rows: {reason}"));

@@ -15,13 +15,20 @@ use crate::machine::Machine;
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
 impl Ring {
-    /// Takes an SCM in; it must have been started.
+    /// Adds an SCM, which must have been started. It replaces a member at the same address: that one has lost its disk.
     ///
     /// # Errors
     /// Not the leader, or the new one does not answer.
     pub async fn take_in(&self, id: &str, address: &str) -> Result<(), String> {
+        let _changing = self.changing.lock().await;
         let mut peers = self.peers();
-        peers.retain(|peer| peer.id != id.as_bytes());
+        if let Some(old) = peers.iter().find(|it| it.address == address && it.id != id.as_bytes()) {
+            if old.id == self.own_id().as_bytes() {
+                return Err(format!("{address} is the address of the leader"));
+            }
+            tracing::info!(old = %old.id.escape_ascii(), new = id, address, "replacing an SCM");
+        }
+        peers.retain(|peer| peer.id != id.as_bytes() && peer.address != address);
         peers.push(peer(id, address));
         tracing::info!(scm = id, address, "taking an SCM into the ring");
         self.set(peers).await
@@ -35,6 +42,7 @@ impl Ring {
         if id == self.own_id() {
             return Err("Cannot remove current leader.".to_owned());
         }
+        let _changing = self.changing.lock().await;
         let mut peers = self.peers();
         let before = peers.len();
         peers.retain(|peer| peer.id != id.as_bytes());

@@ -15,6 +15,7 @@ use hdds_proto::scm_log::inter_scm_protocol_service_server::{
 };
 use hdds_proto::scm_log::{CopyDbCheckpointRequestProto, CopyDbCheckpointResponseProto};
 use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
+use ozone_http::checkpoint::Source;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{connections, protect};
 use tokio::net::TcpListener;
@@ -25,6 +26,7 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 use crate::machine::Machine;
+use crate::shared::Shared;
 
 /// Answers other SCMs.
 pub struct Checkpoints {
@@ -43,10 +45,7 @@ impl InterScmProtocolService for Checkpoints {
         _: Request<CopyDbCheckpointRequestProto>,
     ) -> Result<Response<Parts>, Status> {
         let machine = self.machine.clone();
-        let copied = tokio::task::spawn_blocking(move || {
-            machine.flush()?;
-            Copy::make(&machine.database(), |path| Ok(machine.store().checkpoint(path)?))
-        });
+        let copied = tokio::task::spawn_blocking(move || checkpoint(&machine));
         let copy = copied.await.map_err(anyhow::Error::from).flatten();
         let copy =
             copy.map_err(|error| Status::internal(format!("no copy of scm.db: {error:#}")))?;
@@ -75,6 +74,34 @@ impl InterScmProtocolService for Checkpoints {
             std::future::ready(Some(part))
         });
         Ok(Response::new(Box::pin(parts.map_err(|error| Status::internal(error.to_string())))))
+    }
+}
+
+fn checkpoint(machine: &Machine) -> anyhow::Result<Copy> {
+    machine.flush()?;
+    Copy::make(&machine.database(), |path| Ok(machine.store().checkpoint(path)?))
+}
+
+/// Serves the tables over HTTP, to backups. They hold no private key.
+pub struct HttpCheckpoints {
+    pub machine: Arc<Machine>,
+    pub shared: Arc<Shared>,
+}
+
+impl Source for HttpCheckpoints {
+    const NAME: &'static str = "scm";
+
+    fn directory(&self) -> &Path {
+        self.machine.directory()
+    }
+
+    fn check_leader(&self) -> Result<(), String> {
+        let leads = self.shared.read(|core| core.leader_term.is_some());
+        leads.then_some(()).ok_or_else(|| "this SCM is not the leader".to_owned())
+    }
+
+    fn checkpoint(&self) -> anyhow::Result<Copy> {
+        checkpoint(&self.machine)
     }
 }
 

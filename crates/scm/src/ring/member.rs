@@ -30,6 +30,8 @@ pub struct Ring {
     own_id: Arc<str>,
     own: Arc<Member>,
     members: Arc<[Member]>,
+    /// Held during a change of the members: each starts from the result of the last.
+    pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Ring {
@@ -41,7 +43,8 @@ impl Ring {
         own: Member,
         members: Vec<Member>,
     ) -> Self {
-        Self { raft, group, own_id: own_id.into(), own: Arc::new(own), members: members.into() }
+        let (own_id, own, members) = (own_id.into(), Arc::new(own), members.into());
+        Self { raft, group, own_id, own, members, changing: Arc::default() }
     }
 
     /// The engine.
@@ -83,6 +86,11 @@ impl Ring {
     /// Whether this SCM believes that it leads.
     pub fn is_leader(&self) -> bool {
         self.info().is_some_and(|info| matches!(info.leadership.role, Role::Leader { .. }))
+    }
+
+    /// Whether this SCM knows of a leader.
+    pub fn has_leader(&self) -> bool {
+        self.info().is_some_and(|info| info.leadership.leader.is_some())
     }
 
     /// Whether another SCM could lead.

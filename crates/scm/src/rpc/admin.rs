@@ -60,13 +60,15 @@ impl LocationProtocol {
         match kind {
             Type::QueryNode => {
                 let part = need(request.node_query_request)?;
-                let nodes = shared.read(|core| view::nodes(core, part.state, part.op_state));
+                let nodes =
+                    shared.with(|core, now| view::nodes(core, part.state, part.op_state, now));
                 response.node_query_response =
                     Some(Box::new(NodeQueryResponseProto { datanodes: nodes }));
             }
             Type::SingleNodeQuery => {
                 let id = DatanodeId(convert::uuid(&need(request.single_node_query_request)?.uuid));
-                let datanode = shared.read(|core| core.nodes.get(id).map(view::node));
+                let datanode =
+                    shared.with(|core, now| core.nodes.get(id).map(|it| view::node(it, now)));
                 response.single_node_query_response =
                     Some(Box::new(SingleNodeQueryResponseProto { datanode }));
             }

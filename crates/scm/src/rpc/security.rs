@@ -80,6 +80,8 @@ pub const RULES: [Rule; 7] = [
 
 /// How often a number of a certificate is tried for, while others take some.
 const TRIES_MAX: usize = 100;
+/// Far beyond the sequence, and still a Java `long`.
+const UNLOGGED_SERIALS: std::ops::Range<u64> = 1 << 61..1 << 62;
 
 impl Service {
     /// The next number of a certificate.
@@ -134,7 +136,7 @@ impl Protocol for CertificateProtocol {
         let request: ScmSecurityRequest = decode(request)?;
         let is_about_this_one = request.cmd_type() == Type::GetAllRootCaCertificates
             && request.get_all_root_ca_certificates_request_proto.is_some_and(|asked| asked.own());
-        if !is_about_this_one {
+        if !is_about_this_one && !self.signs_without_leader(request.cmd_type()) {
             self.service.require_leader(ScmPort::Security).await?;
         }
         let mut response = ScmSecurityResponse {
@@ -156,6 +158,13 @@ impl Protocol for CertificateProtocol {
 }
 
 impl CertificateProtocol {
+    /// When a cluster becomes secure, its SCMs need their certificates to elect a leader.
+    fn signs_without_leader(&self, kind: Type) -> bool {
+        kind == Type::GetScmCertificate
+            && self.security.signers.keys().root.is_some()
+            && !self.service.ring.has_leader()
+    }
+
     async fn serve(
         &self,
         context: &CallContext,
@@ -250,13 +259,21 @@ impl CertificateProtocol {
             ),
             _ => (&keys.own, Role::Daemon, security.settings.certificate_life),
         };
-        let serial = self.service.next_serial().await?;
+        // Without a log there is no sequence; the SCM records its certificate when it first leads.
+        let is_logged =
+            kind != NodeType::Scm || !self.signs_without_leader(Type::GetScmCertificate);
+        let serial = match is_logged {
+            true => self.service.next_serial().await?,
+            false => rand::random_range(UNLOGGED_SERIALS),
+        };
         let chain = match authority.sign(csr, serial, role, security.settings.key_bits, life) {
             Ok(chain) => chain,
             Err(error) => return Ok(Err((Status::InvalidCsr, error.to_string()))),
         };
         if let Some(own) = chain.first() {
-            self.service.note_certificate(serial, own, kind).await?;
+            if is_logged {
+                self.service.note_certificate(serial, own, kind).await?;
+            }
             let who = about(own).map(|about| about.common_name).unwrap_or_default();
             tracing::info!(serial, who, by = %context.principal, "certificate signed");
         }

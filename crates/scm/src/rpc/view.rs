@@ -6,13 +6,17 @@ use hdds_types::{ContainerId, ContainerState};
 use scm_core::ledger::Container;
 use scm_core::node::Node;
 use scm_core::replication::Health;
-use scm_core::{Core, convert};
+use scm_core::{Core, Millis, convert};
 
 /// Datanodes in one answer about the most or least used.
 const USAGE_MAX: usize = 10_000;
 
 /// A datanode with its state.
-pub fn node(node: &Node) -> hdds::Node {
+pub fn node(node: &Node, now: Millis) -> hdds::Node {
+    let is_full = |volume: &&hdds::StorageReportProto| {
+        !volume.failed() && volume.remaining() <= volume.free_space_to_spare()
+    };
+    let failed_logs = node.metadata_storage.iter().filter(|volume| volume.failed());
     let failed = |volume: &&hdds::StorageReportProto| volume.failed == Some(true);
     let failed_volumes: Vec<String> =
         node.storage.iter().filter(failed).map(|v| v.storage_location.clone()).collect();
@@ -23,14 +27,27 @@ pub fn node(node: &Node) -> hdds::Node {
         total_volume_count: Some(node.storage.len() as i32),
         healthy_volume_count: Some(node.healthy_volumes() as i32),
         failed_volumes,
+        millis_since_heartbeat: Some(now.saturating_sub(node.last_heartbeat)),
+        full_volumes: node
+            .storage
+            .iter()
+            .filter(is_full)
+            .map(|v| v.storage_location.clone())
+            .collect(),
+        failed_log_volumes: failed_logs.map(|volume| volume.storage_location.clone()).collect(),
     }
 }
 
 /// Datanodes in these states; `None` means any.
-pub fn nodes(core: &Core, health: Option<i32>, operational: Option<i32>) -> Vec<hdds::Node> {
+pub fn nodes(
+    core: &Core,
+    health: Option<i32>,
+    operational: Option<i32>,
+    now: Millis,
+) -> Vec<hdds::Node> {
     core.nodes
         .iter()
-        .map(node)
+        .map(|it| node(it, now))
         .filter(|node| health.is_none_or(|state| node.node_states.contains(&state)))
         .filter(|node| operational.is_none_or(|s| node.node_operational_states.contains(&s)))
         .collect()

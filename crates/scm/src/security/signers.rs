@@ -24,15 +24,13 @@ use ozone_transport::rustls::pki_types::CertificateDer;
 use parking_lot::RwLock;
 use scm_core::Identity;
 
-use super::{PAUSE, folder};
+use super::{PAUSE, RootOrigin, folder};
 use crate::clock::wall_now;
 use crate::settings::ScmSettings;
 
 /// Number of the certificate in `VERSION`.
 const SERIAL: &str = "scmCertSerialId";
-/// Numbers of the first two certificates of a cluster.
-const ROOT_SERIAL: u64 = 1;
-const FIRST_SERIAL: u64 = 2;
+const ROOT: &str = "ca";
 /// Java looks for the own certificate under this name, too.
 const CERTIFICATE: &str = "certificate";
 const IN_USE: &str = "sub-ca";
@@ -79,10 +77,13 @@ pub struct Signers {
 
 impl Signers {
     /// Gets keys and certificates if there are none yet: from the root, which a new cluster gets first.
-    pub(super) async fn open(own: Own, is_first: bool) -> anyhow::Result<Self> {
+    pub(super) async fn open(own: Own, origin: &RootOrigin) -> anyhow::Result<Self> {
         recover(&own.folder.join(IN_USE), || own.store(IN_USE).key()?.context("it has no key"))?;
-        let root = if is_first { Some(own.first_root()?) } else { None };
-        let authority = own.sub(root.as_ref()).await?;
+        let has_root = origin.is_first
+            || own.store(ROOT).key()?.is_some()
+            || origin.stands_in && own.store(IN_USE).chain(CERTIFICATE)?.is_none();
+        let root = has_root.then(|| own.first_root(origin)).transpose()?;
+        let authority = own.sub(root.as_ref(), origin.root_serial + 1).await?;
         let root =
             root.filter(|root| root.chain().last() == authority.chain().last()).map(Arc::new);
         let mut roots = own.store(IN_USE).roots()?;
@@ -232,29 +233,32 @@ impl Own {
         Ok(root.sign(&self.request(key)?, serial, Role::Scm, key_bits, authority_life)?)
     }
 
-    fn first_root(&self) -> anyhow::Result<Authority> {
-        let store = self.store("ca");
+    fn first_root(&self, origin: &RootOrigin) -> anyhow::Result<Authority> {
+        let store = self.store(ROOT);
         // The key of `sub-ca` is made after the root is complete, and before the root signs anything.
         let is_unused = self.store(IN_USE).key()?.is_none();
         match (store.key()?, store.chain(CERTIFICATE)?) {
             (Some(key), Some(chain)) => Ok(self.authority(key, chain)),
             // A key alone is what a power cut during the first start leaves.
             (key, None) if key.is_none() || is_unused => {
-                let root = self.root(store.key_or_new(self.settings.key_bits)?, ROOT_SERIAL)?;
+                // Their keys are lost, but the daemons have certificates from them.
+                origin.roots.iter().try_for_each(|root| self.store(IN_USE).keep_root(root))?;
+                let root =
+                    self.root(store.key_or_new(self.settings.key_bits)?, origin.root_serial)?;
                 store.write(CERTIFICATE, root.chain())?;
                 tracing::info!("this cluster has a root certificate now");
                 Ok(root)
             }
             (key, _) => bail!(
                 "{} has no {} of the cluster's root any more: restore it from a copy",
-                self.folder.join("ca").display(),
+                self.folder.join(ROOT).display(),
                 if key.is_some() { "certificate" } else { "private key" }
             ),
         }
     }
 
     /// The key with which this SCM signs.
-    async fn sub(&self, root: Option<&Authority>) -> anyhow::Result<Authority> {
+    async fn sub(&self, root: Option<&Authority>, serial: u64) -> anyhow::Result<Authority> {
         let store = self.store(IN_USE);
         let key = store.key_or_new(self.settings.key_bits)?;
         let pairs = properties::read(&self.version_file)?.unwrap_or_default();
@@ -265,7 +269,7 @@ impl Own {
             }
         }
         let chain = match root {
-            Some(root) => self.sign(root, &key, FIRST_SERIAL)?,
+            Some(root) => self.sign(root, &key, serial)?,
             None => self.ask_leader(self.request(&key)?).await?,
         };
         store.keep(&chain)?;

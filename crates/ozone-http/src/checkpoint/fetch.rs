@@ -15,16 +15,15 @@ use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use ozone_daemon::archive::{COMPLETE, PIECES_MAX, Pieces, file_name, is_file_name, save};
-use ozone_daemon::discard::{Reason, discard};
-use ozone_http::PageClient;
+
 use tar::Archive;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::checkpoint::PLACES;
-use crate::database;
+use super::PLACES;
+use crate::PageClient;
 
-/// Where an Ozone Manager hands out its state.
+/// Where a leader serves its state.
 const PAGE: &str = "/v2/dbCheckpoint?includeSnapshotData=true&flushBeforeCheckpoint=true";
 /// How long the leader may take to write its state out before it sends.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -34,38 +33,41 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const PLACES_BYTES_MAX: u64 = 256 << 20;
 /// A state that comes in more parts than this never ends.
 const PARTS_MAX: usize = 10_000;
-/// Whose files these are.
-const SOURCE: &str = "source";
+/// A file of the folder that is no part of the download: the caller may note its source there.
+pub const SOURCE: &str = "source";
 /// The end of the name of a file that has not arrived whole.
 const UNFINISHED: &str = ".part";
 /// Between the fields of a form.
 const BOUNDARY: &str = "ozonide-held-files";
 
-/// Which file belongs where: places below the directory of the Ozone Manager, and files in the folder.
-pub(super) type Places = BTreeMap<String, PathBuf>;
+/// Which file belongs where: places below the daemon's directory, and files in the folder.
+pub type Places = BTreeMap<String, PathBuf>;
 
 /// What a transfer brought.
-pub(super) struct Fetched {
+pub struct Fetched {
+    /// The files.
     pub places: Places,
     /// Bytes that came over the network.
     pub received: u64,
 }
 
-/// Brings the state of the Ozone Manager at `source` into `folder`. Files that are there from it already are
-/// not sent again.
+/// Downloads the state of the leader at `source` into `folder`, and its `VERSION` file if `with_version`. Files that are
+/// there already, which must be from the same source, are not sent again.
 ///
 /// # Errors
 /// It does not answer, does not lead, or the transfer broke; what arrived is kept.
-pub(super) async fn fetch(
+pub async fn fetch(
     pages: &PageClient,
     source: &str,
     folder: &Path,
+    with_version: bool,
 ) -> anyhow::Result<Fetched> {
-    prepare(source, folder)?;
+    let page = format!("{PAGE}&includeVersionFile={with_version}");
     let mut before = held(folder)?;
     let mut received = 0;
     for _ in 0..PARTS_MAX {
-        if let Some(places) = part(pages, source, folder, &before, &mut received).await? {
+        let body = ask(pages, source, &page, &before).await?;
+        if let Some(places) = part(body, source, folder, &mut received).await? {
             let places = places.into_iter().map(|(place, name)| (place, folder.join(name)));
             return Ok(Fetched { places: places.collect(), received });
         }
@@ -74,22 +76,6 @@ pub(super) async fn fetch(
         before = held;
     }
     bail!("{source} sends its state in more than {PARTS_MAX} parts")
-}
-
-/// Empties the folder unless its files are of this source.
-pub(super) fn prepare(source: &str, folder: &Path) -> anyhow::Result<()> {
-    let mark = folder.join(SOURCE);
-    if fs::read_to_string(&mark).ok().as_deref() != Some(source) {
-        discard_download(folder)?;
-        fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
-        fs::write(&mark, source)?;
-    }
-    Ok(())
-}
-
-/// Removes the folder, which is beside `om.db`.
-pub(super) fn discard_download(folder: &Path) -> io::Result<()> {
-    discard(folder, Reason::Download, &folder.with_file_name(database::path(Path::new(""))))
 }
 
 /// The files that arrived.
@@ -106,13 +92,11 @@ fn held(folder: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 async fn part(
-    pages: &PageClient,
+    mut body: Incoming,
     source: &str,
     folder: &Path,
-    held: &[String],
     received: &mut u64,
 ) -> anyhow::Result<Option<BTreeMap<String, String>>> {
-    let mut body = ask(pages, source, held).await?;
     let (pieces, rest) = mpsc::channel(PIECES_MAX);
     let folder = folder.to_owned();
     let unpacking = tokio::task::spawn_blocking(move || unpack(Pieces::new(rest), &folder));
@@ -143,7 +127,12 @@ async fn part(
     unpacking.await?.with_context(|| format!("the state of {source} did not arrive whole"))
 }
 
-async fn ask(pages: &PageClient, source: &str, held: &[String]) -> anyhow::Result<Incoming> {
+async fn ask(
+    pages: &PageClient,
+    source: &str,
+    page: &str,
+    held: &[String],
+) -> anyhow::Result<Incoming> {
     let mut form = String::new();
     for name in held {
         form.push_str(&format!(
@@ -160,7 +149,7 @@ async fn ask(pages: &PageClient, source: &str, held: &[String]) -> anyhow::Resul
     let kind = format!("multipart/form-data; boundary={BOUNDARY}");
     let request = Request::post("/").header(header::CONTENT_TYPE, kind);
     let request = request.body(Full::new(Bytes::from(form)))?;
-    let response = timeout(ANSWER_TIMEOUT, pages.send(source, PAGE, request))
+    let response = timeout(ANSWER_TIMEOUT, pages.send(source, page, request))
         .await
         .with_context(|| format!("{source} does not answer"))?
         .with_context(|| format!("asking {source} for its state"))?;

@@ -1,4 +1,7 @@
-//! `ozone repair`: what mends a cluster. So far the accounts of quotas (`QuotaRepair`), and datanodes for Java Ozone.
+//! `ozone repair`: recovery of Ozone Managers and SCMs, quota usage (`QuotaRepair`), and datanodes for Java Ozone.
+
+#[cfg(feature = "daemons")]
+mod members;
 
 use clap::{Args, Subcommand};
 #[cfg(feature = "daemons")]
@@ -20,6 +23,10 @@ pub struct RepairArgs {
 /// Kinds of daemons.
 #[derive(Subcommand, Debug)]
 pub enum RepairCommand {
+    /// The state of a stopped Ozone Manager or SCM.
+    #[cfg(feature = "daemons")]
+    #[command(flatten)]
+    Member(members::MemberCommand),
     /// Ozone Managers
     Om {
         /// What to mend.
@@ -92,6 +99,8 @@ pub fn run(global: &GlobalArgs, command: RepairCommand) -> Result<(), Failure> {
     let command = match command {
         RepairCommand::Om { command: OmRepairCommand::Quota { command } } => command,
         #[cfg(feature = "daemons")]
+        RepairCommand::Member(command) => return members::run(&session, &command),
+        #[cfg(feature = "daemons")]
         RepairCommand::Datanode { command: DatanodeRepairCommand::Unpack { dry_run } } => {
             return unpack(&session, &global.configuration()?, dry_run);
         }
@@ -117,7 +126,7 @@ fn unpack(session: &Session, conf: &Configuration, dry_run: bool) -> Result<(), 
             printed = session.print(&line);
         }
     });
-    done.map_err(|error| Failure::new(format!("{error:#}")))?;
+    done?;
     printed?;
     session.print(&format!("{containers} containers had packs"))
 }

@@ -1,0 +1,69 @@
+//! Backups of `om.db` and `scm.db`, taken from the leaders of a running cluster.
+//!
+//! ```text
+//!  DIR/backup.json           which files make up the backup, with their checksums
+//!      om/SOURCE/FILE        as the leader at SOURCE names them; they never change
+//!      scm/SOURCE/FILE
+//! ```
+//! A backup downloads the files that DIR lacks, verifies both databases, replaces `backup.json` in one step, and then removes
+//! the files that only the previous one needed. So DIR always holds one complete backup, or none yet.
+//!
+//! The OM comes first: every container that its keys refer to is then in SCM's tables. Restoring is in `om::recovery` and
+//! `scm::recovery`.
+
+mod manifest;
+mod take;
+
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, ensure};
+use ozone_daemon::recovery::Backup;
+
+use manifest::Manifest;
+pub use take::{Sources, Taken, take};
+
+/// Whose database.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Daemon {
+    /// `om.db`.
+    OzoneManager,
+    /// `scm.db`.
+    Scm,
+}
+
+impl Daemon {
+    /// `om` or `scm`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::OzoneManager => "om",
+            Self::Scm => "scm",
+        }
+    }
+}
+
+/// One daemon's part of the backup in `directory`, after its checksums have been verified.
+///
+/// # Errors
+/// There is no backup, or a file is missing or corrupt.
+pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
+    let manifest = Manifest::read(directory)?
+        .with_context(|| format!("{} holds no complete backup", directory.display()))?;
+    let mut files = std::collections::BTreeMap::new();
+    for (place, file) in manifest.files(daemon) {
+        let path = directory.join(&file.path);
+        ensure!(
+            file.is_intact(directory)?,
+            "the backup is corrupt: {} is missing or has changed",
+            path.display()
+        );
+        files.insert(place.clone(), path);
+    }
+    let age = now().saturating_sub(Duration::from_millis(manifest.taken_millis));
+    Ok(Backup { cluster_id: manifest.cluster_id, age, files })
+}
+
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}

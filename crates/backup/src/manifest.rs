@@ -1,0 +1,128 @@
+//! `backup.json`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use ozone_daemon::durable;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::Daemon;
+
+pub const NAME: &str = "backup.json";
+pub const FORMAT: u32 = 1;
+const READ_BYTES: usize = 1 << 20;
+
+/// By their path below the daemon's directory.
+pub type Files = BTreeMap<String, Stored>;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Manifest {
+    pub format: u32,
+    pub cluster_id: String,
+    /// When the backup began, since 1970.
+    pub taken_millis: u64,
+    pub om: Files,
+    pub scm: Files,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stored {
+    /// Below the backup's directory.
+    pub path: PathBuf,
+    pub bytes: u64,
+    pub sha256: String,
+}
+
+impl Stored {
+    pub fn of(directory: &Path, path: PathBuf) -> io::Result<Self> {
+        let mut file = File::open(directory.join(&path))?;
+        let (mut hash, mut buffer, mut bytes) = (Sha256::new(), vec![0; READ_BYTES], 0);
+        loop {
+            match file.read(&mut buffer)? {
+                0 => return Ok(Self { path, bytes, sha256: hex::encode(hash.finalize()) }),
+                count => {
+                    hash.update(&buffer[..count]);
+                    bytes += count as u64;
+                }
+            }
+        }
+    }
+
+    pub fn is_intact(&self, directory: &Path) -> anyhow::Result<bool> {
+        match Self::of(directory, self.path.clone()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            found => {
+                let failed = || format!("failed to read {}", directory.join(&self.path).display());
+                Ok(found.with_context(failed)? == *self)
+            }
+        }
+    }
+}
+
+impl Manifest {
+    pub fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
+        let path = directory.join(NAME);
+        let text = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => text.with_context(|| format!("failed to read {}", path.display()))?,
+        };
+        let corrupt = || format!("{} is corrupt", path.display());
+        let value: serde_json::Value = serde_json::from_slice(&text).with_context(corrupt)?;
+        ensure!(value["format"] == FORMAT, "{} is of another release or program", path.display());
+        let manifest: Self = serde_json::from_value(value).with_context(corrupt)?;
+        let is_below = |it: &Path| it.components().all(|part| matches!(part, Component::Normal(_)));
+        let mut files = manifest.om.iter().chain(&manifest.scm);
+        ensure!(
+            files.all(|(place, file)| is_below(place.as_ref()) && is_below(&file.path)),
+            corrupt()
+        );
+        Ok(Some(manifest))
+    }
+
+    pub fn write(&self, directory: &Path) -> anyhow::Result<()> {
+        Ok(durable::replace(&directory.join(NAME), &serde_json::to_vec_pretty(self)?)?)
+    }
+
+    pub fn files(&self, daemon: Daemon) -> &Files {
+        match daemon {
+            Daemon::OzoneManager => &self.om,
+            Daemon::Scm => &self.scm,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup_with(place: &str) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("file"), "rows").unwrap();
+        let om = [(place.to_owned(), Stored::of(directory.path(), "file".into()).unwrap())].into();
+        let cluster_id = "CID-1".to_owned();
+        let manifest =
+            Manifest { format: FORMAT, cluster_id, taken_millis: 0, om, scm: Files::new() };
+        manifest.write(directory.path()).unwrap();
+        directory
+    }
+
+    #[test]
+    fn a_backup_with_a_changed_byte_is_not_restored() {
+        let directory = backup_with("om.db/1.sst");
+        assert_eq!(crate::open(directory.path(), Daemon::OzoneManager).unwrap().files.len(), 1);
+        fs::write(directory.path().join("file"), "rowz").unwrap();
+        let error = crate::open(directory.path(), Daemon::OzoneManager).unwrap_err().to_string();
+        assert!(error.starts_with("the backup is corrupt"), "{error}");
+    }
+
+    #[test]
+    fn a_manifest_cannot_place_a_file_outside_the_daemons_directory() {
+        let directory = backup_with("om.db/../../1.sst");
+        crate::open(directory.path(), Daemon::OzoneManager).unwrap_err();
+    }
+}

@@ -1,0 +1,242 @@
+//! Takes a backup.
+
+use std::collections::HashSet;
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use ozone_daemon::exchange::sync_directory;
+use ozone_daemon::{durable, permissions, properties};
+use ozone_db::Store;
+use ozone_db_rocks::{RocksSettings, RocksStore};
+use ozone_http::PageClient;
+use ozone_http::checkpoint::{self, Places};
+
+use crate::manifest::{self, Files, Manifest, Stored};
+use crate::{Daemon, now};
+
+/// Marks the directory as ours, and is locked while a backup is taken.
+const LOCK: &str = "backup.lock";
+/// Rounds over the members, which outlast an election.
+const ROUNDS: u32 = 3;
+const ROUND_PAUSE: Duration = Duration::from_secs(2);
+
+/// Where the members serve HTTP, each as `host:port`. The leader is best named first.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Sources {
+    /// The Ozone Managers.
+    pub om: Vec<String>,
+    /// The SCMs.
+    pub scm: Vec<String>,
+}
+
+/// What a backup has of one database.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Taken {
+    /// Whose it is.
+    pub daemon: Daemon,
+    /// The leader that it came from.
+    pub source: String,
+    /// The last log entry in it, as `term#index`.
+    pub transaction: String,
+    /// Its size.
+    pub bytes: u64,
+    /// What came over the network.
+    pub transferred_bytes: u64,
+}
+
+/// Takes a backup of the cluster `cluster_id` into `directory`, which is new, empty, or holds an earlier backup of that
+/// cluster. Blocks on the disk: for a runtime that does nothing else.
+///
+/// # Errors
+/// The earlier backup is still complete then.
+pub async fn take(
+    directory: &Path,
+    cluster_id: &str,
+    client: &PageClient,
+    sources: &Sources,
+) -> anyhow::Result<Vec<Taken>> {
+    let _lock = lock(directory).with_context(|| format!("cannot use {}", directory.display()))?;
+    let previous = Manifest::read(directory)?;
+    if let Some(previous) = previous.as_ref().filter(|it| it.cluster_id != cluster_id) {
+        bail!("{} holds a backup of another cluster, {}", directory.display(), previous.cluster_id);
+    }
+    let (taken_millis, none) = (now().as_millis() as u64, Files::new());
+    let part = async |daemon, members| {
+        let known = previous.as_ref().map_or(&none, |previous| previous.files(daemon));
+        let part = Part { directory, daemon, known }.take(client, members).await;
+        part.with_context(|| format!("failed to back up {}.db", daemon.name()))
+    };
+    let (om, of_om) = part(Daemon::OzoneManager, &sources.om).await?;
+    let (scm, of_scm) = part(Daemon::Scm, &sources.scm).await?;
+    for (place, file) in om.iter().chain(&scm).filter(|(place, _)| place.ends_with("/VERSION")) {
+        let pairs = properties::read(&directory.join(&file.path))?.unwrap_or_default();
+        ensure!(
+            pairs.get("clusterID").is_some_and(|id| id == cluster_id),
+            "the downloaded {place} is of another cluster; check the HTTP addresses in the configuration"
+        );
+    }
+    let manifest = Manifest {
+        format: manifest::FORMAT,
+        cluster_id: cluster_id.to_owned(),
+        taken_millis,
+        om,
+        scm,
+    };
+    manifest.write(directory)?;
+    for daemon in [Daemon::OzoneManager, Daemon::Scm] {
+        Part { directory, daemon, known: manifest.files(daemon) }.remove_others()?;
+    }
+    Ok(vec![of_om, of_scm])
+}
+
+fn lock(directory: &Path) -> anyhow::Result<File> {
+    durable::create_directory(directory)?;
+    let path = directory.join(LOCK);
+    let mut entries = fs::read_dir(directory)?.flatten().map(|entry| entry.file_name());
+    ensure!(
+        path.exists()
+            || directory.join(manifest::NAME).exists()
+            || entries.all(|name| name == "lost+found"),
+        "it is neither empty nor a backup"
+    );
+    // The OM's database holds the S3 secrets.
+    permissions::restrict(directory, 0o700);
+    let file = File::create(path)?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => bail!("another backup is writing to it"),
+        Err(TryLockError::Error(error)) => Err(error.into()),
+    }
+}
+
+/// The files of one daemon.
+struct Part<'a> {
+    directory: &'a Path,
+    daemon: Daemon,
+    /// Those that the manifest on the disk names.
+    known: &'a Files,
+}
+
+impl Part<'_> {
+    async fn take(
+        &self,
+        client: &PageClient,
+        members: &[String],
+    ) -> anyhow::Result<(Files, Taken)> {
+        for file in self.known.values() {
+            if !file.is_intact(self.directory)? {
+                durable::remove(&self.directory.join(&file.path))?;
+            }
+        }
+        let (source, checkpoint::Fetched { places, received }) =
+            self.download(client, members).await?;
+        let transaction = match self.verify(&places) {
+            Ok(transaction) => transaction,
+            Err(error) => {
+                // The next attempt must not reuse them.
+                self.remove_others()?;
+                return Err(
+                    error.context(format!("the checkpoint of {source} failed verification"))
+                );
+            }
+        };
+        let mut files = Files::new();
+        for (place, path) in places {
+            let path = path.strip_prefix(self.directory)?.to_owned();
+            files.insert(place, Stored::of(self.directory, path)?);
+        }
+        let (daemon, bytes) = (self.daemon, files.values().map(|file| file.bytes).sum());
+        Ok((files, Taken { daemon, source, transaction, bytes, transferred_bytes: received }))
+    }
+
+    /// From whichever member leads.
+    async fn download(
+        &self,
+        client: &PageClient,
+        members: &[String],
+    ) -> anyhow::Result<(String, checkpoint::Fetched)> {
+        let mut failures = Vec::new();
+        for round in 0..ROUNDS {
+            tokio::time::sleep(ROUND_PAUSE * round.min(1)).await;
+            failures.clear();
+            for source in members {
+                let name = source.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+                let folder = self.directory.join(self.daemon.name()).join(name);
+                durable::create_directory(&folder)?;
+                match checkpoint::fetch(client, source, &folder, true).await {
+                    Ok(fetched) => {
+                        sync_directory(&folder)?;
+                        return Ok((source.clone(), fetched));
+                    }
+                    Err(error) => failures.push(format!("{error:#}")),
+                }
+            }
+        }
+        bail!("{}", failures.join("; "))
+    }
+
+    /// Opens the database and reads every block of it. Returns its last transaction.
+    fn verify(&self, places: &Places) -> anyhow::Result<String> {
+        let (links, prefix) = (tempfile::tempdir()?, format!("{}.db/", self.daemon.name()));
+        for (place, path) in places {
+            if let Some(name) = place.strip_prefix(&prefix).filter(|name| !name.contains('/')) {
+                std::os::unix::fs::symlink(path.canonicalize()?, links.path().join(name))?;
+            }
+        }
+        let table = match self.daemon {
+            Daemon::OzoneManager => "transactionInfoTable",
+            Daemon::Scm => "scmTransactionInfos",
+        };
+        let store = RocksStore::open_read_only(links.path(), &[table], &RocksSettings::default())?;
+        store.verify()?;
+        let row = store.get(table, b"#TRANSACTIONINFO")?.context("it has no transaction yet")?;
+        Ok(String::from_utf8_lossy(&row).into_owned())
+    }
+
+    /// Removes the downloads that the manifest does not name.
+    fn remove_others(&self) -> anyhow::Result<()> {
+        let needed: HashSet<PathBuf> =
+            self.known.values().map(|file| self.directory.join(&file.path)).collect();
+        for folder in fs::read_dir(self.directory.join(self.daemon.name()))? {
+            let folder = folder?.path();
+            for entry in fs::read_dir(&folder).into_iter().flatten() {
+                let entry = entry?;
+                let is_download = entry.file_name().to_string_lossy().starts_with("(dev=");
+                if is_download && !needed.contains(&entry.path()) {
+                    fs::remove_file(entry.path())?;
+                }
+            }
+            // It stays unless it is empty.
+            let _ = fs::remove_dir(&folder);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_with_other_files_is_not_used() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("notes"), "").unwrap();
+        assert_eq!(
+            lock(directory.path()).unwrap_err().to_string(),
+            "it is neither empty nor a backup"
+        );
+    }
+
+    #[test]
+    fn two_backups_do_not_write_to_one_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = lock(directory.path()).unwrap();
+        lock(directory.path()).unwrap_err();
+        drop(first);
+        lock(directory.path()).unwrap();
+    }
+}

@@ -1,0 +1,88 @@
+//! A report on one screen.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
+
+use indicatif::HumanBytes;
+
+use crate::{Member, Report, Storage};
+
+/// JSON has all of them.
+const PROBLEMS_MAX: usize = 10;
+
+impl Display for Report {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.problems.len() {
+            0 => writeln!(f, "OK: no problems")?,
+            count => writeln!(
+                f,
+                "{}: {count} problem{}",
+                upper(self.status),
+                if count == 1 { "" } else { "s" }
+            )?,
+        }
+        for problem in self.problems.iter().take(PROBLEMS_MAX) {
+            let since =
+                problem.for_seconds.map(|it| format!(", for {}", duration(it))).unwrap_or_default();
+            writeln!(
+                f,
+                "\n{} {}: {}{since}",
+                upper(problem.severity),
+                problem.subject,
+                problem.message
+            )?;
+            writeln!(f, "  cluster: {}\n  do:      {}", problem.cluster_action, problem.advice)?;
+        }
+        if let more @ 1.. = self.problems.len().saturating_sub(PROBLEMS_MAX) {
+            writeln!(f, "\n{more} more; --json lists all")?;
+        }
+        write!(f, "\nOzone Managers  {}", members(&self.members.ozone_managers))?;
+        write!(f, "\nSCMs            {}", members(&self.members.scms))?;
+        self.storage.iter().try_for_each(|storage| write!(f, "\n{storage}"))
+    }
+}
+
+impl Display for Storage {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut states = BTreeMap::<&str, u64>::new();
+        for node in &self.datanodes {
+            let is_in_service = node.operational_state == "IN_SERVICE";
+            *states
+                .entry(if is_in_service { node.health } else { node.operational_state })
+                .or_default() += 1;
+        }
+        writeln!(f, "Datanodes       {}", counts(&states))?;
+        let [used, remaining, capacity] =
+            [self.used_bytes, self.remaining_bytes, self.capacity_bytes].map(HumanBytes);
+        writeln!(f, "Space           {used} used, {remaining} free of {capacity}")?;
+        let pipelines = self
+            .open_pipelines
+            .iter()
+            .map(|(nodes, count)| (format!("open with factor {nodes}"), *count));
+        writeln!(f, "Pipelines       {}", counts(&pipelines.collect()))?;
+        write!(f, "Containers      {}", counts(&self.containers))
+    }
+}
+
+fn upper(name: impl fmt::Debug) -> String {
+    format!("{name:?}").to_uppercase()
+}
+
+fn members(members: &[Member]) -> String {
+    let each: Vec<String> =
+        members.iter().map(|it| format!("{} {}", it.id, upper(it.role))).collect();
+    each.join(", ")
+}
+
+fn counts(counts: &BTreeMap<impl Display, u64>) -> String {
+    let each: Vec<String> = counts.iter().map(|(name, count)| format!("{count} {name}")).collect();
+    if each.is_empty() { "none".to_owned() } else { each.join(", ") }
+}
+
+fn duration(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        _ => format!("{} h", seconds / 3_600),
+    }
+}

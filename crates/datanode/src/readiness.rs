@@ -1,0 +1,27 @@
+//! Whether this datanode is ready.
+
+use crate::node::Node;
+
+/// A datanode is ready with a working volume and a recent heartbeat to any SCM.
+///
+/// # Errors
+/// Why it is not.
+pub fn of(node: &Node) -> Result<String, String> {
+    let services = node.services().ok_or("waiting for SCM or for a usable volume")?;
+    let reports = services.store.storage_reports();
+    let (all, working) = (reports.len(), reports.iter().filter(|volume| !volume.failed()).count());
+    if working == 0 {
+        return Err("every volume has failed".to_owned());
+    }
+    let settings = &node.settings;
+    match node.heartbeats.since_success() {
+        None => Err("not registered with SCM yet".to_owned()),
+        Some(silence)
+            if silence
+                > 2 * settings.heartbeat_interval + settings.scm_client.heartbeat_timeout =>
+        {
+            Err(format!("no heartbeat has reached an SCM for {} s", silence.as_secs()))
+        }
+        Some(_) => Ok(format!("registered, with {working} of {all} volumes")),
+    }
+}

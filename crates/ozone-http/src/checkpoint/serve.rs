@@ -1,0 +1,214 @@
+//! Sends a checkpoint.
+
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, FromRequest, Multipart, Request};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use http::{Method, StatusCode, header};
+use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::PLACES;
+
+/// The longest list of files that somebody has already.
+const FORM_BYTES_MAX: usize = 64 << 20;
+
+/// A daemon whose database can be downloaded.
+pub trait Source: Send + Sync + 'static {
+    /// `om` or `scm`: the database is `NAME.db` in [`Self::directory`], and the version file `NAME/current/VERSION`.
+    const NAME: &'static str;
+    /// The folder of Ozone snapshots there.
+    const SNAPSHOTS: Option<&'static str> = None;
+
+    /// The daemon's directory.
+    fn directory(&self) -> &Path;
+
+    /// Whether this member leads.
+    ///
+    /// # Errors
+    /// It does not; the message is for the client.
+    fn check_leader(&self) -> Result<(), String>;
+
+    /// A checkpoint with every acknowledged write. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The database failed.
+    fn checkpoint(&self) -> anyhow::Result<Copy>;
+}
+
+/// How files are named.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Own,
+    ByPlace,
+}
+
+/// What somebody asked for.
+struct Wanted {
+    names: Names,
+    snapshots: bool,
+    /// The `VERSION` file, for a backup.
+    version: bool,
+    /// Files that they have.
+    held: HashSet<String>,
+}
+
+/// Both routes.
+pub fn routes<S: Source>(source: S) -> Router {
+    let source = Arc::new(source);
+    let route = |names| {
+        let source = source.clone();
+        any(move |request: Request| respond(source.clone(), names, request))
+    };
+    Router::new()
+        .route("/v2/dbCheckpoint", route(Names::ByPlace))
+        .route("/dbCheckpoint", route(Names::Own))
+        .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
+}
+
+async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> Response {
+    if let Err(message) = source.check_leader() {
+        return (StatusCode::SERVICE_UNAVAILABLE, message).into_response();
+    }
+    let wanted = match wanted(names, request).await {
+        Ok(wanted) => wanted,
+        Err(refusal) => return refusal,
+    };
+    let copying = source.clone();
+    let copied = tokio::task::spawn_blocking(move || copying.checkpoint()).await;
+    let copy = match copied.map_err(anyhow::Error::from).flatten() {
+        Ok(copy) => copy,
+        Err(error) => {
+            tracing::error!(%error, "failed to create a checkpoint");
+            return (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}")).into_response();
+        }
+    };
+    let (pieces, body) = mpsc::channel(PIECES_MAX);
+    let directory = source.directory().to_owned();
+    // The task must not keep the database open.
+    drop(source);
+    tokio::task::spawn_blocking(move || {
+        let failed = pieces.clone();
+        if let Err(error) = send::<S>(&directory, &copy, &wanted, Outgoing::new(pieces)) {
+            tracing::warn!(%error, "failed to send a checkpoint");
+            // A reader must not take what it has for the whole.
+            let _ = failed.blocking_send(Err(error));
+        }
+    });
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let file = match names {
+        Names::Own => format!("{}.db_checkpoint_{now}.tar", S::NAME),
+        Names::ByPlace => format!("{}.data-{now}.tar", S::NAME),
+    };
+    let headers = [
+        (header::CONTENT_TYPE, "application/x-tar".to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{file}\"")),
+    ];
+    (headers, Body::from_stream(ReceiverStream::new(body))).into_response()
+}
+
+/// The parameters, and the form of a `POST`.
+async fn wanted(names: Names, request: Request) -> Result<Wanted, Response> {
+    let query = request.uri().query().unwrap_or_default();
+    let mut wanted = Wanted { names, snapshots: false, version: false, held: HashSet::new() };
+    for (key, value) in form_urlencoded::parse(query.as_bytes()) {
+        match &*key {
+            "includeSnapshotData" => wanted.snapshots = value.eq_ignore_ascii_case("true"),
+            "includeVersionFile" => wanted.version = value.eq_ignore_ascii_case("true"),
+            "toExcludeSST" => drop(wanted.held.insert(value.into_owned())),
+            _ => {}
+        }
+    }
+    if request.method() != Method::POST {
+        return Ok(wanted);
+    }
+    let mut form =
+        Multipart::from_request(request, &()).await.map_err(IntoResponse::into_response)?;
+    while let Some(field) = form.next_field().await.map_err(IntoResponse::into_response)? {
+        if field.name() == Some("toExcludeSST[]") {
+            let name = field.text().await.map_err(IntoResponse::into_response)?;
+            wanted.held.insert(name.trim().to_owned());
+        }
+    }
+    Ok(wanted)
+}
+
+/// A file to send.
+struct Sent {
+    path: PathBuf,
+    /// Below the daemon's directory.
+    place: String,
+}
+
+fn send<S: Source>(
+    directory: &Path,
+    copy: &Copy,
+    wanted: &Wanted,
+    mut archive: Outgoing,
+) -> io::Result<()> {
+    let mut files = Vec::new();
+    if let Some(snapshots) = S::SNAPSHOTS.filter(|_| wanted.snapshots) {
+        find(&directory.join(snapshots), snapshots, &mut files)?;
+    }
+    if wanted.version {
+        let place = format!("{}/current/VERSION", S::NAME);
+        files.push(Sent { path: directory.join(&place), place });
+    }
+    let database = format!("{}.db", S::NAME);
+    find(copy.path(), &database, &mut files)?;
+    let mut places = String::new();
+    for Sent { path, place } in files {
+        let file = File::open(&path)?;
+        let found = file.metadata()?;
+        let name = match wanted.names {
+            Names::Own => place.strip_prefix(&format!("{database}/")).unwrap_or(&place).into(),
+            Names::ByPlace => {
+                let name = id(&found);
+                places.push_str(&format!("{place}\t{name}\n"));
+                name
+            }
+        };
+        if !wanted.held.contains(&name) {
+            archive.add(&name, found.len(), file)?;
+        }
+    }
+    if wanted.names == Names::ByPlace {
+        archive.add(PLACES, places.len() as u64, places.as_bytes())?;
+    }
+    archive.finish()
+}
+
+/// As Java names them: where the file is on the disk, and when it was written.
+fn id(file: &fs::Metadata) -> String {
+    let written_ms = file.mtime() * 1_000 + file.mtime_nsec() / 1_000_000;
+    format!("(dev={:x},ino={})-{written_ms}", file.dev(), file.ino())
+}
+
+/// The files below `path`, whose place is `place`; none where there is no such folder.
+fn find(path: &Path, place: &str, files: &mut Vec<Sent>) -> io::Result<()> {
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let place = format!("{place}/{}", entry.file_name().to_string_lossy());
+        if entry.file_type()?.is_dir() {
+            find(&entry.path(), &place, files)?;
+        } else {
+            files.push(Sent { path: entry.path(), place });
+        }
+    }
+    Ok(())
+}

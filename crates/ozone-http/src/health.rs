@@ -1,0 +1,84 @@
+//! `/health/live` and `/health/ready`, for load balancers and orchestrators. They need no authentication.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::get;
+use futures_util::future::BoxFuture;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use serde::{Deserialize, Serialize};
+
+use crate::PageClient;
+use crate::page::typed;
+
+const READY: &str = "/health/ready";
+const JSON: &str = "application/json";
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+/// Whether a daemon does its work, and why or why not.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Readiness {
+    /// The status is 200 if so, and 503 if not.
+    pub ready: bool,
+    /// For people.
+    pub reason: String,
+    /// For how long it has not been ready, where that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_seconds: Option<u64>,
+    /// Of a member of a Raft group: the last entry that it has applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied_index: Option<u64>,
+}
+
+/// Determines the readiness of a daemon. It must be cheap: anybody may ask.
+pub type Probe = Arc<dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync>;
+
+/// A probe that does not wait.
+pub fn probe(check: impl Fn() -> Readiness + Send + Sync + 'static) -> Probe {
+    Arc::new(move || Box::pin(std::future::ready(check())))
+}
+
+impl From<Result<String, String>> for Readiness {
+    fn from(state: Result<String, String>) -> Self {
+        let ready = state.is_ok();
+        let (Ok(reason) | Err(reason)) = state;
+        Self { ready, reason, for_seconds: None, applied_index: None }
+    }
+}
+
+impl Readiness {
+    /// Adds what a member of a Raft group knows.
+    #[must_use]
+    pub fn of_member(self, applied_index: Option<u64>, without_leader: Option<Duration>) -> Self {
+        Self { applied_index, for_seconds: without_leader.map(|time| time.as_secs()), ..self }
+    }
+
+    /// That of the daemon at `address`. `None` if it does not respond within `timeout`, or lacks the endpoint.
+    pub async fn fetch(client: &PageClient, address: &str, timeout: Duration) -> Option<Self> {
+        let client = client.anonymous();
+        let fetched = async {
+            let response = client.send(address, READY, Request::default()).await.ok()?;
+            let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+            serde_json::from_slice(&body.ok()?.to_bytes()).ok()
+        };
+        tokio::time::timeout(timeout, fetched).await.ok().flatten()
+    }
+}
+
+pub(crate) fn routes(probe: Probe) -> Router {
+    let live = async || typed(StatusCode::OK, JSON, "{\"live\":true}\n");
+    let ready = move || {
+        let readiness = probe();
+        async move {
+            let readiness = readiness.await;
+            let status =
+                if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            typed(status, JSON, serde_json::to_string(&readiness).unwrap_or_default() + "\n")
+        }
+    };
+    Router::new().route("/health/live", get(live)).route(READY, get(ready))
+}

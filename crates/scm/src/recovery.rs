@@ -1,0 +1,227 @@
+//! Offline recovery of an SCM: from a backup, as the lone survivor, or from the other members.
+
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use hdds_client::addresses::ScmPort;
+use multiraft::{GroupId, TermIndex};
+use ozone_config::Configuration;
+use ozone_daemon::archive::Copy;
+use ozone_daemon::recovery::{Backup, Repair, ids_within, require_stopped};
+use ozone_daemon::{directories, durable, outvoted};
+use ozone_db::{Batch, Durability, Store};
+use scm_core::ledger::load::local_id_start;
+use scm_core::node::LAYOUT_VERSION;
+use scm_core::{Call, Ledger, tables};
+
+use crate::clock::wall_now;
+use crate::ring::{Member, change};
+use crate::settings::ScmSettings;
+use crate::storage::{self, DB_DIRS, Initialized};
+use crate::{database, security};
+
+/// How far a survivor is taken to be behind at most.
+const SURVIVOR_LAG_MAX: Duration = Duration::from_secs(30 * 86_400);
+
+/// Replaces the state of this SCM by that of a backup, and makes it the only member of its service.
+///
+/// # Errors
+/// A member is running, the directory belongs to another cluster, or the disk failed.
+pub fn restore(
+    conf: &Configuration,
+    backup: &Backup,
+    repair: &mut Repair<'_>,
+) -> anyhow::Result<()> {
+    let settings = &ScmSettings::read(conf)?;
+    require_all_stopped(&settings.members)?;
+    let base = &directories::metadata_directory(conf, DB_DIRS)?;
+    let group = storage::raft_group(&backup.cluster_id)?;
+    // A corrupt VERSION file is set aside with the rest.
+    let known = storage::read(conf, base).ok().flatten();
+    if let Some(known) = &known {
+        ensure!(
+            storage::raft_group(&known.cluster_id)? == group,
+            "{} belongs to the cluster {}, the backup to {}. Nothing was changed",
+            known.directory.display(),
+            known.cluster_id,
+            backup.cluster_id
+        );
+    }
+    let layout = backup.layout_version("scm/current/VERSION")?.unwrap_or(LAYOUT_VERSION);
+    ensure!(layout <= LAYOUT_VERSION, "the backup is of a newer release. Nothing was changed");
+    repair.atomically(base, "scm", |repair| {
+        let mut replaced = state(settings, base, Some(group));
+        if known.is_none() {
+            replaced.extend(identity(conf, base)?);
+        }
+        replaced.iter().try_for_each(|path| repair.set_aside(path))?;
+        let path = ScmSettings::database(base);
+        repair.step(&format!("Restoring {}", path.display()), || {
+            let version = match known {
+                Some(known) => known,
+                None => storage::create_restored(base, &backup.cluster_id, layout)?,
+            };
+            backup.copy("scm.db", &path)?;
+            let applied = skip_lost_history(&*database::open(&path)?, backup.age)?;
+            force_sole_member(settings, &version, applied)
+        })
+    })?;
+    repair.note(&format!(
+        "Containers that are newer than the backup are adopted from the datanodes' reports. {}",
+        next_steps(settings)
+    ));
+    Ok(())
+}
+
+/// Makes this SCM, the last one with a state, the only member of its service.
+///
+/// # Errors
+/// A member is running, this one has no state or a corrupt one, or the disk failed.
+pub fn recover(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<()> {
+    let settings = &ScmSettings::read(conf)?;
+    require_all_stopped(&settings.members)?;
+    let empty =
+        "this SCM has no state; run this on the member that has survived. Nothing was changed";
+    let (base, version) = storage::require(conf).context(empty)?;
+    ozone_daemon::recovery::check(&base, "scm")?;
+    let (path, group) = (ScmSettings::database(&base), storage::raft_group(&version.cluster_id)?);
+    ensure!(path.join("CURRENT").exists(), empty);
+
+    // The database stays as it is until its successor is complete.
+    let mut draft = None;
+    repair.step("Applying the Raft log to a checkpoint of scm.db", || {
+        let original = database::open(&path)?;
+        let copy = Copy::make(&path, |target| Ok(original.checkpoint(target)?))?;
+        let store = database::open(copy.path())?;
+        replay(&*store, &settings.ratis_directory, group, &version)?;
+        draft = Some((skip_lost_history(&*store, SURVIVOR_LAG_MAX)?, copy));
+        Ok(())
+    })?;
+    repair.atomically(&base, "scm", |repair| {
+        state(settings, &base, Some(group)).iter().try_for_each(|path| repair.set_aside(path))?;
+        repair.step(&format!("Making {} the only member", settings.own.node.node), || {
+            let (applied, copy) = draft.context("the checkpoint is missing")?;
+            durable::rename(copy.path(), &path)?;
+            force_sole_member(settings, &version, applied)
+        })
+    })?;
+    repair.note(&format!(
+        "If this SCM was down or behind when the others were lost, it adopts newer containers from the datanodes' reports, \
+         and blocks that were deleted meanwhile stay until `ozone admin fsck --reclaim`. {}",
+        next_steps(settings)
+    ));
+    Ok(())
+}
+
+/// Sets the state and the identity of this SCM aside, so that it can be bootstrapped as a new member.
+///
+/// # Errors
+/// It is running or has no peers, or the disk failed.
+pub fn reset(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<()> {
+    let settings = &ScmSettings::read(conf)?;
+    ensure!(
+        settings.members.len() > 1,
+        "this SCM has no peers to get its state from; use `ozone repair restore DIR --scm`"
+    );
+    require_all_stopped(std::slice::from_ref(&settings.own))?;
+    let base = &directories::metadata_directory(conf, DB_DIRS)?;
+    let version = storage::read(conf, base).ok().flatten();
+    let group = version.map(|version| storage::raft_group(&version.cluster_id)).transpose()?;
+    let paths = [state(settings, base, group), identity(conf, base)?].concat();
+    repair.atomically(base, "scm", |repair| {
+        paths.iter().try_for_each(|path| repair.set_aside(path))
+    })?;
+    repair.note("Run `ozone scm --bootstrap`, and start it.");
+    Ok(())
+}
+
+fn require_all_stopped(members: &[Member]) -> anyhow::Result<()> {
+    for Member { node, .. } in members {
+        require_stopped([(&*node.node, node.require(ScmPort::Client)?.to_string())])?;
+    }
+    Ok(())
+}
+
+/// What belongs to one history of the tables.
+fn state(settings: &ScmSettings, base: &Path, group: Option<GroupId>) -> Vec<PathBuf> {
+    let database = ScmSettings::database(base);
+    let mut paths = vec![database.with_added_extension("replaced"), database];
+    paths.extend(group.map(|group| settings.ratis_directory.join(group.to_string())));
+    paths.extend(outvoted::markers(base, "scm"));
+    paths
+}
+
+/// The folders of the `VERSION` file, and of keys and certificates.
+fn identity(conf: &Configuration, base: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut folders = vec![base.join("scm"), security::folder(conf)?];
+    folders.dedup();
+    Ok(folders)
+}
+
+/// Applies the entries that the tables lack, committed or not: no other log is left that could contradict them.
+fn replay(
+    store: &dyn Store,
+    log: &Path,
+    group: GroupId,
+    version: &Initialized,
+) -> anyhow::Result<()> {
+    let (now, mut batch, mut outcome) = (wall_now(), Batch::default(), Ok(()));
+    let mut ledger = Ledger::load(store, now)?;
+    ledger.set_layout_version(version.layout_version);
+    let mut last = tables::transaction_info(store)?;
+    multiraft::look_behind(log, group, last.map(|(_, index)| index), &mut |at, entry| {
+        match Call::decode(&entry.log_data) {
+            // A call that the state does not allow has no effect on any member.
+            Ok(call) => drop(ledger.apply(&call, now, &mut batch)),
+            Err(error) => {
+                outcome = Err(anyhow::anyhow!("failed to decode log entry {at}: {error}"));
+                return ControlFlow::Break(());
+            }
+        }
+        last = Some((at.term, at.index));
+        ControlFlow::Continue(())
+    })?;
+    outcome?;
+    let (term, index) = last.context("this SCM has never applied an entry")?;
+    tables::put_transaction_info(&mut batch, term, index);
+    storage::raise_layout(&version.directory, ledger.layout_version())?;
+    Ok(store.write(batch, Durability::Synced)?)
+}
+
+/// Also raises the term: datanodes ignore the commands of a lower one than they have seen.
+fn skip_lost_history(store: &dyn Store, age: Duration) -> anyhow::Result<TermIndex> {
+    let (now, seconds, mut batch) = (wall_now(), ids_within(age, 1), Batch::default());
+    let (term, index) =
+        tables::transaction_info(store)?.context("scm.db has no transaction info")?;
+    let mut ledger = Ledger::load(store, now)?;
+    ledger.start_sequences(store, local_id_start(now))?;
+    ledger.skip_lost_history(seconds, now, &mut batch)?;
+    let at = TermIndex::new(term + seconds, index + 1);
+    tables::put_transaction_info(&mut batch, at.term, at.index);
+    store.write(batch, Durability::Synced)?;
+    Ok(at)
+}
+
+fn force_sole_member(
+    settings: &ScmSettings,
+    version: &Initialized,
+    applied: TermIndex,
+) -> anyhow::Result<()> {
+    let (log, group) = (&settings.ratis_directory, storage::raft_group(&version.cluster_id)?);
+    durable::create_directory(log)?;
+    let own = change::peer(&version.scm_id, &settings.own.ratis.to_string());
+    multiraft::force_sole_member(log, group, own, Some(applied))?;
+    Ok(())
+}
+
+fn next_steps(settings: &ScmSettings) -> &'static str {
+    match settings.members.len() {
+        1 => "Start SCM, then restart the other daemons.",
+        _ => {
+            "Start this SCM; on each of the others run `ozone repair reset --scm` and `ozone scm --bootstrap`, and start it. \
+             Then restart the other daemons."
+        }
+    }
+}

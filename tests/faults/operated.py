@@ -1,0 +1,128 @@
+"""A secure HA cluster with data, and what an operator does with it."""
+
+import contextlib
+import dataclasses
+import json
+import pathlib
+import shutil
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from typing import Any
+
+import cluster
+from machines import Failed, Machines, Options
+from objects import Objects
+
+COMMAND_SECONDS_MAX = 120
+SIZES = [1, 10_000, 10_000, 300_000]
+GUARDS = ("ozone.security.enabled", "ozone.acl.enabled", "hdds.grpc.tls.enabled", "hdds.block.token.enabled", "hdds.container.token.enabled")
+
+
+def require(holds: object, message: str) -> None:
+    if not holds:
+        raise Failed(message)
+
+
+class Operated(Machines):
+    def __init__(self, options: Options) -> None:
+        super().__init__(dataclasses.replace(options, ha=True), 3, {"ozonide.login.principal": "admin", "hdds.pipeline.report.interval": "3s"})
+        self.objects = Objects(self)
+        self.backup = self.root / "backup"
+        self.key_file = self.root / "cluster.keys"
+
+    def make_secure(self) -> None:
+        """From the next start of each daemon on."""
+        self.admin.run("keys", "new", self.key_file)
+        settings = dict.fromkeys(GUARDS, "true") | {
+            "ozonide.security.key.file": self.key_file,
+            "ozone.acl.authorizer.class": "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer",
+            "ozone.administrators": "admin,om,scm",
+        }
+        for name in ["client", *self.managers, *self.datanodes]:
+            self.configure(name, settings)
+
+    def on(self, name: str, *words: object, fails: bool = False) -> str:
+        """Runs a command on the machine of a daemon."""
+        command = [self.binary, *self.config(name), *map(str, words)]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX, check=False)
+        require(bool(done.returncode) == fails, f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
+        return done.stdout + done.stderr
+
+    def data(self, name: str) -> pathlib.Path:
+        return self.root / "data" / name
+
+    def crash(self, *names: str) -> None:
+        for name in names:
+            self.processes.pop(name).kill()
+
+    def wipe(self, *names: str) -> None:
+        """They lose their disks."""
+        self.crash(*names)
+        for name in names:
+            shutil.rmtree(self.data(name))
+
+    def restart(self, *names: str) -> None:
+        self.down(*names)
+        self.up(*names)
+
+    def readiness(self, name: str) -> dict[str, Any]:
+        """Without credentials, as a probe asks."""
+        site = cluster.read_site(self.root / "conf" / name)
+        own = {"o": f"ozone.om.http-address.{cluster.SERVICE}.{name}", "s": f"ozone.scm.http-address.{cluster.SCM_SERVICE}.{name}"}
+        url = f"http://{site[own.get(name[0], 'hdds.datanode.http-address')]}/health/ready"
+        try:
+            return json.load(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=5))
+        except urllib.error.HTTPError as response:
+            require(response.code == 503, f"{url}: {response.code}")
+            return json.load(response)
+        except OSError as error:
+            raise RuntimeError(f"{url}: {error}") from None
+
+    def await_ready(self, *names: str) -> None:
+        for name in names:
+            self.until(f"{name} is ready", lambda name=name: self.readiness(name)["ready"])
+
+    def problems(self) -> list[str]:
+        done = self.admin.attempt("admin", "status", "--json")
+        report = json.loads(done.stdout)
+        require(done.returncode == ["OK", "WARNING", "CRITICAL"].index(report["status"]), f"status ended with {done.returncode}: {done.stdout}")
+        return [f"{it['subject']}: {it['message']}" for it in report["problems"]]
+
+    def await_problem(self, *words: str) -> None:
+        self.until(f"status says {words}", lambda: any(all(word in it for word in words) for it in self.problems()), self.problems)
+
+    def require_no_leader(self, *names: str) -> None:
+        """For several election timeouts."""
+        self.until("they run", lambda: [self.readiness(name) for name in names])
+        time.sleep(6)
+        require(not any(self.readiness(name)["ready"] for name in names), f"{names} serve")
+
+    def fsck(self) -> dict[str, Any]:
+        return json.loads(self.admin.attempt("admin", "fsck", "--json").stdout)
+
+    def verify(self) -> str:
+        """The cluster is healthy, takes writes, and has every object."""
+        self.until("status is clean", lambda: not self.problems(), self.problems)
+        self.await_ready(*self.managers, *self.datanodes)
+        self.objects.put(SIZES)
+        read = self.objects.verify()
+        report = self.fsck()
+        require(report["complete"] and not report["summary"]["missingKeys"], f"fsck: {report}")
+        return read
+
+
+@contextlib.contextmanager
+def operated(options: Options, secure: bool = True) -> Iterator[Operated]:
+    made = Operated(options)
+    try:
+        if secure:
+            made.make_secure()
+        made.begin()
+        made.objects.put(SIZES)
+        yield made
+        made.check_alive()
+    finally:
+        made.kill()

@@ -1,0 +1,234 @@
+"""The scenarios of `recovery`."""
+
+import stat
+import time
+
+from machines import BUCKET, Options
+from operated import SIZES, Operated, operated, require
+
+STOP_SECONDS_MAX = 10
+
+
+def bootstrap_oms(it: Operated, *names: str) -> None:
+    for name in names:
+        it.spawn(name, *it.config(name), "om", "--bootstrap")
+
+
+def bootstrap_scms(it: Operated, *names: str) -> None:
+    for name in names:
+        it.on(name, "scm", "--bootstrap")
+        it.up(name)
+
+
+def start_as_new(it: Operated, *names: str) -> None:
+    """What an entry script does with an empty directory."""
+    for name in names:
+        it.on(name, name[:-1], "--init")
+        it.up(name)
+
+
+def write_to_new_containers(it: Operated) -> None:
+    pipelines = it.admin.pipelines("OPEN").keys()
+    it.close_containers()
+    require(pipelines <= it.admin.pipelines("OPEN").keys(), "containers closed only with their pipelines")
+    it.objects.put(SIZES)
+
+
+def one_om_lost(options: Options) -> str:
+    """An Ozone Manager that lost its disk rejoins, and the service survives the next loss."""
+    with operated(options) as it:
+        it.wipe("om2")
+        it.await_problem("Ozone Manager om2", "down")
+        start_as_new(it, "om2")
+        it.verify()
+        it.crash("om1")
+        it.objects.put(SIZES)
+        return it.objects.verify()
+
+
+def two_oms_lost(options: Options) -> str:
+    """Two empty Ozone Managers serve nothing, until the survivor has been recovered."""
+    with operated(options) as it:
+        it.until("om1 has every write", lambda: len({it.readiness(name).get("appliedIndex") for name in it.oms}) == 1)
+        it.down("om1")
+        it.wipe("om2", "om3")
+        start_as_new(it, "om2", "om3")
+        it.require_no_leader("om2", "om3")
+        it.up("om1")
+        it.require_no_leader(*it.oms)
+        it.await_problem("Ozone Manager: no leader")
+        it.down("om1")
+        require("om2 is running" in it.on("om1", "repair", "recover", "--om", fails=True), "recovered beside a running member")
+        it.down("om2", "om3")
+        it.on("om2", "repair", "recover", "--om", fails=True)
+        it.on("om1", "repair", "recover", "--om")
+        it.up(*it.oms)
+        return it.verify()
+
+
+def all_oms_lost(options: Options) -> str:
+    """The namespace comes back from a backup, and fsck names what has changed since."""
+    with operated(options) as it:
+        it.admin.run("admin", "backup", it.backup)
+        it.objects.put(SIZES)
+        it.admin.run("admin", "backup", it.backup)
+        saved = dict(it.objects.files)
+        deleted = max(saved, key=lambda name: int(name.rsplit("-", 1)[1]))
+        write_to_new_containers(it)
+        for name in it.datanodes:
+            it.configure(name, {"hdds.datanode.block.deleting.service.interval": "1s"})
+        for name in it.managers:
+            it.configure(name, {"ozone.block.deleting.service.interval": "1s", "hdds.scm.block.deleting.service.interval": "1s"})
+        it.restart(*it.managers, *it.datanodes)
+        it.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/{deleted}")
+        it.until("its block is pending deletion", lambda: it.fsck()["summary"]["pendingDeletionBlocks"])
+        it.until("its block is deleted", lambda: not it.fsck()["summary"]["pendingDeletionBlocks"])
+
+        it.wipe(*it.oms)
+        it.on("om1", "repair", "restore", it.backup, "--om", "--dry-run")
+        require(not (it.data("om1") / "om.db").exists(), "a dry run has restored")
+        it.on("om1", "repair", "restore", it.backup, "--om")
+        it.up("om1")
+        it.await_ready("om1")
+        bootstrap_oms(it, "om2", "om3")
+        it.await_ready(*it.oms)
+        report = it.fsck()
+        require([key["path"] for key in report["keys"]] == [f"{BUCKET}/{deleted}"], f"fsck: {report}")
+        require(report["summary"]["unreferencedBlocks"] == len(SIZES), f"fsck: {report}")
+        it.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/{deleted}")
+        it.objects.files = {name: digest for name, digest in saved.items() if name != deleted}
+        return it.verify()
+
+
+def corrupt_om(options: Options) -> str:
+    """An Ozone Manager with a corrupt database, and one with a corrupt log, are reset; their files are kept."""
+    with operated(options) as it:
+        for name, pattern in [("om1", "om.db/MANIFEST-*"), ("om2", "om.ratis/*/current/log_inprogress_*")]:
+            it.down(name)
+            with next(it.data(name).glob(pattern)).open("r+b") as file:
+                file.seek(20)
+                file.write(b"corrupt")
+            it.on(name, "om", fails=True)
+            it.on(name, "repair", "reset", "--om")
+            require(list(it.data(name).glob("om.db.before-*")), "the database was not kept")
+            bootstrap_oms(it, name)
+            it.await_ready(name)
+        return it.verify()
+
+
+def one_scm_lost(options: Options) -> str:
+    """The first SCM loses its disk: --init joins the others, and it takes the place of its former self."""
+    with operated(options) as it:
+        it.wipe("scm1")
+        it.await_problem("SCM scm1", "down")
+        it.until("another SCM leads", lambda: not any("no leader" in problem for problem in it.problems()))
+        start_as_new(it, "scm1")
+        it.verify()
+        roles = it.admin.run("admin", "scm", "roles")
+        require(len(roles.splitlines()) == 3, roles)
+        it.crash("scm1")
+        write_to_new_containers(it)
+        return it.objects.verify()
+
+
+def two_scms_lost(options: Options) -> str:
+    """The survivor was down while containers were created: it adopts them."""
+    with operated(options) as it:
+        it.await_ready("scm3")
+        it.down("scm3")
+        write_to_new_containers(it)
+        it.wipe("scm1", "scm2")
+        it.up("scm3")
+        it.require_no_leader("scm3")
+        it.until("scm3 listens", lambda: any("SCM: no leader" in problem for problem in it.problems()))
+        require("without a leader" in it.on("scm1", "scm", "--init", fails=True), "--init did not explain")
+        it.down("scm3")
+        it.on("scm3", "repair", "recover", "--scm")
+        it.up("scm3")
+        bootstrap_scms(it, "scm1", "scm2")
+        it.restart(*it.oms, *it.datanodes)
+        return it.verify()
+
+
+def all_scms_lost(options: Options) -> str:
+    """SCM comes back from a backup under a new root certificate, and loses none of the newer objects."""
+    with operated(options) as it:
+        it.admin.run("admin", "backup", it.backup)
+        write_to_new_containers(it)
+        write_to_new_containers(it)
+        containers = set(it.admin.containers())
+        it.wipe(*it.scms)
+        it.on("scm2", "repair", "restore", it.backup, "--scm")
+        it.up("scm2")
+        bootstrap_scms(it, "scm1", "scm3")
+        it.restart(*it.oms, *it.datanodes)
+        read = it.verify()
+        new = set(it.admin.containers()) - containers
+        require(min(new) > max(containers) + 1000, f"container ids {new} after {containers}")
+        return read
+
+
+def datanode_lost(options: Options) -> str:
+    """Status names a datanode that is down, and is clean once it is back."""
+    with operated(options) as it:
+        it.crash("dn2")
+        it.await_problem("datanode")
+        it.up("dn2")
+        return it.verify()
+
+
+def becomes_secure(options: Options) -> str:
+    """An open cluster is restarted as a secure one, its first SCM last; the directories are for their owner only."""
+    with operated(options, secure=False) as it:
+        it.await_ready(*it.scms)
+        it.stop()
+        it.make_secure()
+        it.up(*it.datanodes, *it.oms, *reversed(it.scms))
+        read = it.verify()
+        for path in [it.data("om1"), it.data("scm1"), *(it.data("dn1") / folder for folder in ("meta", "hdds/hdds", "ratis"))]:
+            require(stat.S_IMODE(path.stat().st_mode) == 0o700, f"{path} is open to others")
+        return read
+
+
+def key_rotation(options: Options) -> str:
+    """The cluster's key changes daemon by daemon, and no write fails."""
+    with operated(options) as it:
+        it.admin.run("keys", "new", it.root / "new.keys")
+        it.key_file.write_text((it.root / "new.keys").read_text() + it.key_file.read_text())
+        for name in ("dn1", "om1", "scm1"):
+            it.restart(name)
+            it.await_ready(name)
+            it.objects.put(SIZES)
+        return it.verify()
+
+
+def stops_without_leader(options: Options) -> str:
+    """Without a quorum, status responds within 3 s, and SIGTERM ends every daemon within 10 s."""
+    with operated(options) as it:
+        it.crash("scm1", "scm2", "om1", "om2")
+        it.await_problem("SCM: no leader")
+        began = time.monotonic()
+        it.problems()
+        require(time.monotonic() - began < 3, "status took too long")
+        slowest = 0.0
+        for name in list(it.processes):
+            began = time.monotonic()
+            it.down(name)
+            slowest = max(slowest, time.monotonic() - began)
+        require(slowest < STOP_SECONDS_MAX, f"a daemon took {slowest:.0f} s to stop")
+        return f"the slowest daemon stopped in {slowest:.1f} s"
+
+
+ALL = (
+    one_om_lost,
+    two_oms_lost,
+    all_oms_lost,
+    corrupt_om,
+    one_scm_lost,
+    two_scms_lost,
+    all_scms_lost,
+    datanode_lost,
+    becomes_secure,
+    key_rotation,
+    stops_without_leader,
+)
