@@ -66,6 +66,7 @@ struct Seen {
     in_safe_mode: bool,
     datanodes_required: usize,
     healthy_pipelines: usize,
+    failed_volumes: usize,
     leads: bool,
     replication: Replication,
 }
@@ -100,6 +101,11 @@ impl Seen {
             in_safe_mode: core.safe_mode.is_active(),
             datanodes_required: core.rules.safe_mode_datanodes_min,
             healthy_pipelines: core.ledger.pipelines().filter(|p| p.is_healthy()).count(),
+            failed_volumes: core
+                .nodes
+                .iter()
+                .map(|it| it.storage.len() - it.healthy_volumes())
+                .sum(),
             leads: core.leader_term.is_some(),
             replication: Replication::new(core),
         }
@@ -132,6 +138,7 @@ impl Seen {
     fn nodes(&self, records: &mut Records) {
         let mut nodes = records.record("SCMNodeManager");
         nodes.context("ozone").gauge("AllNodes", self.nodes.len());
+        nodes.gauge("FailedVolumes", self.failed_volumes);
         let healths =
             [NodeHealth::Healthy, NodeHealth::HealthyReadonly, NodeHealth::Stale, NodeHealth::Dead];
         for operational in [

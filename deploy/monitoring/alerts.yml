@@ -1,0 +1,79 @@
+# `ozone admin status` explains each of these. Figures of SCM are the leader's.
+groups:
+  - name: ozonide
+    rules:
+      - alert: OzoneManagerWithoutLeader
+        expr: absent(omha_metrics_ozone_manager_ha_leader_state == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No Ozone Manager leads; requests wait"}
+      - alert: ScmWithoutLeader
+        expr: absent(scmha_metrics_scmha_leader_state == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "No SCM leads; no block is allocated"}
+      - alert: ScmInSafeMode
+        expr: max(safe_mode_metrics_scm_in_safe_mode and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations: {summary: "SCM is in safe mode; writes wait"}
+      - alert: ContainersMissing
+        expr: max(replication_manager_metrics_missing_containers and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} containers have no replica"}
+      - alert: NoOpenPipeline
+        expr: max(scm_pipeline_metrics_num_open_pipelines and on(instance) scmha_metrics_scmha_leader_state == 1) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "No pipeline is open; writes wait"}
+      - alert: DaemonDown
+        expr: up{job=~"ozone-.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.job }} at {{ $labels.instance }} does not respond"}
+      - alert: DatanodesDead
+        expr: max(scm_node_manager_in_service_dead_nodes and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} datanodes are dead"}
+      - alert: VolumesFailed
+        expr: max(scm_node_manager_failed_volumes and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} volumes have failed"}
+      - alert: ContainersUnderReplicated
+        expr: max(replication_manager_metrics_under_replicated_containers and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} containers have been under-replicated for an hour"}
+      - alert: ContainersUnhealthy
+        expr: max(replication_manager_metrics_unhealthy_containers and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} containers have only corrupt replicas"}
+      - alert: ContainersStuck
+        expr: max(replication_manager_metrics_stuck_quasi_closed_containers and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} containers are stuck in QUASI_CLOSED"}
+      - alert: ClusterNearlyFull
+        expr: max(scm_node_manager_total_remaining / scm_node_manager_total_capacity and on(instance) scmha_metrics_scmha_leader_state == 1) < 0.15
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value | humanizePercentage }} of the capacity is free"}
+      - alert: RaftFollowerBehind
+        expr: max by (job, follower) (ratis_server_followerLag{job=~"ozone-om|ozone-scm"}) > 10000
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.follower }} is {{ $value }} log entries behind"}
+      - alert: RaftLogSyncSlow
+        expr: ratis_log_worker_syncTime{quantile="0.99"} > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Syncs of {{ $labels.disk }} at {{ $labels.instance }} take {{ $value | humanizeDuration }}"}
+      - alert: FileDescriptorsRunningOut
+        expr: process_open_fds{job=~"ozone-.*"} / process_max_fds > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"}
