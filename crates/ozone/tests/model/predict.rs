@@ -154,6 +154,14 @@ impl Request {
             let resource = self.next.resource(name, None);
             let access = self.next.access(self.caller, &[Action::GetObject], resource);
             self.access = self.access.min(access.incidental());
+            // A directory without an object has the ACL of its first entry.
+            let directory = format!("{}/", name.trim_end_matches('/'));
+            let first = self.next.below(&directory).next();
+            if let Some(first) = first.filter(|_| self.next.layout == Layout::Legacy) {
+                let entry = self.next.resource(first, None);
+                let access = self.next.access(self.caller, &[Action::GetObject], entry);
+                self.access = self.access.min(access.incidental());
+            }
         }
     }
 
@@ -331,9 +339,9 @@ impl Request {
         let Some(parent) = parents(name).next_back().filter(|_| is_legacy) else { return Some(()) };
         // That is a second request, which may be denied after the first has succeeded.
         let before = std::mem::replace(&mut self.access, Access::Allowed);
-        self.looks_up(parent);
-        self.looks_up(parent.trim_end_matches('/'));
         if !self.next.is_directory(parent) {
+            self.looks_up(parent);
+            self.looks_up(parent.trim_end_matches('/'));
             self.make_directory(parent)?;
         }
         (std::mem::replace(&mut self.access, before) == Access::Allowed || before == Access::Denied)
