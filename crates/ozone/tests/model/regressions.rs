@@ -75,7 +75,7 @@ pub fn all() -> Vec<(&'static str, Run)> {
     let public_file = vec![
         (files, put("a")),
         (ALICE, Operation::SetPublic("a", true)),
-        (ALICE, Operation::SetBucketPolicy(vec![deny_acls])),
+        (ALICE, Operation::SetBucketPolicy(vec![deny_acls.clone()])),
         (shell, copy),
     ];
     let small_files = ["a", "d/y", "secret/k"].map(|name| (files, put(name))).into();
@@ -112,7 +112,14 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (shell, Operation::AddKeyAcl("a", User::Bob, "r")),
         (ALICE, Operation::Copy { from: "a", version: None, to: "a", properties: noted }),
     ];
+    let private_again = vec![
+        (ALICE, put("a")),
+        (ALICE, Operation::SetPublic("a", false)),
+        (ALICE, Operation::SetBucketPolicy(vec![deny_acls])),
+        (shell, Operation::Rewrite("a")),
+    ];
     vec![
+        ("a rewrite of a private object sets no ACL", run(Layout::ObjectStore, private_again)),
         ("a copy onto itself gets a new Ozone ACL", run(Layout::ObjectStore, self_copy)),
         ("deleting a file takes no right on its siblings", run(Layout::Legacy, shared_directory)),
         ("deleting a/ takes no right on the file a", run(Layout::FileSystemOptimized, beside_file)),

@@ -145,7 +145,9 @@ impl Service {
         // Setting the same ACL again also works where none can be stored, but takes the same right.
         if is_new || self.settings.ozone_acls && client.knows_versions(self.volume(), place.0).await
         {
-            let properties = BTreeMap::from([(OBJECT_ACL.to_owned(), Some(acl))]);
+            // A private object has no ACL property, however it became private.
+            let stored = Some(acl).filter(|acl| acl != "private");
+            let properties = BTreeMap::from([(OBJECT_ACL.to_owned(), stored)]);
             let changes = Changes { properties, ..Changes::default() };
             let id = asked.unwrap_or_default();
             let set = client.change_key(self.volume(), place.0, place.1, id, changes).await;
