@@ -1,7 +1,7 @@
 //! Commands with a destination: `-put`, `-get`, `-cp`, `-mv`, `-moveFromLocal`.
 //!
-//! Nobody sees half of a file, and one that is replaced stays until the new one is whole: a key appears when it is committed, and a
-//! local file is renamed into place. So no key gets Hadoop's temporary name, which a default retention would lock, and `-d` changes nothing.
+//! A new file is written beside its name (`NAME._COPYING_`) and then renamed, so that nobody sees half of it,
+//! unless `-d` says that it is not needed, or it goes the way of small files (`many.rs`). One that is there stays until the new one is whole.
 
 use std::collections::HashSet;
 
@@ -14,11 +14,13 @@ use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
 use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
-
+use crate::leaving::Step;
 use crate::progress::Progress;
 
 /// Fewer arguments are copied one after the other.
 const TOGETHER_MIN: usize = 8;
+/// What a file is called while it is copied.
+const COPYING: &str = "._COPYING_";
 
 /// Which of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +45,7 @@ pub struct Transfer {
     /// The targets before it entered those.
     above: Vec<(Option<Item>, bool)>,
     overwrite: bool,
+    direct: bool,
     write_crc: bool,
     keep_times: bool,
     keep_mode: bool,
@@ -65,7 +68,7 @@ impl Transfer {
             target: None,
             above: Vec::new(),
             overwrite: false,
-
+            direct: false,
             write_crc: false,
             keep_times: false,
             keep_mode: false,
@@ -235,9 +238,31 @@ impl Transfer {
     /// Writes all of `reader` to `target`. What is there stays until the new file is whole.
     fn write(&self, mut reader: Reader, size: u64, target: &Item) -> Outcome {
         let verb = if self.verb == Verb::Get { "get" } else { "put" };
-        let mut writer = self.create(target, size)?;
+        // A local file is put together beside its place anyhow; one of Ozone that is replaced changes at once
+        // when the new one is whole, while it would be gone between deleting and renaming.
+        // With Object Lock, a default retention would keep the temporary key from being renamed.
+        let (system, path) = (&target.system, &target.path);
+        if self.direct || target.exists() || system.is_local() || system.has_object_lock(path) {
+            let mut writer = self.create(target, size)?;
+            pour(&mut reader, &mut writer, verb)?;
+            return writer.close();
+        }
+        let aside = target.with_suffix(COPYING);
+        let mut writer = self.create(&aside, size)?;
         pour(&mut reader, &mut writer, verb)?;
-        writer.close()
+        // From here on there is something on the cluster: whoever stops us gets it under its name, or not at all.
+        let _step = Step::begin();
+        let written = writer.close().and_then(|()| {
+            if target.system.rename(&aside.path, &target.path)? {
+                return Ok(());
+            }
+            Err(Trouble::failed_to("rename", &aside.text, Some(&target.text)))
+        });
+        if written.is_err() {
+            // The trouble is told; what is left of the copy is of no use.
+            let _ = target.system.delete(&aside.path, false);
+        }
+        written
     }
 
     fn create(&self, item: &Item, size: u64) -> Result<Writer, Trouble> {
@@ -316,7 +341,7 @@ impl Command for Transfer {
                 let given = format.parse(arguments)?;
                 self.threads = check_threads(&given)?;
                 self.overwrite = given.has("f");
-
+                self.direct = given.has("d");
                 // What may be written to disk later is kept once.
                 self.single = given.has("l");
                 if given.has("p") {
@@ -341,7 +366,7 @@ impl Command for Transfer {
                     Format::new(2, MANY, &["f", "d"]).with_values(values).parse(arguments)?;
                 self.threads = check_threads(&given)?;
                 self.overwrite = given.has("f");
-
+                self.direct = given.has("d");
                 self.remote_target(shell, arguments)
             }
             Verb::Move => {

@@ -112,6 +112,17 @@ impl Item {
         Self { text, system: self.system.clone(), path, status: None }
     }
 
+    /// The same name with something behind it; nobody looks what is there.
+    pub fn with_suffix(&self, suffix: &str) -> Self {
+        let trimmed = self.path.path.trim_end_matches('/');
+        Self {
+            text: format!("{}{suffix}", self.text.trim_end_matches('/')),
+            system: self.system.clone(),
+            path: self.path.with_path(&format!("{trimmed}{suffix}")),
+            status: None,
+        }
+    }
+
     /// Asks again what is there.
     ///
     /// # Errors

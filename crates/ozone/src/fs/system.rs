@@ -241,6 +241,16 @@ impl System {
         }
     }
 
+    /// Whether the path is in a bucket with Object Lock; false if that cannot be looked up.
+    pub fn has_object_lock(&self, path: &FsPath) -> bool {
+        let Kind::Ozone { fs, runtime } = &self.kind else { return false };
+        let Ok(ozone_client::fs::Place::Key { volume, bucket, .. }) = fs.place(&path.path) else {
+            return false;
+        };
+        let bucket = runtime.block_on(fs.client().bucket(&volume, &bucket));
+        bucket.is_ok_and(|bucket| bucket.metadata.contains_key(om_proto::s3::OBJECT_LOCK))
+    }
+
     /// Whether it is a bucket that stands for another one.
     ///
     /// # Errors
