@@ -155,7 +155,9 @@ pub(crate) fn load_rows(container: &Container) -> Result<(), StoreError> {
         container.bcsid() == 0 && container.blocks() == 0 && container.bytes_used() == 0;
     if nothing_counted && container.has_files() && !rows.any()? {
         // A replica that never closed may have data that nobody committed yet, unless its table was made after them.
-        if container.state().is_closed() || is_younger_than_data(container) {
+        // Whether an erasure-coded one is needed cannot be judged by this version.
+        let is_coded = container.replica_index() > 0 && !container.state().takes_writes();
+        if container.state().is_closed() || is_coded || is_younger_than_data(container) {
             let reason = "its block table has no row of it, but there are block files: is the database a new one?";
             container.set_doubt(reason.to_owned());
         }
