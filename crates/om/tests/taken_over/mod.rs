@@ -187,7 +187,7 @@ async fn lost_tables_come_back_from_a_whole_log_and_are_not_made_up_from_a_part_
 
     std::fs::remove_dir_all(directory.path().join("om.db")).unwrap();
     let refusal = format!("{:#}", Om::start(&conf).await.err().unwrap());
-    assert!(refusal.contains("om.db") && refusal.contains("newest copy"), "{refusal}");
+    assert!(refusal.contains("om.db") && refusal.contains("from a backup"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

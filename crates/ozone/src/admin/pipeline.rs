@@ -90,7 +90,7 @@ pub struct CreateArgs {
     #[arg(short = 'f', long, alias = "replicationFactor", default_value = "ONE")]
     replication_factor: String,
     /// RATIS
-    #[arg(short = 't', long, hide = true, default_value = "RATIS")]
+    #[arg(short = 't', long, alias = "replicationType", hide = true, default_value = "RATIS")]
     replication_type: String,
 }
 
