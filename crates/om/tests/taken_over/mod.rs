@@ -163,6 +163,15 @@ async fn a_new_log_beside_old_tables_goes_on_where_they_stand() {
     assert!(after.term > before.term && after.index > before.index, "{before:?} {after:?}");
 }
 
+/// Whether a Raft group under `storage` still has the segment that starts at index 0.
+fn has_first_segment(storage: &Path) -> bool {
+    let entries = |path: &Path| std::fs::read_dir(path).into_iter().flatten().flatten();
+    entries(storage).flat_map(|group| entries(&group.path().join("current"))).any(|file| {
+        let name = file.file_name().to_string_lossy().into_owned();
+        name.starts_with("log_0-") || name == "log_inprogress_0"
+    })
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_tables_come_back_from_a_whole_log_and_are_not_made_up_from_a_part_of_it() {
     let directory = tempfile::tempdir().unwrap();
@@ -180,7 +189,10 @@ async fn lost_tables_come_back_from_a_whole_log_and_are_not_made_up_from_a_part_
     let om = Om::start(&conf).await.unwrap();
     let client = Client::new(om.rpc_address());
     assert_eq!(client.send(create_volume("vol")).await.status(), Status::VolumeAlreadyExists);
-    for number in 0..50 {
+    // The snapshot and the purge run in the background.
+    let mut numbers = 0..10_000;
+    while has_first_segment(&directory.path().join("om.ratis")) {
+        let number = numbers.next().expect("the log is purged");
         client.ok(create_volume(&format!("vol{number}"))).await;
     }
     om.shutdown().await.unwrap();
