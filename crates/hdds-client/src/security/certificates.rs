@@ -117,7 +117,8 @@ fn names_host(holder: &Holder, serial: &str) -> bool {
     chain.first().is_none_or(|own| certificate::names_host(own, holder.member.host()))
 }
 
-/// Renews the certificate before its end or if the host has a new name or address, and learns new roots, until `stop`. `changed` is told each new number.
+/// Renews the certificate before it expires or if the host has a new name or address, and learns new roots, until `stop`.
+/// `changed` is called with each new serial number.
 pub async fn renew_certificates(
     holder: Holder,
     mut serial: String,

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::PLACES;
 
-/// The longest list of files that somebody has already.
+/// The longest list of files that the client has already.
 const FORM_BYTES_MAX: usize = 64 << 20;
 
 /// A daemon whose database can be downloaded.
@@ -54,13 +54,13 @@ enum Names {
     ByPlace,
 }
 
-/// What somebody asked for.
+/// What the client requested.
 struct Wanted {
     names: Names,
     snapshots: bool,
     /// The `VERSION` file, for a backup.
     version: bool,
-    /// Files that they have.
+    /// Files that it has.
     held: HashSet<String>,
 }
 

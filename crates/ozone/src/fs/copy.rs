@@ -259,7 +259,7 @@ impl Transfer {
             Err(Trouble::failed_to("rename", &aside.text, Some(&target.text)))
         });
         if written.is_err() {
-            // The trouble is told; what is left of the copy is of no use.
+            // The error is returned; the partial copy is of no use.
             let _ = target.system.delete(&aside.path, false);
         }
         written
