@@ -2,10 +2,10 @@
 
 use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::Shell;
+use ozone_cli::failure::Failure;
+use ozone_cli::output;
 
 use crate::cli::Cli;
-use crate::failure::Failure;
-use crate::output;
 
 /// `ozone completion`.
 #[derive(Args, Debug)]

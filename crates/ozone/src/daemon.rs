@@ -7,13 +7,12 @@ use anyhow::Context;
 use clap::Args;
 use datanode::Datanode;
 use om::Om;
+use ozone_cli::GlobalArgs;
 use ozone_config::{ConfigError, Configuration, Daemon};
 use ozone_daemon::stop::Stop;
 use ozone_daemon::{limits, logging};
 use s3_gateway::Gateway;
 use scm::{Preparation, Scm};
-
-use crate::cli::GlobalArgs;
 
 /// Options of `ozone scm`.
 #[derive(Args, Debug)]
@@ -205,7 +204,7 @@ fn run<D>(
     start: impl AsyncFnOnce(Configuration) -> anyhow::Result<Option<D>>,
     serve: impl AsyncFnOnce(D, &mut Stop) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
-    global.begin_log("info");
+    begin_log(global, "info");
     limits::raise();
     crate::memory::tend();
     let conf = global.configuration()?;
@@ -268,4 +267,13 @@ fn report(conf: &Configuration) {
              ozone-site.xml"
         );
     }
+}
+
+/// Starts the log of a daemon; `default` is the level where none is named.
+pub(crate) fn begin_log(global: &GlobalArgs, default: &str) {
+    ozone_daemon::logging::init_with(ozone_daemon::logging::Options {
+        level: global.log_level.as_deref(),
+        default,
+        json: global.log_json,
+    });
 }

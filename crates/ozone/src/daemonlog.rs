@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use hadoop_auth::Login;
+use ozone_cli::GlobalArgs;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output;
 use ozone_http::PageClient;
 use tokio::time::timeout;
-
-use crate::cli::GlobalArgs;
-use crate::failure::Failure;
-use crate::output;
-use crate::sh::Session;
 
 /// How long an answer may take.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,10 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::{Args, Subcommand};
 use hdds_client::addresses;
-
-use crate::cli::GlobalArgs;
-use crate::failure::Failure;
-use crate::output;
+use ozone_cli::GlobalArgs;
+use ozone_cli::failure::Failure;
+use ozone_cli::output;
 
 /// Bytes for the longest host name (`NI_MAXHOST`).
 const HOST_NAME_BYTES_MAX: usize = 1025;

@@ -2,12 +2,11 @@
 
 use clap::Args;
 use indicatif::ProgressBar;
+use ozone_cli::GlobalArgs;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
 use s3_import::{Credentials, Import, Store, Tally};
-
-use crate::cli::GlobalArgs;
-use crate::failure::Failure;
-use crate::output::tell;
-use crate::sh::Session;
 
 const KEYS: &str = "Keys come from the environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the target, with \
     AWS_SESSION_TOKEN and AWS_REGION if needed; the same with SOURCE_ in front for the source. Run it again to go on.";

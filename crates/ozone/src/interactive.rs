@@ -14,6 +14,9 @@ use std::io::{self, BufRead, IsTerminal};
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory};
+use ozone_cli::GlobalArgs;
+use ozone_cli::failure::{EXIT_FAILED, EXIT_USAGE};
+use ozone_cli::output::tell;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -22,9 +25,7 @@ use rustyline::history::MemHistory;
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
-use crate::cli::{self, Cli, Command, GlobalArgs};
-use crate::failure::{EXIT_FAILED, EXIT_USAGE};
-use crate::output::tell;
+use crate::cli::{self, Cli, Command};
 
 /// How a tool takes several commands.
 #[derive(Args, Clone, Debug, Default)]

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use hadoop_auth::Login;
 use hadoop_auth::keys::{KEY_FILE, Keys};
-
-use crate::cli::GlobalArgs;
-use crate::failure::Failure;
-use crate::sh::Session;
+use ozone_cli::GlobalArgs;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
 
 /// `ozone keys`.
 #[derive(Args, Debug)]

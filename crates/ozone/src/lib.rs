@@ -18,40 +18,29 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-pub mod address;
-pub mod admin;
 pub mod cli;
 pub mod completion;
 #[cfg(feature = "daemons")]
 pub mod daemon;
 pub mod daemonlog;
-pub mod failure;
-pub mod fs;
 pub mod getconf;
 #[cfg(feature = "daemons")]
 pub mod import;
-mod infile;
 pub mod interactive;
-pub mod json;
 pub mod keys;
-mod leaving;
 #[cfg(feature = "daemons")]
 pub mod local;
 mod memory;
-mod outfile;
-pub mod output;
-mod progress;
-pub mod repair;
 pub mod s3;
 pub mod sh;
 pub mod tenant;
 pub mod version;
 
 use cli::{Cli, Command};
-use failure::{EXIT_INTERRUPTED, Failure};
 use freon::FreonError;
 use interactive::Tool;
-use output::tell;
+use ozone_cli::failure::{self, EXIT_INTERRUPTED, Failure};
+use ozone_cli::{GlobalArgs, leaving};
 
 /// Runs one command line; the first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -60,11 +49,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(cli) => execute(cli),
         Err(code) => code,
     }
-}
-
-/// Threads for the network while a command moves data. Two are enough for one client, and its own thread wants a core, too.
-fn transfer_threads() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).clamp(1, 2))
 }
 
 fn execute(cli: Cli) -> ExitCode {
@@ -83,10 +67,10 @@ fn execute(cli: Cli) -> ExitCode {
         Command::Import(args) => leave(import::run(&global, args), global.verbose),
         Command::Interactive => interactive::run(&global, Tool::All, &[]),
         Command::Freon(args) => load(&global, args),
-        Command::Fs(args) => fs::run(&global, args),
+        Command::Fs(args) => ozone_fs::run(&global, args),
         Command::Getconf(args) => leave(getconf::run(&global, &args), global.verbose),
-        Command::Admin(args) => leave(admin::run(&global, args.command), global.verbose),
-        Command::Repair(args) => leave(repair::run(&global, args.command), global.verbose),
+        Command::Admin(args) => leave(ozone_admin::run(&global, args.command), global.verbose),
+        Command::Repair(args) => leave(ozone_repair::run(&global, args.command), global.verbose),
         Command::Keys(args) => leave(keys::run(&global, &args.command), global.verbose),
         Command::Version => leave(version::run(), global.verbose),
         Command::Completion(args) => leave(completion::run(&args), global.verbose),
@@ -111,7 +95,7 @@ fn leave(outcome: Result<(), Failure>, verbose: bool) -> ExitCode {
     }
 }
 
-fn load(global: &cli::GlobalArgs, args: freon::FreonArgs) -> ExitCode {
+fn load(global: &GlobalArgs, args: freon::FreonArgs) -> ExitCode {
     // It ends its run by itself, and reports.
     let _elsewhere = leaving::Elsewhere::begin();
     let outcome = match global.configuration() {
@@ -121,14 +105,15 @@ fn load(global: &cli::GlobalArgs, args: freon::FreonArgs) -> ExitCode {
     match outcome {
         // As a process that the signal ended.
         Err(FreonError::Interrupted) => ExitCode::from(EXIT_INTERRUPTED),
-        other => leave(other.map_err(Failure::from), global.verbose),
+        Err(FreonError::Usage(line)) => Failure::usage(line).report(global.verbose),
+        other => leave(other.map_err(|error| failure::with_causes(&error)), global.verbose),
     }
 }
 
 #[cfg(feature = "daemons")]
 fn served(outcome: anyhow::Result<ExitCode>) -> ExitCode {
     outcome.unwrap_or_else(|error| {
-        tell!("{error:#}");
+        ozone_cli::tell!("{error:#}");
         ExitCode::from(failure::EXIT_FAILED)
     })
 }

@@ -3,15 +3,14 @@
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
-use ozone_client::s3_secret::S3Secret;
+use ozone_cli::GlobalArgs;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
+use ozone_cli::s3_secret::{checks_keys, show};
 use ozone_client::{OmAddress, OzoneClient, user};
-use ozone_config::Configuration;
 
-use crate::cli::GlobalArgs;
-use crate::failure::Failure;
 use crate::interactive::ManyArgs;
-use crate::output::tell;
-use crate::sh::Session;
 
 /// `ozone s3`.
 #[derive(Args, Debug)]
@@ -92,15 +91,6 @@ impl S3Command {
     }
 }
 
-/// Whether anybody looks at the keys of S3 users.
-///
-/// # Errors
-/// A setting is wrong.
-pub fn checks_keys(conf: &Configuration) -> Result<bool, Failure> {
-    Ok(conf.boolean("ozone.security.enabled", false)?
-        || conf.boolean("ozonide.s3.access.control", false)?)
-}
-
 /// Runs `ozone s3 …`.
 ///
 /// # Errors
@@ -147,21 +137,6 @@ pub(crate) fn address(session: &Session, service: Option<&str>) -> Result<OmAddr
          configuration. Configured ozone.om.service.ids are[{}]",
         known.join(", ")
     )))
-}
-
-/// Shows a secret, which is given out this once.
-///
-/// # Errors
-/// Nobody reads it.
-pub fn show(session: &Session, secret: &S3Secret, export: bool) -> Result<(), Failure> {
-    let S3Secret { access_id, secret } = secret;
-    if export {
-        // A shell will read these lines.
-        let [access_id, secret] = [access_id, secret].map(|text| text.replace('\'', r"'\''"));
-        session.print(&format!("export AWS_ACCESS_KEY_ID='{access_id}'"))?;
-        return session.print(&format!("export AWS_SECRET_ACCESS_KEY='{secret}'"));
-    }
-    session.print(&format!("awsAccessKey={access_id}\nawsSecret={secret}"))
 }
 
 fn forget(session: &Session, client: &OzoneClient, user: &str, yes: bool) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! `ozone version`.
 
-use crate::failure::Failure;
-use crate::output;
+use ozone_cli::failure::Failure;
+use ozone_cli::output;
 
 /// Version of this program, and of the system it stands in for.
 pub const SHORT: &str = concat!(env!("CARGO_PKG_VERSION"), " (compatible with Apache Ozone 2.2.0)");

@@ -116,7 +116,7 @@ fn every_recorded_json_is_printed_again_to_the_byte() {
         let text = case.out.join("\n");
         // Lists of several buckets are several documents; masks of numbers are no JSON.
         let Ok(value) = serde_json::from_str::<serde_json::Value>(&text) else { continue };
-        assert_eq!(ozone::json::pretty(&value), text, "{}: {:?}", case.file, case.arguments);
+        assert_eq!(ozone_cli::json::pretty(&value), text, "{}: {:?}", case.file, case.arguments);
         checked += 1;
     }
     assert!(checked > 30, "only {checked} documents were found");

@@ -5,28 +5,25 @@ mod missing;
 mod spellings;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, CommandFactory, Parser, Subcommand};
-use ozone_config::{ConfigError, Configuration, Sources};
-#[cfg(feature = "daemons")]
-use ozone_daemon::logging;
+use clap::{CommandFactory, Parser, Subcommand};
+use ozone_admin::AdminArgs;
+use ozone_cli::GlobalArgs;
+use ozone_cli::failure::EXIT_USAGE;
+use ozone_cli::output::tell;
+use ozone_fs::FsArgs;
+use ozone_repair::RepairArgs;
 
-use crate::admin::AdminArgs;
 use crate::completion::CompletionArgs;
 #[cfg(feature = "daemons")]
 use crate::daemon::{DatanodeArgs, OmArgs, S3gArgs, ScmArgs};
 use crate::daemonlog::DaemonlogArgs;
-use crate::failure::EXIT_USAGE;
-use crate::fs::FsArgs;
 use crate::getconf::GetconfArgs;
 use crate::keys::KeysArgs;
 #[cfg(feature = "daemons")]
 use crate::local::LocalArgs;
-use crate::output::tell;
-use crate::repair::RepairArgs;
 use crate::s3::S3Args;
 use crate::sh::ShArgs;
 
@@ -41,54 +38,6 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// Options for all commands.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "For all commands")]
-pub struct GlobalArgs {
-    /// Directory with ozone-site.xml (default: $OZONE_CONF_DIR)
-    #[arg(long, global = true, value_name = "DIR")]
-    pub config: Option<PathBuf>,
-    /// One more file of settings, on top of ozone-site.xml
-    #[arg(long, global = true, value_name = "FILE")]
-    pub conf: Option<PathBuf>,
-    /// Set one configuration key for this call
-    #[arg(short = 'D', long = "set", global = true, value_name = "KEY=VALUE", value_parser = key_value)]
-    pub set: Vec<String>,
-    /// Level of a daemon's log: INFO, or by target: om=debug,info (default: $OZONE_LOG, $RUST_LOG)
-    #[arg(long = "loglevel", global = true, value_name = "LEVEL")]
-    pub log_level: Option<String>,
-    /// Write a daemon's log as JSON, one object a line (default: $OZONE_LOG_FORMAT)
-    #[arg(long = "log-json", global = true)]
-    pub log_json: bool,
-    /// Tell more: what was done, and the chain of causes of a failure
-    #[arg(long, global = true)]
-    pub verbose: bool,
-}
-
-impl GlobalArgs {
-    /// Begins the log of a daemon; `default` is the level where none is named.
-    #[cfg(feature = "daemons")]
-    pub fn begin_log(&self, default: &str) {
-        logging::init_with(logging::Options {
-            level: self.log_level.as_deref(),
-            default,
-            json: self.log_json,
-        });
-    }
-
-    /// The settings of this call.
-    ///
-    /// # Errors
-    /// A file cannot be read, or is no configuration.
-    pub fn configuration(&self) -> Result<Configuration, ConfigError> {
-        Configuration::load(&Sources {
-            directory: self.config.clone(),
-            files: self.conf.iter().cloned().collect(),
-            overrides: self.set.clone(),
-        })
-    }
 }
 
 /// The commands.
@@ -239,11 +188,6 @@ fn first_line(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
             line.strip_prefix("error: ").unwrap_or(line).to_owned()
         }
     })
-}
-
-/// What `-D` takes.
-fn key_value(text: &str) -> Result<String, String> {
-    if text.contains('=') { Ok(text.to_owned()) } else { Err("it has no `=`".to_owned()) }
 }
 
 /// What an option's value has to be, in Java's words.

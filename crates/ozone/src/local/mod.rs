@@ -23,11 +23,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand, ValueEnum};
+use ozone_cli::GlobalArgs;
 use ozone_config::{ConfigError, Configuration, Daemon};
 use ozone_daemon::limits;
 use ozone_daemon::stop::Stop;
 
-use crate::cli::GlobalArgs;
 use crate::daemon::LEAVING;
 use crate::local::cluster::LocalCluster;
 use crate::local::control::MemberArgs;
@@ -109,7 +109,7 @@ pub struct RunArgs {
 /// # Errors
 /// The cluster could not be started.
 pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
-    global.begin_log("warn");
+    crate::daemon::begin_log(global, "warn");
     let args = match args.command {
         LocalCommand::Run(args) => args,
         LocalCommand::Stop(member) => return switch(&member, "stop"),

@@ -3,12 +3,12 @@
 
 use clap::{ArgAction, Args, Subcommand};
 use om_proto::ozone_obj::StoreType;
+use ozone_cli::address::Kind;
+use ozone_cli::failure::Failure;
 use ozone_client::{Acl, AclVerdict, OzoneClient};
 use serde_json::Value;
 
 use super::{Session, model};
-use crate::address::Kind;
-use crate::failure::Failure;
 
 /// `ozone sh prefix`.
 #[derive(Args, Debug)]

@@ -4,6 +4,9 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use om_proto::BucketLayoutProto;
+use ozone_cli::address::{Address, Kind};
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell_part;
 use ozone_client::bucket::NewBucket;
 use ozone_client::{Bucket, OzoneClient, QUOTA_OLD, QUOTA_RESET};
 use serde_json::Value;
@@ -11,9 +14,6 @@ use serde_json::Value;
 use super::acl::{self, AclCommand, GetBucketAclArgs, ModifyAclArgs};
 use super::options::{ClearQuotaOptions, ListOptions, QuotaOptions, ReplicationOptions};
 use super::{Session, model};
-use crate::address::{Address, Kind};
-use crate::failure::Failure;
-use crate::output::tell_part;
 
 /// Keys deleted with one request.
 const DELETE_BATCH_MAX: u32 = 1000;

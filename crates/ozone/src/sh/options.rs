@@ -2,10 +2,10 @@
 
 use clap::Args;
 use hdds_types::ReplicationConfig;
+use ozone_cli::failure::Failure;
 use ozone_client::replication;
 
 use super::Session;
-use crate::failure::Failure;
 
 /// How much of a list to show.
 #[derive(Args, Clone, Debug)]

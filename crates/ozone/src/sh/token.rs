@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::{Args, Subcommand};
+use ozone_cli::address::Address;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
 use ozone_client::delegation::{self, Token, read_tokens};
 use ozone_client::user;
 
 use super::Session;
-use crate::address::Address;
-use crate::failure::Failure;
-use crate::output::tell;
 
 /// `ozone sh token`.
 #[derive(Args, Debug)]

@@ -1,6 +1,9 @@
 //! `ozone sh volume …`.
 
 use clap::{Args, Subcommand};
+use ozone_cli::address::Kind;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell_part;
 use ozone_client::volume::{NewVolume, VolumeScope};
 use ozone_client::{OzoneClient, QUOTA_OLD, QUOTA_RESET};
 use serde_json::Value;
@@ -8,9 +11,6 @@ use serde_json::Value;
 use super::acl::{self, AclCommand, GetAclArgs, ModifyAclArgs};
 use super::options::{ClearQuotaOptions, ListOptions, QuotaOptions};
 use super::{Session, bucket, model};
-use crate::address::Kind;
-use crate::failure::Failure;
-use crate::output::tell_part;
 
 /// `ozone sh volume`.
 #[derive(Args, Debug)]

@@ -3,14 +3,15 @@
 mod user;
 
 use clap::{Args, Subcommand};
+use ozone_cli::GlobalArgs;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
 use ozone_client::OzoneClient;
 use serde_json::json;
 
-use crate::cli::GlobalArgs;
-use crate::failure::Failure;
-use crate::output::tell;
 use crate::s3;
-use crate::sh::{Session, bucket};
+use crate::sh::bucket;
 
 /// `ozone tenant`.
 #[derive(Args, Debug)]

@@ -1,13 +1,12 @@
 //! `ozone tenant user`.
 
 use clap::{Args, Subcommand};
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
+use ozone_cli::s3_secret;
 use ozone_client::OzoneClient;
 use serde_json::{Value, json};
-
-use crate::failure::Failure;
-use crate::output::tell;
-use crate::s3;
-use crate::sh::Session;
 
 #[derive(Subcommand, Debug)]
 pub enum UserCommand {
@@ -100,7 +99,7 @@ pub async fn run(
             if session.verbose {
                 tell!("Assigned '{user}' to '{tenant}' with accessId '{}'.", secret.access_id);
             }
-            s3::show(session, &secret, true)
+            s3_secret::show(session, &secret, true)
         }
         UserCommand::Revoke(AccessId { id }) => {
             client.revoke_from_tenant(&id).await?;
@@ -126,10 +125,10 @@ pub async fn run(
             })
         }
         UserCommand::GetSecret(of) => {
-            s3::show(session, &client.ask_for_s3_secret(&of.id, false).await?, true)
+            s3_secret::show(session, &client.ask_for_s3_secret(&of.id, false).await?, true)
         }
         UserCommand::SetSecret { of, secret } => {
-            s3::show(session, &client.set_s3_secret(&of.id, &secret).await?, true)
+            s3_secret::show(session, &client.set_s3_secret(&of.id, &secret).await?, true)
         }
     }
 }

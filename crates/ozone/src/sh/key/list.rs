@@ -2,15 +2,15 @@
 
 use std::io::{self, BufWriter, Write};
 
+use ozone_cli::address::{Address, Kind};
+use ozone_cli::failure::Failure;
+use ozone_cli::json;
+use ozone_cli::output::{tell, tell_part};
 use ozone_client::key::KeySummary;
 use ozone_client::{Bucket, OzoneClient};
 
 use super::super::{Session, bucket, model};
 use super::ListArgs;
-use crate::address::{Address, Kind};
-use crate::failure::Failure;
-use crate::json;
-use crate::output::{tell, tell_part};
 
 pub fn run(session: &Session, args: &ListArgs) -> Result<(), Failure> {
     let address = session.address(&args.address, Kind::VolumeOrBucket, 0)?;

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use om_proto::BucketLayoutProto;
+use ozone_cli::address::{Address, Kind};
+use ozone_cli::failure::Failure;
 use ozone_client::key::Combine;
 use ozone_client::{Bucket, OzoneClient};
 use serde_json::json;
@@ -15,8 +17,6 @@ use serde_json::json;
 use super::acl::{self, AclCommand, GetAclArgs, ModifyAclArgs};
 use super::options::{ListOptions, MandatoryReplicationOptions, ReplicationOptions};
 use super::{Session, bucket, model};
-use crate::address::{Address, Kind};
-use crate::failure::Failure;
 
 /// `ozone sh key`.
 #[derive(Args, Debug)]

@@ -9,17 +9,17 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use hdds_types::ReplicationConfig;
 use om_proto::s3::Property;
+use ozone_cli::address::{Address, Kind};
+use ozone_cli::failure::Failure;
+use ozone_cli::outfile::{Existing, OutFile};
+use ozone_cli::output::tell;
+use ozone_cli::progress::Progress;
 use ozone_client::key::{Condition, KeyReader, KeyWriter, NewKey, gdpr};
 use ozone_client::{Bucket, OzoneClient};
 use sha2::{Digest, Sha256};
 
 use super::super::{Session, bucket};
 use super::{AddressArg, CopyArgs, GetArgs, PutArgs, RewriteArgs, open};
-use crate::address::{Address, Kind};
-use crate::failure::Failure;
-use crate::outfile::{Existing, OutFile};
-use crate::output::tell;
-use crate::progress::Progress;
 use crate::sh::options::ReplicationOptions;
 
 /// Bytes read at once for a checksum.

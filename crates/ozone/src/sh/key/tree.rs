@@ -9,16 +9,16 @@ use std::pin::pin;
 
 use futures_util::future::ready;
 use futures_util::stream::{self, StreamExt};
+use ozone_cli::address::{Address, Kind};
+use ozone_cli::failure::Failure;
+use ozone_cli::infile;
+use ozone_cli::outfile::{Existing, OutFile};
 use ozone_client::key::{KeyReader, KeySummary};
 use ozone_client::{ClientError, OzoneClient};
 use walkdir::{DirEntry, WalkDir};
 
 use super::super::{Session, bucket};
 use super::{AddressArg, GetArgs, PutArgs, transfer};
-use crate::address::{Address, Kind};
-use crate::failure::Failure;
-use crate::infile;
-use crate::outfile::{Existing, OutFile};
 
 /// Files on their way at once that are not small: each keeps chunks in memory.
 const LARGE_AT_ONCE: usize = 8;

@@ -1,0 +1,166 @@
+//! `ozone admin policy`: what users of S3 may do in all buckets.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use om_proto::Status;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_client::OzoneClient;
+use ozone_config::decode_text;
+use s3_gateway::explain::{Attempt, explain};
+
+use super::Service;
+
+/// `ozone admin policy`.
+#[derive(Args, Debug)]
+pub struct PolicyArgs {
+    #[command(flatten)]
+    service: Service,
+    /// USER is a group
+    #[arg(long, global = true)]
+    group: bool,
+    /// What to do.
+    #[command(subcommand)]
+    command: PolicyCommand,
+}
+
+/// Verbs of `ozone admin policy`.
+#[derive(Subcommand, Debug)]
+enum PolicyCommand {
+    /// Show the names of a user's policies
+    List {
+        /// Name of the user
+        user: String,
+    },
+    /// Show a policy
+    Show {
+        /// Name of the user
+        user: String,
+        /// Name of the policy
+        name: String,
+    },
+    /// Give a user a policy, or another text to one
+    Set {
+        /// Name of the user
+        user: String,
+        /// Name of the policy
+        name: String,
+        /// File with the policy in the language of IAM; - reads standard input
+        file: PathBuf,
+    },
+    /// Take a policy away
+    Remove {
+        /// Name of the user
+        user: String,
+        /// Name of the policy
+        name: String,
+    },
+    /// Tell whether a gateway would let a user do something; the exit code is 0 if so
+    Check(CheckArgs),
+}
+
+#[derive(Args, Debug)]
+struct CheckArgs {
+    /// Name of the user
+    user: String,
+    /// As policies name it, e.g. s3:GetObject
+    action: String,
+    /// BUCKET or BUCKET/KEY
+    path: String,
+    /// What a condition would find, e.g. aws:SourceIp=192.0.2.1
+    #[arg(long = "with", value_name = "KEY=VALUE", value_parser = condition)]
+    conditions: Vec<(String, String)>,
+    /// Show what each policy says
+    #[arg(long)]
+    explain: bool,
+}
+
+fn condition(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("it has no =")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+/// Runs `ozone admin policy …`.
+///
+/// # Errors
+/// What to print, and the exit code.
+pub fn run(session: &Session, args: PolicyArgs) -> Result<(), Failure> {
+    let client = session.client_of(&args.service.address(session)?)?;
+    let set = async |whose: String, name: String, document| match args.group {
+        true => Ok(client.set_s3_group_policy(&whose, &name, document).await?),
+        false => Ok(client.set_s3_user_policy(&whose, &name, document).await?),
+    };
+    match args.command {
+        PolicyCommand::List { user } => {
+            let policies = session.block_on(policies(&client, &user, args.group))?;
+            policies.keys().try_for_each(|name| session.print(name))
+        }
+        PolicyCommand::Show { user, name } => {
+            let policies = session.block_on(policies(&client, &user, args.group))?;
+            let missing = || Failure::new(format!("{user} has no policy {name}"));
+            session.print(policies.get(&name).ok_or_else(missing)?.trim_end())
+        }
+        PolicyCommand::Set { user, name, file } => {
+            session.block_on(set(user, name, Some(document(&file)?)))
+        }
+        PolicyCommand::Remove { user, name } => session.block_on(set(user, name, None)),
+        PolicyCommand::Check(_) if args.group => {
+            Err(Failure::usage("Only users make calls: check a member of the group"))
+        }
+        PolicyCommand::Check(asked) => session.block_on(check(session, &client, &asked)),
+    }
+}
+
+async fn check(session: &Session, client: &OzoneClient, args: &CheckArgs) -> Result<(), Failure> {
+    let path = args.path.trim_start_matches("s3://").trim_start_matches('/');
+    let attempt =
+        Attempt { access_id: &args.user, action: &args.action, path, conditions: &args.conditions };
+    let found = explain(&session.conf, client.clone(), &attempt)
+        .await
+        .map_err(|error| Failure::new(format!("{error:#}")))?;
+    let verdict = found
+        .is_allowed
+        .map_or("undecided", |is_allowed| if is_allowed { "allowed" } else { "denied" });
+    session.print(&format!("{verdict}: {}", found.reason))?;
+    if args.explain {
+        found.details.iter().try_for_each(|line| session.print(&format!("  {line}")))?;
+    }
+    if found.is_allowed == Some(true) { Ok(()) } else { Err(Failure::Said) }
+}
+
+async fn policies(
+    client: &OzoneClient,
+    user: &str,
+    is_group: bool,
+) -> Result<BTreeMap<String, String>, Failure> {
+    if is_group {
+        let groups = client.all_s3_identities(true).await?;
+        return Ok(groups
+            .into_iter()
+            .find(|group| group.name == user)
+            .unwrap_or_default()
+            .policies);
+    }
+    client.s3_user_policies(user).await.map_err(|error| match error.status() {
+        Some(Status::AccessIdNotFound) => Failure::new(format!("{user} has no key")),
+        _ => error.into(),
+    })
+}
+
+/// A policy that gateways will understand.
+fn document(file: &Path) -> Result<String, Failure> {
+    let named =
+        |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", file.display()));
+    let bytes = if file == Path::new("-") {
+        let mut bytes = Vec::new();
+        std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes)
+    } else {
+        std::fs::read(file)
+    };
+    let text =
+        decode_text(&bytes.map_err(|error| named(&error))?).map_err(|error| named(&error))?;
+    s3_gateway::check_user_policy(&text).map_err(|error| named(&error))
+}

@@ -1,0 +1,186 @@
+//! `ozone admin scm`: what operators ask of the SCM that leads.
+
+use std::sync::Arc;
+
+use clap::{Args, Subcommand};
+use hdds_client::addresses::{ScmNode, ScmPort};
+use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
+use hdds_proto::container::GetDeletedBlocksTxnSummaryRequestProto;
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
+use ozone_client::user;
+use ozone_config::Configuration;
+
+use super::scm_ring::{self, DecommissionArgs, RolesArgs, TransferArgs};
+use super::upgrade;
+
+/// How long an SCM that does not answer is tried, unless the configuration says it: somebody waits for the answer.
+const PATIENCE: [(&str, &str); 2] =
+    [("hdds.scmclient.max.retry.timeout", "6s"), ("hdds.scmclient.failover.max.retry", "3")];
+
+/// Which SCM.
+#[derive(Args, Debug)]
+pub struct ScmOption {
+    /// The SCM, where the configuration does not name it
+    #[arg(long, value_name = "host:port")]
+    scm: Option<String>,
+    /// Service id of the SCMs, where the configuration names several
+    #[arg(long = "service-id", value_name = "serviceID")]
+    service: Option<String>,
+}
+
+impl ScmOption {
+    /// What `--scm` says.
+    pub(super) fn address(&self) -> Option<&str> {
+        self.scm.as_deref()
+    }
+
+    /// The configuration with what the options say.
+    pub(super) fn configuration(&self, session: &Session) -> Configuration {
+        let mut conf = session.conf.clone();
+        for (key, value) in PATIENCE.into_iter().filter(|(key, _)| !session.conf.is_set(key)) {
+            conf.set(key, value);
+        }
+        if let Some(scm) = &self.scm {
+            conf.set("ozone.scm.client.address", scm);
+        }
+        if let Some(service) = &self.service {
+            conf.set("ozone.scm.default.service.id", service);
+        }
+        conf
+    }
+
+    /// A client of the SCM that leads.
+    pub(super) fn client(&self, session: &Session) -> Result<ScmClient, Failure> {
+        let client = ScmClient::from_conf(&self.configuration(session), &user::current());
+        Ok(observed(client.map_err(|error| Failure::new(error.to_string()))?))
+    }
+}
+
+/// A client of one SCM.
+pub(super) fn client_of(
+    node: &ScmNode,
+    settings: &ScmClientSettings,
+    conf: &Configuration,
+) -> Result<ScmClient, Failure> {
+    let address = node.require(ScmPort::Client).map_err(|error| Failure::new(error.to_string()))?;
+    let client = ScmClient::of_nodes(vec![address], settings.clone(), conf, &user::current());
+    Ok(observed(client?))
+}
+
+pub(super) fn observed(client: ScmClient) -> ScmClient {
+    client.observe(Arc::new(|reason| tell!("{reason}")));
+    client
+}
+
+/// `ozone admin scm`.
+#[derive(Args, Debug)]
+pub struct ScmAdminArgs {
+    /// What to do.
+    #[command(subcommand)]
+    pub command: ScmAdminCommand,
+}
+
+/// Verbs of `ozone admin scm`.
+#[derive(Subcommand, Debug)]
+pub enum ScmAdminCommand {
+    /// End an upgrade: new features on, no way back to the version before
+    #[command(name = "finalizeupgrade")]
+    FinalizeUpgrade(FinalizeArgs),
+    /// Whether an upgrade waits to be finalized
+    #[command(name = "finalizationstatus")]
+    FinalizationStatus(ScmOption),
+    /// The SCMs of the service, and which one leads
+    Roles(RolesArgs),
+    /// Hand leadership to another SCM
+    Transfer(TransferArgs),
+    /// Remove an SCM from the service, for good
+    Decommission(DecommissionArgs),
+    /// Deleted blocks that still take space
+    #[command(name = "deletedBlocksTxn")]
+    DeletedBlocks(DeletedBlocksArgs),
+}
+
+/// `ozone admin scm deletedBlocksTxn`.
+#[derive(Args, Debug)]
+pub struct DeletedBlocksArgs {
+    /// What to do.
+    #[command(subcommand)]
+    command: DeletedBlocksCommand,
+}
+
+/// Verbs of `ozone admin scm deletedBlocksTxn`.
+#[derive(Subcommand, Debug)]
+pub enum DeletedBlocksCommand {
+    /// How many there are, and their size
+    Summary(ScmOption),
+}
+
+/// Options of `finalizeupgrade`.
+#[derive(Args, Debug)]
+pub struct FinalizeArgs {
+    #[command(flatten)]
+    scm: ScmOption,
+    /// Follow a finalization that another client began
+    #[arg(long)]
+    takeover: bool,
+}
+
+/// Runs `ozone admin scm …`.
+///
+/// # Errors
+/// What to print, and the exit code.
+pub fn run(session: &Session, command: ScmAdminCommand) -> Result<(), Failure> {
+    let own = upgrade::client();
+    match command {
+        ScmAdminCommand::FinalizeUpgrade(args) => {
+            let client = args.scm.client(session)?;
+            session.block_on(async {
+                let begun = client.finalize(&own).await.map_err(failed)?;
+                let look =
+                    async || client.finalization(&own, args.takeover, false).await.map_err(failed);
+                upgrade::follow(session, "Storage Container Manager", &begun, look).await
+            })
+        }
+        ScmAdminCommand::FinalizationStatus(scm) => {
+            let client = scm.client(session)?;
+            let look = async { client.finalization(&own, false, true).await.map_err(failed) };
+            session.print(session.block_on(look)?.status().as_str_name())
+        }
+        ScmAdminCommand::Roles(args) => scm_ring::roles(session, &args),
+        ScmAdminCommand::Transfer(args) => scm_ring::transfer(session, &args),
+        ScmAdminCommand::Decommission(args) => scm_ring::decommission(session, &args),
+        ScmAdminCommand::DeletedBlocks(args) => {
+            let DeletedBlocksCommand::Summary(scm) = args.command;
+            deleted_blocks(session, &scm)
+        }
+    }
+}
+
+fn deleted_blocks(session: &Session, scm: &ScmOption) -> Result<(), Failure> {
+    let client = scm.client(session)?;
+    let request = GetDeletedBlocksTxnSummaryRequestProto {};
+    let answer = async { client.deleted_blocks_summary(request).await.map_err(failed) };
+    let Some(summary) = session.block_on(answer)?.summary else {
+        return session.print("DeletedBlocksTransaction summary is not available");
+    };
+    session.print(&format!(
+        "DeletedBlocksTransaction summary:\n  Total number of transactions: {}\n  Total number of blocks: {}\n  \
+         Total size of blocks: {}\n  Total replicated size of blocks: {}",
+        summary.total_transaction_count.unwrap_or(0),
+        summary.total_block_count.unwrap_or(0),
+        summary.total_block_size.unwrap_or(0),
+        summary.total_block_replicated_size.unwrap_or(0)
+    ))
+}
+
+/// What SCM says, without the name of a Java class.
+pub(super) fn failed(error: ScmError) -> Failure {
+    match error {
+        ScmError::Remote { class, message } => {
+            Failure::Failed { line: message.clone(), causes: vec![format!("{class}: {message}")] }
+        }
+        other => Failure::new(other.to_string()),
+    }
+}

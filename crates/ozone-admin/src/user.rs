@@ -1,0 +1,115 @@
+//! `ozone admin user`: who has a key for S3.
+
+use clap::{Args, Subcommand};
+use ozone_cli::Session;
+use ozone_cli::failure::Failure;
+use ozone_cli::output::tell;
+use ozone_cli::s3_secret;
+use ozone_client::s3_secret::{Identity, SignFor};
+use serde_json::{Value, json};
+
+use super::Service;
+
+/// `ozone admin user`.
+#[derive(Args, Debug)]
+pub struct UserArgs {
+    /// What to do.
+    #[command(subcommand)]
+    pub command: UserCommand,
+}
+
+/// Verbs of `ozone admin user`.
+#[derive(Subcommand, Debug)]
+pub enum UserCommand {
+    /// Show who has a key, and the names of their policies
+    List {
+        #[command(flatten)]
+        service: Service,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Make a key for somebody who has none, and show its secret this once
+    Add {
+        #[command(flatten)]
+        service: Service,
+        /// Name of the user, which is the access key
+        user: String,
+        /// As `export` lines, for eval $(ozone admin user add -e …)
+        #[arg(short)]
+        export: bool,
+    },
+    /// Make a new secret; the old one works for 10 seconds more
+    Renew {
+        #[command(flatten)]
+        service: Service,
+        /// Name of the user
+        user: String,
+        /// As `export` lines
+        #[arg(short)]
+        export: bool,
+    },
+    /// Take the key and all policies away; what the user owns stays
+    Remove {
+        #[command(flatten)]
+        service: Service,
+        /// Name of the user
+        user: String,
+    },
+}
+
+/// Runs `ozone admin user …`.
+///
+/// # Errors
+/// What to print, and the exit code.
+pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
+    let (UserCommand::List { service, .. }
+    | UserCommand::Add { service, .. }
+    | UserCommand::Renew { service, .. }
+    | UserCommand::Remove { service, .. }) = &command;
+    let client = session.client_of(&service.address(session)?)?;
+    match command {
+        UserCommand::List { json, .. } => {
+            let users = session.block_on(async { Ok(client.all_s3_identities(false).await?) })?;
+            if json {
+                let rows = users.iter().map(|Identity { name, policies, groups, .. }| {
+                    let policies: Vec<_> = policies.keys().collect();
+                    json!({"user": name, "policies": policies, "groups": groups})
+                });
+                return session.print_json(&rows.collect::<Value>());
+            }
+            for Identity { name, policies, .. } in &users {
+                let policies: Vec<&str> = policies.keys().map(String::as_str).collect();
+                let policies = policies.join(", ");
+                let gap = if policies.is_empty() { "" } else { "\t" };
+                session.print(&format!("{name}{gap}{policies}"))?;
+            }
+            Ok(())
+        }
+        UserCommand::Add { user, export, .. } => {
+            if !s3_secret::checks_keys(&session.conf)? {
+                tell!("Nobody checks keys here: set ozonide.s3.access.control for the gateways");
+            }
+            let secret = session.block_on(async { Ok(client.get_s3_secret(&user).await?) })?;
+            s3_secret::show(session, &secret, export)
+        }
+        UserCommand::Renew { user, export, .. } => {
+            let secret = session.block_on(async {
+                client.revoke_s3_secret(&user).await?;
+                Ok(client.get_s3_secret(&user).await?)
+            })?;
+            s3_secret::show(session, &secret, export)
+        }
+        UserCommand::Remove { user, .. } => session.block_on(async {
+            // Policies first: a user who is made again under this name must not have them.
+            let (_, found) = client.s3_identity(&user, SignFor::Text(String::new())).await?;
+            for group in &found.groups {
+                client.set_s3_group_member(group, &user, false).await?;
+            }
+            for policy in found.policies.into_keys() {
+                client.set_s3_user_policy(&user, &policy, None).await?;
+            }
+            Ok(client.revoke_s3_secret(&user).await?)
+        }),
+    }
+}

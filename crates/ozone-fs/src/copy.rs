@@ -1,0 +1,477 @@
+//! Commands with a destination: `-put`, `-get`, `-cp`, `-mv`, `-moveFromLocal`.
+//!
+//! A new file is written beside its name (`NAME._COPYING_`) and then renamed, so that nobody sees half of it,
+//! unless `-d` says that it is not needed, or it goes the way of small files (`many.rs`). One that is there stays until the new one is whole.
+
+use std::collections::HashSet;
+
+use ozone_cli::leaving::Step;
+use ozone_cli::progress::Progress;
+use ozone_client::fs::FileStatus;
+use ozone_client::key::many::IN_FLIGHT;
+
+use super::many::{Arrived, Manner, UnderWay};
+use super::options::{Format, Given, MANY};
+use super::shell::{Item, Shell};
+use super::system::{Reader, Writer};
+use super::trouble::Trouble;
+use super::walk::{self, Command, Outcome};
+
+/// Fewer arguments are copied one after the other.
+const TOGETHER_MIN: usize = 8;
+/// What a file is called while it is copied.
+const COPYING: &str = "._COPYING_";
+
+/// Which of the commands.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verb {
+    /// From this machine.
+    Put,
+    /// From this machine, deleting what was copied.
+    MoveFromLocal,
+    /// To this machine.
+    Get,
+    /// Within or between file systems.
+    Copy,
+    /// Within a file system, by renaming.
+    Move,
+}
+
+/// One of the commands.
+pub struct Transfer {
+    verb: Verb,
+    /// Where the entries of the directory go that the walk is in.
+    target: Option<Item>,
+    /// The targets before it entered those.
+    above: Vec<(Option<Item>, bool)>,
+    overwrite: bool,
+    direct: bool,
+    write_crc: bool,
+    keep_times: bool,
+    keep_mode: bool,
+    keep_attributes: bool,
+    single: bool,
+    /// Files on their way at once.
+    threads: usize,
+    /// The directory of the target is new: nothing can be in the way there.
+    is_new: bool,
+    /// The arguments are many, and none can get into the way of another.
+    together: bool,
+    under_way: UnderWay,
+}
+
+impl Transfer {
+    /// A command that has not read its options.
+    pub fn new(verb: Verb) -> Self {
+        Self {
+            verb,
+            target: None,
+            above: Vec::new(),
+            overwrite: false,
+            direct: false,
+            write_crc: false,
+            keep_times: false,
+            keep_mode: false,
+            keep_attributes: false,
+            single: false,
+            threads: IN_FLIGHT,
+            is_new: false,
+            together: false,
+            under_way: UnderWay::default(),
+        }
+    }
+
+    fn keep_all(&mut self) {
+        self.keep_times = true;
+        self.keep_mode = true;
+    }
+
+    /// `-p`, or `-p` with letters for what to keep.
+    fn take_preserve(&mut self, arguments: &mut Vec<String>) -> Outcome {
+        let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
+        let Some(at) = arguments[..end].iter().position(|word| word.starts_with("-p")) else {
+            return Ok(());
+        };
+        let word = arguments.remove(at);
+        if word.len() == 2 {
+            self.keep_all();
+        }
+        for letter in word.chars().skip(2) {
+            match letter.to_ascii_uppercase() {
+                'T' => self.keep_times = true,
+                'P' | 'A' => self.keep_mode = true,
+                'X' => self.keep_attributes = true,
+                // Ozone has no owners to set through a file system.
+                'O' => {}
+                _ => return Err(Trouble::Fatal(format!("No attribute for {letter}"))),
+            }
+        }
+        Ok(())
+    }
+
+    fn remote_target(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
+        let text = match arguments.len() {
+            0 | 1 => ".".to_owned(),
+            _ => arguments.pop().unwrap_or_default(),
+        };
+        let mut items = shell.glob(&text)?;
+        self.target = Some(match (items.pop(), items.is_empty()) {
+            (None, _) => return Err(Trouble::missing(&text)),
+            (Some(only), true) => only,
+            (Some(_), false) => return Err(Trouble::path(&text, "Too many matches")),
+        });
+        Ok(())
+    }
+
+    fn local_target(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
+        let text = match arguments.len() {
+            0 | 1 => ".".to_owned(),
+            _ => arguments.pop().unwrap_or_default(),
+        };
+        self.target = Some(shell.local_item(&text)?);
+        Ok(())
+    }
+
+    fn target(&self) -> Result<&Item, Trouble> {
+        self.target.as_ref().ok_or_else(|| Trouble::Fatal("there is no destination".to_owned()))
+    }
+
+    /// Where this source goes: into a directory, or to the destination itself.
+    fn target_of(&self, shell: &Shell, source: &Item) -> Result<Item, Trouble> {
+        let target = self.target()?;
+        let inside = shell.depth > 0
+            || target.is_directory()
+            || (target.looks_like_directory() && !target.exists());
+        if !inside {
+            return Ok(target.clone());
+        }
+        if !target.exists() {
+            return Err(Trouble::missing(&target.text));
+        }
+        if !target.is_directory() {
+            return Err(Trouble::is_not_directory(&target.text));
+        }
+        if self.is_new {
+            return Ok(target.new_child(source.path.name()));
+        }
+        target.child(source.path.name())
+    }
+
+    /// Waits until at most so many files are on their way, and tells of those that failed.
+    fn wait(&mut self, shell: &mut Shell, count: usize) -> Outcome {
+        while let Some(arrived) = self.under_way.next_beyond(count) {
+            let done = arrived.and_then(|arrived| match arrived {
+                Arrived::Copied(source, target) => self.complete(&source, &target),
+                Arrived::Left(source, mut target) => {
+                    target.refresh().and_then(|()| self.copy_file(&source, &target))
+                }
+                Arrived::Made => Ok(()),
+            });
+            done.or_else(|trouble| shell.report(trouble))?;
+        }
+        Ok(())
+    }
+
+    /// A trouble is told after those of the files before it.
+    fn in_turn<T>(&mut self, shell: &mut Shell, outcome: Result<T, Trouble>) -> Result<T, Trouble> {
+        self.wait(shell, if outcome.is_ok() { self.threads - 1 } else { 0 })?;
+        outcome
+    }
+
+    fn send(&mut self, shell: &Shell, source: &Item) -> Outcome {
+        let Self { overwrite, is_new, single, .. } = *self;
+        if self.verb == Verb::Move {
+            return self.move_to(source, &self.target_of(shell, source)?);
+        }
+        if (shell.depth > 0 || self.together)
+            && let Some(directory) = &self.target
+            && self.under_way.copy(source, directory, Manner { overwrite, is_new, single })
+        {
+            return Ok(());
+        }
+        let target = self.target_of(shell, source)?;
+        if source.is_directory() { Ok(()) } else { self.copy_file(source, &target) }
+    }
+
+    /// Where the entries of a directory go, and whether that is new.
+    fn directory_for(&mut self, shell: &Shell, source: &Item) -> Result<(Item, bool), Trouble> {
+        let mut target = self.target_of(shell, source)?;
+        if target.is_directory() {
+            return Ok((target, false));
+        }
+        if target.exists() {
+            return Err(Trouble::is_not_directory(&target.text));
+        }
+        let is_under_way = self.is_new && self.under_way.make(&target);
+        if !is_under_way && !target.system.mkdirs(&target.path)? {
+            return Err(Trouble::failed_to("mkdir", &target.text, None));
+        }
+        target.status = Some(FileStatus { is_directory: true, ..FileStatus::default() });
+        Ok((target, true))
+    }
+
+    fn copy_file(&self, source: &Item, target: &Item) -> Outcome {
+        if target.is_directory() || (target.exists() && !self.overwrite) {
+            return Err(Trouble::exists(&target.text));
+        }
+        let reader = source.system.read(&source.path, 0, u64::MAX)?;
+        self.write(reader, source.length(), target)?;
+        self.complete(source, target)
+    }
+
+    /// What follows the data of a file.
+    fn complete(&self, source: &Item, target: &Item) -> Outcome {
+        if self.write_crc && target.system.is_local() {
+            super::crc::write_beside(&target.path.path)?;
+        }
+        self.preserve(source, target)?;
+        self.remove_moved(source)
+    }
+
+    fn remove_moved(&self, source: &Item) -> Outcome {
+        if self.verb == Verb::MoveFromLocal && !source.system.delete(&source.path, false)? {
+            return Err(Trouble::failed_to("remove", &source.text, None));
+        }
+        Ok(())
+    }
+
+    /// Writes all of `reader` to `target`. What is there stays until the new file is whole.
+    fn write(&self, mut reader: Reader, size: u64, target: &Item) -> Outcome {
+        let verb = if self.verb == Verb::Get { "get" } else { "put" };
+        // A local file is put together beside its place anyhow; one of Ozone that is replaced changes at once
+        // when the new one is whole, while it would be gone between deleting and renaming.
+        // With Object Lock, a default retention would keep the temporary key from being renamed.
+        let (system, path) = (&target.system, &target.path);
+        if self.direct || target.exists() || system.is_local() || system.has_object_lock(path) {
+            let mut writer = self.create(target, size)?;
+            pour(&mut reader, &mut writer, verb)?;
+            return writer.close();
+        }
+        let aside = target.with_suffix(COPYING);
+        let mut writer = self.create(&aside, size)?;
+        pour(&mut reader, &mut writer, verb)?;
+        // From here on there is something on the cluster: whoever stops us gets it under its name, or not at all.
+        let _step = Step::begin();
+        let written = writer.close().and_then(|()| {
+            if target.system.rename(&aside.path, &target.path)? {
+                return Ok(());
+            }
+            Err(Trouble::failed_to("rename", &aside.text, Some(&target.text)))
+        });
+        if written.is_err() {
+            // The error is returned; the partial copy is of no use.
+            let _ = target.system.delete(&aside.path, false);
+        }
+        written
+    }
+
+    fn create(&self, item: &Item, size: u64) -> Result<Writer, Trouble> {
+        if self.single {
+            return item.system.create_single(&item.path, size);
+        }
+        item.system.create(&item.path, size, true)
+    }
+
+    fn preserve(&self, source: &Item, target: &Item) -> Outcome {
+        let Some(status) = &source.status else { return Ok(()) };
+        if self.keep_times {
+            let (modified, accessed) = (status.modification_time, status.access_time);
+            target.system.set_times(&target.path, modified, accessed)?;
+        }
+        if self.keep_mode {
+            target.system.set_mode(&target.path, status.mode)?;
+        }
+        if self.keep_attributes && !source.system.is_local() {
+            let text = "Ozone's file systems do not support extended attributes";
+            return Err(Trouble::Fatal(text.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn move_to(&self, source: &Item, target: &Item) -> Outcome {
+        if source.system.root.scheme != target.system.root.scheme || host(source) != host(target) {
+            return Err(Trouble::path(&source.text, "Does not match target filesystem"));
+        }
+        if target.exists() {
+            return Err(Trouble::exists(&target.text));
+        }
+        if !target.system.rename(&source.path, &target.path)? {
+            return Err(Trouble::failed(&source.text));
+        }
+        Ok(())
+    }
+}
+
+fn host(item: &Item) -> Option<&str> {
+    let authority = item.system.root.authority.as_deref()?;
+    authority.split(':').next()
+}
+
+/// All of one into the other.
+pub fn pour(reader: &mut Reader, writer: &mut Writer, verb: &'static str) -> Outcome {
+    let progress = Progress::new(reader.length(), verb);
+    while let Some(piece) = reader.next()? {
+        let length = piece.len() as u64;
+        writer.write(piece)?;
+        progress.add(length);
+    }
+    Ok(())
+}
+
+/// The numbers behind `-t` and `-q` have to be numbers, whatever they are.
+fn check_threads(given: &Given) -> Result<usize, Trouble> {
+    for text in ["t", "q"].into_iter().filter_map(|option| given.value(option)) {
+        if !text.is_empty() && text.parse::<i32>().is_err() {
+            return Err(Trouble::Illegal(format!("For input string: \"{text}\"")));
+        }
+    }
+    let threads = given.value("t").and_then(|text| text.parse().ok());
+    Ok(threads.filter(|threads| *threads > 0).unwrap_or(IN_FLIGHT).min(IN_FLIGHT))
+}
+
+impl Command for Transfer {
+    fn options(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
+        let values: &'static [&'static str] = &["t", "q"];
+        match self.verb {
+            Verb::Put | Verb::MoveFromLocal => {
+                if self.verb == Verb::MoveFromLocal && arguments.iter().any(|word| word == "-t") {
+                    return Err(Trouble::Illegal("Illegal option -t".to_owned()));
+                }
+                let format = Format::new(1, MANY, &["f", "p", "l", "d"]).with_values(values);
+                let given = format.parse(arguments)?;
+                self.threads = check_threads(&given)?;
+                self.overwrite = given.has("f");
+                self.direct = given.has("d");
+                // What may be written to disk later is kept once.
+                self.single = given.has("l");
+                if given.has("p") {
+                    self.keep_all();
+                }
+                self.remote_target(shell, arguments)
+            }
+            Verb::Get => {
+                let flags: &'static [&'static str] = &["crc", "ignoreCrc", "p", "f"];
+                let given = Format::new(1, MANY, flags).with_values(values).parse(arguments)?;
+                self.threads = check_threads(&given)?;
+                self.overwrite = given.has("f");
+                self.write_crc = given.has("crc");
+                if given.has("p") {
+                    self.keep_all();
+                }
+                self.local_target(shell, arguments)
+            }
+            Verb::Copy => {
+                self.take_preserve(arguments)?;
+                let given =
+                    Format::new(2, MANY, &["f", "d"]).with_values(values).parse(arguments)?;
+                self.threads = check_threads(&given)?;
+                self.overwrite = given.has("f");
+                self.direct = given.has("d");
+                self.remote_target(shell, arguments)
+            }
+            Verb::Move => {
+                Format::new(2, MANY, &[]).parse(arguments)?;
+                self.remote_target(shell, arguments)
+            }
+        }
+    }
+
+    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+        match self.verb {
+            Verb::Put | Verb::MoveFromLocal => Ok(vec![shell.local_item(argument)?]),
+            _ => walk::expand(shell, argument),
+        }
+    }
+
+    fn arguments(&mut self, shell: &mut Shell, items: Vec<Item>) -> Outcome {
+        let puts = matches!(self.verb, Verb::Put | Verb::MoveFromLocal);
+        if puts && matches!(&items[..], [only] if only.text == "-") {
+            let target = self.target_of(shell, &items[0])?;
+            if target.is_directory() || (target.exists() && !self.overwrite) {
+                return Err(Trouble::exists(&target.text));
+            }
+            return self.write(Reader::stdin(), 0, &target);
+        }
+        let target = self.target()?;
+        if items.len() > 1 {
+            if !target.exists() {
+                return Err(Trouble::missing(&target.text));
+            }
+            if !target.is_directory() {
+                return Err(Trouble::is_not_directory(&target.text));
+            }
+        } else if target.is_file() && !self.overwrite {
+            return Err(Trouble::exists(&target.text));
+        } else if !target.exists() && !target.parent_exists()? {
+            let full = target.path.to_string();
+            return Err(Trouble::missing_in_full(&target.text, &full));
+        }
+        let mut names = HashSet::new();
+        // A directory of the same file system may hold the target.
+        let may_hold = |item: &Item| item.is_directory() && item.system.root == target.system.root;
+        self.together = items.len() >= TOGETHER_MIN
+            && items
+                .iter()
+                .all(|item| item.exists() && !may_hold(item) && names.insert(item.path.name()));
+        walk::arguments(self, shell, items)?;
+        self.wait(shell, 0)
+    }
+
+    fn path_argument(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
+        let target = self.target()?;
+        if source.is_directory() && source.system.root == target.system.root {
+            shell.depth = 0;
+            let target = self.target_of(shell, source)?;
+            let (from, to) = (source.path.to_string(), target.path.to_string());
+            if from == to {
+                return Err(Trouble::Message(format!(
+                    "`{}' to `{to}': are identical",
+                    source.text
+                )));
+            }
+            let below = format!("{}/", from.trim_end_matches('/'));
+            if to.starts_with(&below) {
+                return Err(Trouble::Message(format!(
+                    "`{}' to `{}': is a subdirectory of itself",
+                    source.text, target.text
+                )));
+            }
+        }
+        walk::path_argument(self, shell, source)?;
+        if self.together { Ok(()) } else { self.wait(shell, 0) }
+    }
+
+    fn path(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
+        let sent = self.send(shell, source);
+        self.in_turn(shell, sent)
+    }
+
+    fn after(&mut self, _shell: &mut Shell, source: &Item) -> Outcome {
+        if source.is_directory() { self.remove_moved(source) } else { Ok(()) }
+    }
+
+    fn enter(&mut self, shell: &mut Shell, source: &Item) -> Outcome {
+        let found = self.directory_for(shell, source);
+        let (target, is_new) = self.in_turn(shell, found)?;
+        self.above.push((self.target.replace(target), std::mem::replace(&mut self.is_new, is_new)));
+        Ok(())
+    }
+
+    fn leave(&mut self, shell: &mut Shell, source: &Item, whole: bool) -> Outcome {
+        // What is done to a directory itself comes after its entries.
+        if !whole || self.keep_times || self.keep_mode || self.verb == Verb::MoveFromLocal {
+            self.wait(shell, 0)?;
+        }
+        let (above, was_new) = self.above.pop().unwrap_or_default();
+        let target = std::mem::replace(&mut self.target, above);
+        self.is_new = was_new;
+        match target {
+            Some(target) if whole => self.preserve(source, &target),
+            _ => Ok(()),
+        }
+    }
+
+    fn is_recursive(&self) -> bool {
+        self.verb != Verb::Move
+    }
+}

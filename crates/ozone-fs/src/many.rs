@@ -1,0 +1,182 @@
+//! The small files of a tree, hundreds at once, however few of them share a directory.
+//!
+//! The thread of the command walks the tree, and reads and writes local files; whatever waits for a cluster is a task.
+//! A file of Ozone appears when it is whole, so these need no other name meanwhile.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt};
+use ozone_cli::infile;
+use ozone_client::fs::{FsError, OzoneFileSystem};
+use ozone_client::key::many::begin;
+use tokio::runtime::Handle;
+
+use super::shell::Item;
+use super::system::about;
+use super::trouble::Trouble;
+use super::walk::Outcome;
+
+/// Larger files go one after the other: each fills the network.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+/// Bytes of all files that are on their way.
+const BYTES_MAX: u64 = 64 << 20;
+
+/// How a file is copied.
+#[derive(Clone, Copy)]
+pub struct Manner {
+    /// Files that are there are replaced.
+    pub overwrite: bool,
+    /// The directory is new: nothing can be in the way.
+    pub is_new: bool,
+    /// A cluster keeps one copy.
+    pub single: bool,
+}
+
+/// How far a task got with a file.
+enum Carried {
+    /// It is on the cluster.
+    Stored,
+    /// It is to be written on this machine.
+    Fetched(Bytes),
+    /// It has grown, or cannot be read.
+    Left,
+}
+
+/// What has come to the end of its way.
+pub enum Arrived {
+    /// A file and its copy.
+    Copied(Item, Item),
+    /// A file and its place: the usual way copies it, or tells why not.
+    Left(Item, Item),
+    /// A directory.
+    Made,
+}
+
+/// The end of a task, and what is left to do then on the thread of the command.
+type Arrival = BoxFuture<'static, Result<Arrived, Trouble>>;
+
+/// What is on its way. It arrives in the order in which it was sent.
+#[derive(Default)]
+pub struct UnderWay {
+    /// With the bytes of each.
+    arrivals: VecDeque<(u64, Handle, Arrival)>,
+    bytes: u64,
+}
+
+impl UnderWay {
+    /// Sends a file off into a directory; `false` if it is none for this way.
+    pub fn copy(&mut self, source: &Item, directory: &Item, manner: Manner) -> bool {
+        let length = source.length();
+        let runtime = directory.system.runtime().or_else(|| source.system.runtime());
+        let Some(runtime) = runtime.filter(|_| source.is_file() && length <= FILE_BYTES_MAX) else {
+            return false;
+        };
+        let local = source
+            .system
+            .local_path(&source.path)
+            .and_then(|path| infile::listed(path.as_ref(), length));
+        let (source, target) = (source.clone(), directory.new_child(source.path.name()));
+        let _within = runtime.enter();
+        let task =
+            begin(async move { (carry(&source, local, &target, manner).await, source, target) });
+        let arrival = task.map(move |(carried, source, target)| {
+            match carried? {
+                Carried::Stored => {}
+                Carried::Fetched(data) => write_local(&target, data, manner)?,
+                Carried::Left => return Ok(Arrived::Left(source, target)),
+            }
+            Ok(Arrived::Copied(source, target))
+        });
+        self.bytes += length;
+        self.arrivals.push_back((length, runtime.clone(), arrival.boxed()));
+        true
+    }
+
+    /// Has a directory of a cluster made; `false` for a local one. Its entries need not wait: each makes the parents that it lacks.
+    pub fn make(&mut self, directory: &Item) -> bool {
+        let Some(runtime) = directory.system.runtime() else { return false };
+        let (directory, _within) = (directory.clone(), runtime.enter());
+        let task = begin(async move {
+            match directory.system.ozone() {
+                Some(fs) if fs.mkdirs(&directory.path.path).await? => Ok(Arrived::Made),
+                _ => Err(Trouble::failed_to("mkdir", &directory.text, None)),
+            }
+        });
+        self.arrivals.push_back((0, runtime.clone(), task.boxed()));
+        true
+    }
+
+    /// Waits for the oldest if more than `count`, or too many bytes, are on their way.
+    pub fn next_beyond(&mut self, count: usize) -> Option<Result<Arrived, Trouble>> {
+        if self.arrivals.len() <= count && self.bytes <= BYTES_MAX {
+            return None;
+        }
+        let (bytes, runtime, arrival) = self.arrivals.pop_front()?;
+        self.bytes -= bytes;
+        Some(runtime.block_on(arrival))
+    }
+}
+
+async fn carry(
+    source: &Item,
+    local: Option<Bytes>,
+    target: &Item,
+    manner: Manner,
+) -> Result<Carried, Trouble> {
+    let data = match source.system.ozone() {
+        Some(fs) => Box::pin(fetch(fs, source)).await?,
+        None => local,
+    };
+    let Some(data) = data else { return Ok(Carried::Left) };
+    let Some(fs) = target.system.ozone() else { return Ok(Carried::Fetched(data)) };
+    let (path, size) = (&target.path.path, data.len() as u64);
+    if !manner.is_new {
+        check_room(
+            target,
+            Box::pin(fs.status(path)).await.map(|found| found.is_directory),
+            manner,
+        )?;
+    }
+    let mut writer = match manner.single {
+        true => fs.create_single(path, size, true).await?,
+        false => fs.create(path, size, true).await?,
+    };
+    let failed = |error| about(&target.path.to_string(), error);
+    writer.write(data).await.map_err(failed)?;
+    writer.close().await.map_err(failed)?;
+    Ok(Carried::Stored)
+}
+
+async fn fetch(fs: &OzoneFileSystem, source: &Item) -> Result<Option<Bytes>, Trouble> {
+    let mut reader = fs.open(&source.path.path).await?;
+    if reader.length() > source.length() {
+        return Ok(None);
+    }
+    let mut data = Vec::new();
+    while let Some(piece) =
+        reader.next().await.map_err(|error| about(&source.path.to_string(), error))?
+    {
+        data.extend_from_slice(&piece);
+    }
+    Ok(Some(data.into()))
+}
+
+fn write_local(target: &Item, data: Bytes, manner: Manner) -> Outcome {
+    if !manner.is_new {
+        let found = target.system.status(&target.path);
+        check_room(target, found.map(|found| found.is_directory), manner)?;
+    }
+    let mut writer = target.system.create(&target.path, data.len() as u64, true)?;
+    writer.write(data)?;
+    writer.close()
+}
+
+fn check_room(target: &Item, is_directory: Result<bool, FsError>, manner: Manner) -> Outcome {
+    match is_directory {
+        Err(FsError::NotFound(_)) => Ok(()),
+        Ok(false) if manner.overwrite => Ok(()),
+        Ok(_) => Err(Trouble::exists(&target.text)),
+        Err(error) => Err(error.into()),
+    }
+}
