@@ -79,6 +79,7 @@ impl Draw {
         Properties {
             note: self.rarely(3, &[1, 2, 3]),
             is_tagged: self.one_in(4),
+            has_other_tag: false,
             is_public: self.one_in(6),
             encryption: self.rarely(3, &[Encryption::SseS3, Encryption::SseKms, Encryption::SseC]),
             retention: self.rarely(lock_in, &modes),

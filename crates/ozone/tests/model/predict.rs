@@ -56,7 +56,7 @@ impl Model {
 fn write_actions(properties: Properties) -> Vec<Action> {
     let actions = [
         (Action::PutObject, true),
-        (Action::PutObjectTagging, properties.is_tagged),
+        (Action::PutObjectTagging, properties.is_tagged || properties.has_other_tag),
         (Action::PutObjectAcl, properties.is_public),
         (Action::PutObjectRetention, properties.retention.is_some()),
         (Action::PutObjectLegalHold, properties.has_legal_hold),
@@ -94,7 +94,7 @@ impl Request {
             O::Rewrite(name) => self.rewrite(name),
             O::SetTimes(name) => self.change(name, Action::PutObjectAcl, |it| !it.is_locked(false)),
             O::SetTagged(name, is_tagged) => self.change(name, Action::PutObjectTagging, |it| {
-                it.properties.is_tagged = is_tagged;
+                (it.properties.is_tagged, it.properties.has_other_tag) = (is_tagged, !is_tagged);
                 true
             }),
             O::SetPublic(name, is_public) => self.change(name, Action::PutObjectAcl, |it| {
@@ -301,17 +301,25 @@ impl Request {
         let Resource::Object(_, source) = self.next.resource(from, version) else {
             return Some(false);
         };
-        let (content, Properties { note, is_tagged, encryption, .. }) =
+        let (content, Properties { note, is_tagged, has_other_tag, encryption, .. }) =
             (source.content, source.properties);
         self.access = self.next.read_access(self.caller, from, version);
         if self.caller.api == Api::Shell {
-            return self.put(to, content, Properties { note, is_tagged, encryption, ..given });
+            return self.put(
+                to,
+                content,
+                Properties { note, is_tagged, has_other_tag, encryption, ..given },
+            );
         }
         // S3 rejects a copy onto itself that changes nothing; which ones those are is not modelled.
         if from == to && given.note.is_none() {
             return None;
         }
-        self.put(to, content, Properties { note: given.note.or(note), is_tagged, ..given })
+        self.put(
+            to,
+            content,
+            Properties { note: given.note.or(note), is_tagged, has_other_tag, ..given },
+        )
     }
 
     fn delete(&mut self, name: &'static str) -> Outcome {

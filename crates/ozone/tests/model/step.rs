@@ -87,6 +87,8 @@ pub struct Properties {
     pub note: Option<u8>,
     /// Has the tag `marked=yes`.
     pub is_tagged: bool,
+    /// Has the tag `marked=no`, which no condition and no rule matches.
+    pub has_other_tag: bool,
     /// Has the ACL `public-read`.
     pub is_public: bool,
     pub encryption: Option<Encryption>,
