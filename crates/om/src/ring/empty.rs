@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use futures_util::future::{BoxFuture, join_all};
 use hdds_client::scm::location::ContainerFilter;
 use hdds_client::scm::{ScmClient, ScmError};
@@ -36,7 +36,7 @@ const ADVICE: &str = "Bring a majority of the Ozone Managers back; or run `ozone
 /// `may_be_empty`.
 ///
 /// # Errors
-/// It is empty and the only member of a service that has data; or SCM does not respond.
+/// It is empty and the only member of a service that has data; or SCM cannot tell.
 pub fn choose_start(
     conf: &Configuration,
     may_be_empty: bool,
@@ -95,17 +95,10 @@ async fn evidence_of_service(
     }
     let conf = SecuritySettings::logged_in(conf, Service::OzoneManager, &settings.rpc.host)?;
     let scm = ScmClient::from_conf(&conf, &users::process_user())?;
-    match has_containers(&scm, &settings.service).await {
-        Ok(found) => Ok(found.then(|| "SCM has containers of this service".to_owned())),
-        Err(error @ ScmError::Unavailable { .. }) => {
-            Err(anyhow::Error::from(error)
-                .context("failed to ask SCM whether the cluster has data"))
-        }
-        Err(error) => {
-            tracing::warn!(%error, "failed to list SCM's containers; assuming a new cluster");
-            Ok(None)
-        }
-    }
+    let found = has_containers(&scm, &settings.service).await.context(
+        "failed to ask SCM whether the cluster has data. If the cluster is new, run `ozone om --empty` once",
+    )?;
+    Ok(found.then(|| "SCM has containers of this service".to_owned()))
 }
 
 async fn has_containers(scm: &ScmClient, service: &str) -> Result<bool, ScmError> {
