@@ -1,5 +1,6 @@
 //! What is wrong, by the observations alone.
 
+use ozone_http::health::Condition;
 use serde::Serialize;
 
 use crate::{Datanode, Member, Members, Role, Storage};
@@ -94,6 +95,19 @@ fn of_service(command: &str, title: &str, members: &[Member]) -> Vec<Problem> {
         let no_leader = problem(Severity::Critical, title, &message, action, &advice);
         problems.push(Problem { for_seconds: known.min(), ..no_leader });
     }
+    let mut conditions = members.iter().filter_map(|it| it.readiness.as_ref()?.condition);
+    if conditions.any(|condition| condition == Condition::NotFinalized) {
+        let action =
+            "it serves with the features of the previous release, to which it can still go back";
+        let advice = format!("`ozone admin {command} finalizeupgrade`");
+        problems.push(problem(
+            Severity::Warning,
+            title,
+            "the upgrade is not finalized",
+            action,
+            &advice,
+        ));
+    }
     let severity = if has_leader { Severity::Warning } else { Severity::Critical };
     for member in members {
         let subject = &format!("{title} {} ({})", member.id, member.rpc);
@@ -113,7 +127,7 @@ fn of_service(command: &str, title: &str, members: &[Member]) -> Vec<Problem> {
                 Some(problem(severity, subject, &message, "unknown", "check your credentials, then its log"))
             }
             // The leader's safe mode is a problem of its own, with the rules.
-            (Role::Leader, Some(readiness)) if readiness.reason == "in safe mode" => None,
+            (Role::Leader, Some(readiness)) if readiness.condition == Some(Condition::SafeMode) => None,
             (_, Some(readiness)) => {
                 let message = format!("not ready: {}", readiness.reason);
                 let unready = problem(severity, subject, &message, "it retries", "if this lasts, read its log");
@@ -274,6 +288,17 @@ mod tests {
             *worst,
             (Severity::Critical, "no leader; 1 of 3 members are running".to_owned())
         );
+    }
+
+    #[test]
+    fn an_upgrade_that_is_not_finalized_is_one_warning_with_its_command() {
+        let mut members = service(&[Role::Leader, Role::Follower]);
+        for member in &mut members {
+            let ready = ozone_http::health::Readiness::from(Ok(String::new()));
+            member.readiness = Some(ready.with(Some(Condition::NotFinalized)));
+        }
+        let [problem] = &of_service("om", "Ozone Manager", &members)[..] else { panic!() };
+        assert_eq!(problem.advice, "`ozone admin om finalizeupgrade`");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use hadoop_rpc::server::RpcServer;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
 use ozone_http::axum::{Router, response::IntoResponse, routing::get};
-use ozone_http::health::{self, Probe, Readiness};
+use ozone_http::health::{self, Condition, Probe, Readiness};
 use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests};
 use serde_json::{Map, Value, json};
 
@@ -42,14 +42,15 @@ pub(crate) fn serve(
 
 fn readiness(service: &Service) -> Probe {
     let (raft, buffer) = (service.raft.clone(), service.tables.buffer.clone());
-    let node = service.settings.node.clone();
+    let (node, upgrade) = (service.settings.node.clone(), service.upgrade.clone());
     health::probe(move || {
         let Some(info) = raft.server.info(raft.group) else {
             return Err("its Raft group has stopped".to_owned()).into();
         };
         let database = buffer.check().map_err(|_| "om.db cannot be written".to_owned());
         let state = database.and_then(|()| info.readiness(&node));
-        Readiness::from(state).of_member(info.applied, info.without_leader)
+        let condition = upgrade.finalization.is_required().then_some(Condition::NotFinalized);
+        Readiness::from(state).of_member(info.applied, info.without_leader).with(condition)
     })
 }
 
@@ -68,7 +69,7 @@ fn own_routes(service: &Service) -> Router {
             raft: service.raft.clone(),
             tables: service.tables.clone(),
         }))
-        .merge(feature_level::route())
+        .merge(feature_level::route(service.upgrade.clone()))
         .merge(digests::page(move || tables.get().digests()))
 }
 

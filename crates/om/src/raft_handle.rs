@@ -54,7 +54,11 @@ impl RaftHandle {
     ) -> anyhow::Result<Self> {
         Ok(Self {
             leadership: server.leadership(group).context("the OM's Raft group is not open")?,
-            levels: Arc::new(FeatureLevels::restore(settings, peer_ids(&server, group))),
+            levels: Arc::new(FeatureLevels::restore(
+                settings,
+                peer_ids(&server, group),
+                upgrade.clone(),
+            )),
             node: settings.node.clone(),
             own_client: Uuid::new_v4(),
             own_calls: AtomicU64::new(1),

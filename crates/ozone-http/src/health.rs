@@ -32,6 +32,23 @@ pub struct Readiness {
     /// Of a member of a Raft group: the last entry that it has applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
+    /// For programs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
+}
+
+/// A state of a daemon that an operator may have to end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+#[non_exhaustive]
+pub enum Condition {
+    /// SCM allocates no blocks.
+    SafeMode,
+    /// An upgrade waits for its finalization.
+    NotFinalized,
+    /// Of a later release.
+    #[serde(other)]
+    Unknown,
 }
 
 /// Determines the readiness of a daemon. It must be cheap: anybody may ask.
@@ -46,7 +63,7 @@ impl From<Result<String, String>> for Readiness {
     fn from(state: Result<String, String>) -> Self {
         let ready = state.is_ok();
         let (Ok(reason) | Err(reason)) = state;
-        Self { ready, reason, for_seconds: None, applied_index: None }
+        Self { ready, reason, for_seconds: None, applied_index: None, condition: None }
     }
 }
 
@@ -55,6 +72,12 @@ impl Readiness {
     #[must_use]
     pub fn of_member(self, applied_index: Option<u64>, without_leader: Option<Duration>) -> Self {
         Self { applied_index, for_seconds: without_leader.map(|time| time.as_secs()), ..self }
+    }
+
+    /// Adds a condition.
+    #[must_use]
+    pub fn with(self, condition: Option<Condition>) -> Self {
+        Self { condition, ..self }
     }
 
     /// That of the daemon at `address`. `None` if it does not respond within `timeout`, or lacks the endpoint.

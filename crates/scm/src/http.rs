@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hdds_types::ContainerState;
 use multiraft::{GroupId, MultiRaft};
 use ozone_config::Configuration;
-use ozone_http::health::{self, Probe, Readiness};
+use ozone_http::health::{self, Condition, Probe, Readiness};
 use ozone_http::{Bean, Daemon, HttpServer, checkpoint, digests};
 use ozone_metrics::Records;
 use parking_lot::Mutex;
@@ -135,7 +135,8 @@ fn readiness(about: About, machine: Arc<Machine>) -> Probe {
             Ok(_) if in_safe_mode => Err("in safe mode".to_owned()),
             state => state,
         };
-        Readiness::from(state).of_member(info.applied, info.without_leader)
+        let condition = (in_safe_mode && !machine.is_in_trouble()).then_some(Condition::SafeMode);
+        Readiness::from(state).of_member(info.applied, info.without_leader).with(condition)
     })
 }
 

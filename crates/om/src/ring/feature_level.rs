@@ -2,6 +2,7 @@
 //!
 //! A member that is down counts with its last report, which is kept on disk: neither its failure nor a restart of the
 //! leader lowers the level. A member that has never reported, or has no such page, counts as [`FeatureLevel::BASE`].
+//! An OM that has seen a member without the page reports that level too, until the upgrade is finalized.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,10 +24,15 @@ use tokio_util::sync::CancellationToken;
 use super::change::Membership;
 use super::members;
 use crate::settings::Settings;
+use crate::upgrade::Upgrade;
 
 const PATH: &str = "/featureLevel";
 /// The last reports as JSON, beside `om.db`.
 const FILE: &str = "om.feature-levels";
+/// The report of a member that lacks the page.
+const OLDER_RELEASE: u32 = 0;
+/// That of a member that rejects the request, as during a key rotation: it lowers the level only while that lasts.
+const UNKNOWN_RELEASE: u32 = u32::MAX;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for the other members to start before they are named in the log.
 const WARNING_DELAY: Duration = Duration::from_secs(60);
@@ -39,9 +45,12 @@ pub(crate) struct FeatureLevels {
     file: PathBuf,
     members: Mutex<Members>,
     stamped: ArcSwap<(Agreed, Bytes)>,
+    upgrade: Arc<Upgrade>,
 }
 
 struct Members {
+    /// What this member reports.
+    own: FeatureLevel,
     /// Node ids of the other members.
     others: BTreeSet<String>,
     /// Nodes that are being added to the group.
@@ -51,12 +60,27 @@ struct Members {
 
 impl Members {
     fn level_of(&self, node: &str) -> FeatureLevel {
-        FeatureLevel::from_number(self.reports.get(node).copied().unwrap_or(0))
+        FeatureLevel::from_number(self.reported_level(node).unwrap_or(0))
+    }
+
+    fn reported_level(&self, node: &str) -> Option<u32> {
+        let report = self.reports.get(node).copied();
+        report.filter(|report| ![OLDER_RELEASE, UNKNOWN_RELEASE].contains(report))
     }
 
     fn level(&self) -> FeatureLevel {
         let levels = self.others.iter().chain(&self.joining).map(|node| self.level_of(node));
-        levels.fold(FeatureLevel::CURRENT, Ord::min)
+        levels.fold(self.own, Ord::min)
+    }
+
+    fn has_older_release(&self) -> bool {
+        self.others.iter().any(|node| self.reports.get(node) == Some(&OLDER_RELEASE))
+    }
+
+    fn awaits_finalization(&self) -> bool {
+        let has_page = |node: &String| self.reported_level(node).is_some();
+        self.level() < FeatureLevel::CURRENT
+            && self.others.iter().chain(&self.joining).all(has_page)
     }
 }
 
@@ -75,10 +99,11 @@ impl Drop for Joining<'_> {
 
 impl FeatureLevels {
     /// With the reports from before the start. `peers` are the node ids in the Raft configuration.
-    pub fn restore(settings: &Settings, peers: Vec<String>) -> Self {
+    pub fn restore(settings: &Settings, peers: Vec<String>, upgrade: Arc<Upgrade>) -> Self {
         let file = settings.directory.join(FILE);
         let reports = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
         let members = Members {
+            own: upgrade.finalization.hold.level(),
             others: others(settings, peers),
             joining: Vec::new(),
             reports: reports.unwrap_or_default(),
@@ -89,6 +114,7 @@ impl FeatureLevels {
             file,
             members: Mutex::new(members),
             stamped: ArcSwap::from_pointee((agreed, agreed.stamp())),
+            upgrade,
         }
     }
 
@@ -115,6 +141,9 @@ impl FeatureLevels {
         let mut members = self.members.lock();
         change(&mut members);
         members.others.remove(&self.node);
+        let hold = &self.upgrade.finalization.hold;
+        members.own = hold.level();
+        hold.set_awaits_finalization(members.awaits_finalization());
         let (before, level) = (self.agreed(), members.level());
         if level != before.level {
             tracing::info!(%level, reports = ?members.reports, "OM feature level changed");
@@ -127,13 +156,25 @@ impl FeatureLevels {
         let members = self.members.lock();
         let is_behind = |node: &&String| members.level_of(node) < FeatureLevel::CURRENT;
         let nodes: Vec<&String> = members.others.iter().filter(is_behind).collect();
-        if !nodes.is_empty() {
+        if !nodes.is_empty() && !members.awaits_finalization() {
             tracing::warn!(
                 level = %members.level(),
                 ?nodes,
                 "OM feature level is below that of this release: these members are older, or their HTTP port is unreachable"
             );
         }
+    }
+
+    async fn hold_beside_older_release(&self) -> anyhow::Result<()> {
+        let is_needed = {
+            let members = self.members.lock();
+            members.has_older_release() && members.own == FeatureLevel::CURRENT
+        };
+        if is_needed {
+            let upgrade = self.upgrade.clone();
+            tokio::task::spawn_blocking(move || upgrade.finalization.hold.hold()).await??;
+        }
+        Ok(())
     }
 
     async fn save(&self, reports: &BTreeMap<String, u32>) -> anyhow::Result<()> {
@@ -148,9 +189,10 @@ fn others(settings: &Settings, peers: Vec<String>) -> BTreeSet<String> {
     configured.chain(peers).filter(|node| *node != settings.node).collect()
 }
 
-/// The page that reports the level of this release.
-pub(crate) fn route() -> Router {
-    Router::new().route(PATH, get(|| std::future::ready(FeatureLevel::CURRENT.to_string())))
+/// The page that reports the level of this member.
+pub(crate) fn route(upgrade: Arc<Upgrade>) -> Router {
+    let page = move || std::future::ready(upgrade.finalization.hold.level().to_string());
+    Router::new().route(PATH, get(page))
 }
 
 /// Polls the other members until stopped.
@@ -159,6 +201,9 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
     let mut saved = levels.members.lock().reports.clone();
     let mut warning = Some(Instant::now() + WARNING_DELAY);
     while stop.run_until_cancelled(poll(&membership)).await.is_some() {
+        if let Err(error) = levels.hold_beside_older_release().await {
+            tracing::warn!(%error, "failed to record that the upgrade is not finalized");
+        }
         if warning.take_if(|due| *due <= Instant::now()).is_some() {
             levels.warn_if_behind();
         }
@@ -189,7 +234,7 @@ async fn poll(membership: &Membership) {
     let reports = join_all(asked.map(|member| async {
         let address = member.pages(&membership.pages).to_string();
         let report = tokio::time::timeout(RESPONSE_TIMEOUT, ask(&membership.pages, &address)).await;
-        Some((member.node.clone(), report.ok()??.number()))
+        Some((member.node.clone(), report.ok()??))
     }))
     .await;
     membership.raft.levels.update(|members| {
@@ -198,13 +243,14 @@ async fn poll(membership: &Membership) {
     });
 }
 
-/// `None` if the member does not respond.
-async fn ask(pages: &PageClient, address: &str) -> Option<FeatureLevel> {
+/// The member's report; `None` if it does not respond.
+async fn ask(pages: &PageClient, address: &str) -> Option<u32> {
     let response = pages.send(address, PATH, Request::default()).await.ok()?;
-    if response.status() != StatusCode::OK {
-        return Some(FeatureLevel::BASE);
+    match response.status() {
+        StatusCode::OK => {}
+        StatusCode::NOT_FOUND => return Some(OLDER_RELEASE),
+        _ => return Some(UNKNOWN_RELEASE),
     }
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.ok()?;
-    let number = String::from_utf8_lossy(&body.to_bytes()).trim().parse();
-    Some(FeatureLevel::from_number(number.unwrap_or(0)))
+    Some(String::from_utf8_lossy(&body.to_bytes()).trim().parse().unwrap_or(OLDER_RELEASE))
 }

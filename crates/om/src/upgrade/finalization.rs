@@ -13,6 +13,7 @@ use om_core::OmError;
 use om_proto::{FinalizeUpgradeProgressRequest, Status};
 use parking_lot::Mutex;
 
+use super::level_hold::LevelHold;
 use crate::init::{self, LAYOUT_VERSION};
 
 /// Features by the layout version that brought them (`OMLayoutFeature`).
@@ -37,6 +38,8 @@ pub(crate) struct Finalization {
     /// The directory's layout version.
     layout_version: AtomicU32,
     progress: Mutex<Progress>,
+    /// The feature level, which finalization raises too.
+    pub hold: LevelHold,
 }
 
 #[derive(Debug)]
@@ -67,6 +70,7 @@ impl Finalization {
             directory: directory.to_owned(),
             layout_version: AtomicU32::new(layout_version),
             progress: Mutex::new(progress),
+            hold: LevelHold::restore(directory),
         }
     }
 
@@ -76,6 +80,11 @@ impl Finalization {
         (version < LAYOUT_VERSION).then_some(version)
     }
 
+    /// Whether the layout version or the feature level waits for `FinalizeUpgrade`.
+    pub fn is_required(&self) -> bool {
+        self.old_layout().is_some() || self.hold.awaits_finalization()
+    }
+
     /// `FinalizeUpgrade` was applied: gives the directory its new version and says what a client is
     /// answered.
     ///
@@ -83,7 +92,8 @@ impl Finalization {
     /// The directory cannot be written; it keeps its version.
     pub fn carry_out(&self, client: &str) -> anyhow::Result<Stage> {
         let mut progress = self.progress.lock();
-        if progress.stage != Stage::FinalizationRequired {
+        let raises_level = self.hold.release()?;
+        if progress.stage != Stage::FinalizationRequired && !raises_level {
             return Ok(Stage::AlreadyFinalized);
         }
         init::set_layout_version(&self.directory, LAYOUT_VERSION)?;
@@ -113,6 +123,8 @@ impl Finalization {
         request: &FinalizeUpgradeProgressRequest,
     ) -> Result<UpgradeFinalizationStatus, OmError> {
         let mut progress = self.progress.lock();
+        let is_required = request.readonly() && self.hold.awaits_finalization();
+        let stage = if is_required { Stage::FinalizationRequired } else { progress.stage };
         let messages = if request.readonly() {
             Vec::new()
         } else {
@@ -127,7 +139,7 @@ impl Finalization {
             }
             std::mem::take(&mut progress.messages)
         };
-        Ok(UpgradeFinalizationStatus { status: progress.stage.into(), messages })
+        Ok(UpgradeFinalizationStatus { status: stage.into(), messages })
     }
 }
 

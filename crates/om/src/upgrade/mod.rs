@@ -3,6 +3,7 @@
 
 mod features;
 mod finalization;
+mod level_hold;
 mod prepared;
 
 use anyhow::ensure;

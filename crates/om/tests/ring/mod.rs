@@ -457,7 +457,8 @@ async fn a_new_leader_deletes_the_reserved_blocks_that_no_key_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_feature_level_is_the_lowest_of_all_members_and_outlasts_their_failures() {
+async fn the_feature_level_is_the_lowest_of_all_members_and_rises_after_an_upgrade_only_by_finalization()
+ {
     let mut ring = Ring::of(3, &[]).await;
     ring.start(0).await;
     ring.start(1).await;
@@ -482,7 +483,34 @@ async fn the_feature_level_is_the_lowest_of_all_members_and_outlasts_their_failu
         }
     });
     ring.await_level(0, FeatureLevel::BASE).await;
+    ring.await_level(1, FeatureLevel::BASE).await;
+
+    // It is upgraded. The way back stays open, also after a restart, until the operator finalizes.
     older.abort();
+    let _ = older.await;
+    ring.start(2).await;
     ring.stop(0).await;
-    ring.stop(1).await;
+    ring.start(0).await;
+    let end = Instant::now() + DEADLINE;
+    for node in 0..3 {
+        while !ring.page(node, "/health/ready").await.contains("NOT_FINALIZED") {
+            assert!(Instant::now() < end, "om{} does not ask for finalization", node + 1);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(ring.level(node).await, FeatureLevel::BASE);
+    }
+    let body = om_proto::FinalizeUpgradeRequest { upgrade_client_id: "operator".to_owned() };
+    let finalize = OmRequest {
+        cmd_type: Type::FinalizeUpgrade.into(),
+        finalize_upgrade_request: Some(Box::new(body)),
+        ..Ring::look("")
+    };
+    let status = ring.ok(finalize).await.1.finalize_upgrade_response.unwrap().status;
+    assert_eq!(status.status().as_str_name(), "STARTING_FINALIZATION");
+    for node in 0..3 {
+        ring.await_level(node, FeatureLevel::CURRENT).await;
+    }
+    for node in 0..3 {
+        ring.stop(node).await;
+    }
 }
