@@ -10,6 +10,7 @@
 //! for a disk; what SCM must know is in the outbox before the client has its answer.
 //! Start reading at [`Datanode`], then [`node::Node`] and [`dispatch`].
 
+mod authorization;
 mod background;
 pub mod care;
 pub mod copy;

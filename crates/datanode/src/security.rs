@@ -8,16 +8,17 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use container_store::{Code, StoreError};
 use hadoop_auth::NameRules;
-use hadoop_rpc::sasl::{ClientSecurity, Rule, ServerSecurity};
+use hadoop_groups::Administrators;
+use hadoop_rpc::sasl::{ClientSecurity, ServerSecurity};
 use hdds_client::security::{
     Holder, Member, ScmSecurityClient, SecretKeySource, SecurityError, SecuritySettings,
     Service as Daemon, keep_certificate, renew_certificates,
 };
-use hdds_proto::datanode::{ContainerCommandRequestProto as Request, DatanodeBlockId, Type};
+use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_security::SecretKey;
 use hdds_security::certificate::{Files, Store};
 use hdds_security::token::{self, Access, Needed, Presented};
-use hdds_types::{BlockId, ContainerId, LocalId};
+use hdds_types::BlockId;
 use ozone_config::Configuration;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -25,7 +26,8 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
-use crate::disk_balancer;
+use crate::authorization::{self, RULES};
+use crate::dispatch;
 use crate::heartbeat::reports;
 use crate::node::Node;
 use crate::settings::DatanodeSettings;
@@ -41,13 +43,6 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after SCM signed nothing.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Who may call which protocol of the port for operators.
-const RULES: [Rule; 1] = [Rule {
-    protocol: disk_balancer::PROTOCOL_NAME,
-    list: "hdds.security.client.datanode.disk.balancer.protocol.acl",
-    caller: None,
-}];
-
 /// Of one datanode; there is none in an open cluster.
 pub struct Security {
     pub settings: SecuritySettings,
@@ -57,6 +52,7 @@ pub struct Security {
     pub login: Option<ClientSecurity>,
     /// What the port for operators asks.
     pub door: Option<Arc<ServerSecurity>>,
+    pub admins: Administrators,
     scm: ScmSecurityClient,
     store: Store,
     user: String,
@@ -78,14 +74,16 @@ impl Security {
         let host = &settings.host_name;
         let scm = ScmSecurityClient::from_conf(conf, Daemon::Datanode)?;
         let (principal, _) = SecuritySettings::principal(conf, Daemon::Datanode, host)?;
+        let user = NameRules::read(conf)?.short(&principal)?;
         Ok(Some(Arc::new(Self {
+            admins: Administrators::read(conf, &user)?,
             secrets: SecretKeySource::new(scm.clone(), &security),
             credentials: Credentials::default(),
             login: ClientSecurity::read(conf)?,
             door: SecuritySettings::door(conf, Daemon::Datanode, host, &RULES, None)?,
             scm,
             store: Store::new(&settings.security_directory.join(FOLDER), Files::read(conf)?),
-            user: NameRules::read(conf)?.short(&principal)?,
+            user,
             unknown: Mutex::default(),
             settings: security,
         })))
@@ -149,7 +147,8 @@ impl Security {
 
     /// A token with which this datanode reads a block from another one.
     pub fn own_token(&self, block: BlockId) -> Option<String> {
-        if !self.settings.block_tokens {
+        // With container tokens alone, a command still has to carry some token.
+        if !self.settings.block_tokens && !self.settings.container_tokens {
             return None;
         }
         let key = self.secrets.known().current()?;
@@ -159,16 +158,17 @@ impl Security {
     }
 
     /// What a command has to show; `None` where no tokens are asked for.
-    fn needed(&self, request: &Request) -> Option<Needed> {
+    fn needed(&self, request: &Request) -> Result<Option<Needed>, StoreError> {
         let SecuritySettings { block_tokens, container_tokens, .. } = self.settings;
         if !block_tokens && !container_tokens {
-            return None;
+            return Ok(None);
         }
-        Some(match needed(request) {
+        let kind = Type::try_from(request.cmd_type).or_else(|_| dispatch::kind(request))?;
+        Ok(Some(match authorization::token_for(kind, request) {
             Needed::Block(..) if !block_tokens => Needed::Any,
             Needed::Container(_) if !container_tokens => Needed::Any,
             needed => needed,
-        })
+        }))
     }
 
     /// Whether a command shows the token that it needs.
@@ -176,13 +176,13 @@ impl Security {
     /// # Errors
     /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
     pub async fn check(&self, request: &Request) -> Result<(), StoreError> {
-        let Some(needed) = self.needed(request) else { return Ok(()) };
+        let Some(needed) = self.needed(request)? else { return Ok(()) };
         let read = Presented::read(request.encoded_token.as_deref(), &needed).map_err(refused)?;
         let key = match read.key().filter(|_| needed != Needed::Any) {
             Some(id) => self.key(id).await,
             None => None,
         };
-        read.check(key.as_ref(), &needed, now_ms()).map_err(refused)
+        verify(&read, key.as_ref(), &needed, request)
     }
 
     /// As [`Self::check`], where nobody can wait: only for a key that is not known yet, once a day, SCM is waited for.
@@ -190,7 +190,7 @@ impl Security {
     /// # Errors
     /// As there.
     pub fn check_now(&self, request: &Request) -> Result<(), StoreError> {
-        let Some(needed) = self.needed(request) else { return Ok(()) };
+        let Some(needed) = self.needed(request)? else { return Ok(()) };
         let read = Presented::read(request.encoded_token.as_deref(), &needed).map_err(refused)?;
         let key = read.key().filter(|_| needed != Needed::Any).and_then(|id| {
             self.secrets.known().get(id).or_else(|| {
@@ -203,7 +203,7 @@ impl Security {
                 }
             })
         });
-        read.check(key.as_ref(), &needed, now_ms()).map_err(refused)
+        verify(&read, key.as_ref(), &needed, request)
     }
 
     async fn key(&self, id: Uuid) -> Option<Arc<SecretKey>> {
@@ -232,48 +232,15 @@ fn refused(why: String) -> StoreError {
     StoreError::new(Code::BlockTokenVerificationFailed, message)
 }
 
-/// What Java's datanodes ask of which command.
-fn needed(request: &Request) -> Needed {
-    let block = |id: Option<DatanodeBlockId>, access: Access| {
-        let id = id.unwrap_or_default();
-        let block = BlockId {
-            container: ContainerId(id.container_id.cast_unsigned()),
-            local: LocalId(id.local_id.cast_unsigned()),
-            bcsid: 0,
-        };
-        Needed::Block(block, access)
-    };
-    let (read, write) = (Access::Read, Access::Write);
-    match Type::try_from(request.cmd_type) {
-        Ok(Type::GetBlock) => block(request.get_block.as_ref().map(|one| one.block_id), read),
-        Ok(Type::ReadChunk) => block(request.read_chunk.as_ref().map(|one| one.block_id), read),
-        Ok(Type::ReadBlock) => block(request.read_block.as_ref().map(|one| one.block_id), read),
-        Ok(Type::GetCommittedBlockLength) => {
-            block(request.get_committed_block_length.as_ref().map(|one| one.block_id), read)
-        }
-        Ok(Type::GetSmallFile) => {
-            block(request.get_small_file.as_ref().map(|one| one.block.block_id), read)
-        }
-        Ok(Type::WriteChunk | Type::StreamInit) => {
-            block(request.write_chunk.as_ref().map(|one| one.block_id), write)
-        }
-        Ok(Type::FinalizeBlock) => {
-            block(request.finalize_block.as_ref().map(|one| one.block_id), write)
-        }
-        Ok(Type::PutBlock) => {
-            block(request.put_block.as_ref().map(|one| one.block_data.block_id), write)
-        }
-        Ok(Type::PutSmallFile) => {
-            block(request.put_small_file.as_ref().map(|one| one.block.block_data.block_id), write)
-        }
-        Ok(
-            Type::CloseContainer
-            | Type::CreateContainer
-            | Type::DeleteContainer
-            | Type::ReadContainer
-            | Type::UpdateContainer
-            | Type::ListBlock,
-        ) => Needed::Container(ContainerId(request.container_id.cast_unsigned())),
-        _ => Needed::Any,
+fn verify(
+    token: &Presented,
+    key: Option<&Arc<SecretKey>>,
+    needed: &Needed,
+    request: &Request,
+) -> Result<(), StoreError> {
+    token.check(key, needed, now_ms()).map_err(refused)?;
+    match needed {
+        Needed::Block(block, _) => authorization::check_scope(request, *block).map_err(refused),
+        Needed::Container(_) | Needed::Any => Ok(()),
     }
 }

@@ -17,6 +17,7 @@
 //! Several SCMs are one ring (`ring/`), in which each hears all datanodes, and the leader alone orders them about.
 //! Start reading at [`Scm`], then `shared.rs`, `machine.rs`, `rpc/`.
 
+mod authorization;
 mod clock;
 mod database;
 mod http;

@@ -6,20 +6,14 @@ mod root_origin;
 mod root_rotation;
 mod signers;
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hadoop_auth::{NameRules, ServicePrincipal};
-use hadoop_rpc::class;
-use hadoop_rpc::server::{CallContext, RpcError};
-
+use hadoop_auth::NameRules;
+use hadoop_groups::Administrators;
 use hdds_client::security::{ScmSecurityClient, SecuritySettings, Service as Daemon};
-use hdds_proto::block::Type as BlockType;
 use hdds_proto::common::TokenProto;
-use hdds_proto::container::Type;
-
 use hdds_security::{SecretKey, SecretKeys, read_secret_keys, token, write_secret_keys};
 use hdds_types::ContainerId;
 use ozone_config::Configuration;
@@ -29,6 +23,7 @@ use parking_lot::Mutex;
 use scm_core::Identity;
 use tokio_util::sync::CancellationToken;
 
+use crate::authorization::Principals;
 use crate::clock::wall_now;
 use crate::rpc::Service;
 use crate::settings::ScmSettings;
@@ -102,71 +97,11 @@ pub(crate) fn folder(conf: &Configuration) -> anyhow::Result<PathBuf> {
     Ok(directories::security_directory(conf, &metadata)?.join("scm"))
 }
 
-/// Requests to the port of clients that change nothing; the others are for administrators.
-const FOR_ALL: [Type; 25] = [
-    Type::GetContainer,
-    Type::GetContainerWithPipeline,
-    Type::GetContainerWithPipelineBatch,
-    Type::GetExistContainerWithPipelinesInBatch,
-    Type::ListContainer,
-    Type::ListContainerIDs,
-    Type::GetContainerCount,
-    Type::GetClosedContainerCount,
-    Type::GetContainerReplicas,
-    Type::QueryNode,
-    Type::SingleNodeQuery,
-    Type::DatanodeUsageInfo,
-    Type::GetContainersOnDecomNode,
-    Type::ListPipelines,
-    Type::GetPipeline,
-    Type::GetScmInfo,
-    Type::InSafeMode,
-    Type::GetSafeModeRuleStatuses,
-    Type::GetReplicationManagerStatus,
-    Type::GetReplicationManagerReport,
-    Type::GetContainerBalancerStatus,
-    Type::GetContainerBalancerStatusInfo,
-    Type::QueryUpgradeFinalizationProgress,
-    Type::GetDeletedBlocksTransactionSummary,
-    Type::GetFailedDeletedBlocksTransaction,
-];
-
-/// Who of the daemons may ask for what.
-#[derive(Debug)]
-pub struct Daemons {
-    pub ozone_manager: Option<ServicePrincipal>,
-    pub datanode: Option<ServicePrincipal>,
-    pub scm: Option<ServicePrincipal>,
-}
-
-impl Daemons {
-    fn read(conf: &Configuration) -> anyhow::Result<Self> {
-        let read = |daemon: Daemon| ServicePrincipal::exact(conf, daemon.keys().0);
-        Ok(Self {
-            ozone_manager: read(Daemon::OzoneManager)?,
-            datanode: read(Daemon::Datanode)?,
-            scm: read(Daemon::Scm)?,
-        })
-    }
-}
-
-fn refused(context: &CallContext) -> RpcError {
-    let user = &context.principal;
-    let message = format!("Access denied for user {user}. SCM superuser privilege is required.");
-    RpcError::new(class::ACCESS_CONTROL, message)
-}
-
-/// Whether somebody at an address is this daemon.
-pub fn is(daemon: Option<&ServicePrincipal>, principal: &str, address: IpAddr) -> bool {
-    daemon.is_some_and(|daemon| daemon.allows(principal, address))
-}
-
 /// Of one SCM; there is none in an open cluster.
 pub struct Security {
     pub settings: SecuritySettings,
-    pub daemons: Daemons,
-    /// `ozone.administrators`, and the SCM itself.
-    admins: Vec<String>,
+    pub principals: Principals,
+    pub admins: Administrators,
     /// Full name of the SCM.
     principal: String,
     pub signers: Signers,
@@ -185,11 +120,10 @@ impl Security {
         let Some(settings) = SecuritySettings::read(conf)? else { return Ok(None) };
         let own = Own::read(conf, settings.clone(), scm, identity, version_file)?;
         let signers = Signers::open(own, &origin).await?;
-        let mut admins = conf.list("ozone.administrators")?;
         let (principal, _) = SecuritySettings::principal(conf, Daemon::Scm, &scm.host)?;
-        admins.push(NameRules::read(conf)?.short(&principal)?);
+        let admins = Administrators::read(conf, &NameRules::read(conf)?.short(&principal)?)?;
         Ok(Some(Arc::new(Self {
-            daemons: Daemons::read(conf)?,
+            principals: Principals::read(conf)?,
             admins,
             principal,
             signers,
@@ -200,37 +134,7 @@ impl Security {
 
     /// Whether a user, by the short name, may change things.
     pub fn is_admin(&self, user: &str) -> bool {
-        self.admins.iter().any(|admin| admin == "*" || admin == user)
-    }
-
-    /// Whether a request to the port of clients is allowed.
-    ///
-    /// # Errors
-    /// `AccessControlException`.
-    pub fn check_client(&self, kind: Type, context: &CallContext) -> Result<(), RpcError> {
-        if FOR_ALL.contains(&kind) || self.is_admin(&context.user) {
-            return Ok(());
-        }
-        Err(refused(context))
-    }
-
-    /// Whether a request to the port of Ozone Managers is allowed. Java lets everybody delete blocks there.
-    ///
-    /// # Errors
-    /// As there.
-    pub fn check_blocks(&self, kind: BlockType, context: &CallContext) -> Result<(), RpcError> {
-        let is_read = matches!(
-            kind,
-            BlockType::GetScmInfo | BlockType::SortDatanodes | BlockType::GetClusterTree
-        );
-        let address = context.remote.ip();
-        let is_daemon = [&self.daemons.ozone_manager, &self.daemons.scm]
-            .into_iter()
-            .any(|daemon| is(daemon.as_ref(), &context.principal, address));
-        if is_read || is_daemon || self.is_admin(&context.user) {
-            return Ok(());
-        }
-        Err(refused(context))
+        self.admins.is_admin(user)
     }
 
     /// A token with which a daemon or administrator reaches a container; empty where none are asked for.

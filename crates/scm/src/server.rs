@@ -26,12 +26,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::authorization::RULES;
 use crate::clock::Clock;
 use crate::machine::{Machine, Machines};
 use crate::replicate::RaftReplicator;
 use crate::ring::checkpoint::{self, Checkpoints};
 use crate::ring::{Ring, agreement, change};
-use crate::rpc::security::RULES;
 use crate::rpc::{
     self, BlockProtocol, DatanodeProtocol, LocationProtocol, Service, audit, finalize,
 };

@@ -34,6 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // engines
     ("ozone-db", &[]),
     ("ozone-db-rocks", &["ozone-db", "ozone-host"]),
+    ("hadoop-groups", &["ozone-config"]),
     ("hadoop-kms", &["ozone-config"]),
     ("hadoop-auth", &["ozone-config"]),
     ("ozone-transport", &[]),
@@ -57,6 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "scm",
         &[
+            "hadoop-groups",
             "hadoop-auth",
             "hdds-security",
             "ozone-transport",
@@ -110,6 +112,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "datanode",
         &[
+            "hadoop-groups",
             "ozone-host",
             "hadoop-auth",
             "hdds-security",

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use hadoop_rpc::class;
 use hadoop_rpc::server::{CallContext, Protocol, RpcError};
 use hdds_proto::hdds::{
     DatanodeDiskBalancerInfoProto, DiskBalancerRunningStatus as Status,
@@ -15,6 +16,7 @@ use hdds_proto::hdds::{
 use hdds_types::OperationalState;
 use prost::Message;
 
+use crate::authorization::DISK_BALANCER_FOR_USERS;
 use crate::heartbeat::reports::details;
 use crate::node::{Node, Services};
 
@@ -56,7 +58,11 @@ impl Protocol for DiskBalancerProtocol {
             return Err(RpcError::io("the datanode is stopping"));
         };
         let balancer = &node.disk_balancer;
-        if method != "getDiskBalancerInfo" {
+        if !DISK_BALANCER_FOR_USERS.contains(&method) {
+            if let Some(security) = &node.security {
+                let checked = security.admins.check(&context.user);
+                checked.map_err(|message| RpcError::new(class::ACCESS_CONTROL, message))?;
+            }
             tracing::info!(method, user = %context.user, "order for the disk balancer");
         }
         let refused = |error: anyhow::Error| RpcError::io(format!("{error:#}"));

@@ -22,7 +22,8 @@ use scm_core::block::{Allocation, BlockRequest, DeletedKeyBlock};
 use scm_core::{ScmError, convert};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Service, class, decode, need, refused};
+use super::{Service, class, command_type, decode, need, refused};
+use crate::authorization;
 
 /// Blocks in one request; OM asks for a few.
 const BLOCKS_PER_REQUEST_MAX: u32 = 10_000;
@@ -71,11 +72,8 @@ impl Protocol for BlockProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let request: ScmBlockLocationRequest = decode(request)?;
-        if let Some(security) = &self.0.security
-            && let Ok(kind) = Type::try_from(request.cmd_type)
-        {
-            security.check_blocks(kind, &context)?;
-        }
+        let kind = command_type(request.cmd_type)?;
+        self.0.authorize(authorization::blocks(kind), &context)?;
         let call = self.0.calls.block.begin(request.cmd_type);
         self.0.require_leader(ScmPort::BlockClient).await.inspect_err(|_| call.fail())?;
         let mut response = ScmBlockLocationResponse {

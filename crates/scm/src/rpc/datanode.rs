@@ -47,6 +47,8 @@ impl Protocol for DatanodeProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let request: ScmDatanodeRequest = decode(request)?;
+        let kind = super::command_type(request.cmd_type)?;
+        self.0.authorize(crate::authorization::datanodes(kind), &context)?;
         let _call = self.0.calls.datanode.begin(request.cmd_type);
         let mut response = ScmDatanodeResponse {
             cmd_type: request.cmd_type,

@@ -17,7 +17,8 @@ use prost::Message;
 use scm_core::container::NotComparable;
 use scm_core::{Call, Core, Millis, convert};
 
-use super::{Service, class, decode, finalize, need, refused, scm_error, view};
+use super::{Service, class, command_type, decode, finalize, need, refused, scm_error, view};
+use crate::authorization;
 
 /// Containers or ids in one answer; callers page on.
 const LIST_MAX: usize = 100_000;
@@ -54,13 +55,8 @@ impl Protocol for LocationProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let request: ScmContainerLocationRequest = decode(request)?;
-        let kind = Type::try_from(request.cmd_type).map_err(|_| {
-            let text = format!("unknown command type {}", request.cmd_type);
-            refused(text)
-        })?;
-        if let Some(security) = &self.0.security {
-            security.check_client(kind, &context)?;
-        }
+        let kind = command_type(request.cmd_type)?;
+        self.0.authorize(authorization::location(kind), &context)?;
         let _call = self.0.calls.location.begin(request.cmd_type);
         if !WITHOUT_LEADER.contains(&kind) {
             self.0.require_leader(ScmPort::Client).await?;

@@ -15,7 +15,7 @@ mod view;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hadoop_rpc::server::RpcError;
+use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_client::addresses::ScmPort;
 use ozone_daemon::racks::ClientRacks;
 use ozone_metrics::{CallTable, Counter};
@@ -23,6 +23,7 @@ use prost::Message;
 use scm_core::log::Answer;
 use scm_core::{Call, ScmError};
 
+use crate::authorization::Callers;
 use crate::http::Pages;
 use crate::replicate::{Replicator, SubmitError};
 use crate::ring::Ring;
@@ -101,6 +102,11 @@ impl Default for Calls {
 }
 
 impl Service {
+    /// Checks a caller against the rule of the call; an open cluster allows everything.
+    fn authorize(&self, callers: Callers, context: &CallContext) -> Result<(), RpcError> {
+        self.security.as_ref().map_or(Ok(()), |security| security.authorize(callers, context))
+    }
+
     /// Rejects a request unless this SCM is the leader and has applied everything that is committed: it may have been
     /// replaced without noticing. `port` is that of the protocol.
     async fn require_leader(&self, port: ScmPort) -> Result<(), RpcError> {
@@ -151,6 +157,11 @@ pub mod class {
 
 fn decode<M: Message + Default>(request: Bytes) -> Result<M, RpcError> {
     M::decode(request).map_err(RpcError::malformed)
+}
+
+/// The command type of an envelope. One that is unknown has no rule, and is rejected.
+fn command_type<T: TryFrom<i32>>(number: i32) -> Result<T, RpcError> {
+    T::try_from(number).map_err(|_| refused(format!("unknown command type {number}")))
 }
 
 /// A sub-request that the command type promises.

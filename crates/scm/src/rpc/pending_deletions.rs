@@ -8,13 +8,14 @@ use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hdds_client::addresses::ScmPort;
 use hdds_client::scm::location::{METHOD, PENDING_DELETIONS};
 use hdds_proto::container::{
-    GetFailedDeletedBlocksTxnRequestProto, GetFailedDeletedBlocksTxnResponseProto, Type,
+    GetFailedDeletedBlocksTxnRequestProto, GetFailedDeletedBlocksTxnResponseProto,
 };
 use hdds_proto::hdds::DeletedBlocksTransactionInfo;
 use prost::Message;
 use scm_core::Core;
 
 use super::{Service, decode};
+use crate::authorization;
 
 /// A page ends with the transaction that reaches this many blocks.
 const PAGE_BLOCKS_MAX: usize = 20_000;
@@ -49,10 +50,7 @@ impl Protocol for WithPendingDeletions {
         if method != PENDING_DELETIONS {
             return location.call(context, method, request).await;
         }
-        if let Some(security) = &service.security {
-            // For administrators, as the tokens are that fsck needs next.
-            security.check_client(Type::GetContainerToken, &context)?;
-        }
+        service.authorize(authorization::PENDING_DELETIONS, &context)?;
         service.require_leader(ScmPort::Client).await?;
         let request: GetFailedDeletedBlocksTxnRequestProto = decode(request)?;
         let after = request.start_tx_id().saturating_sub(1);

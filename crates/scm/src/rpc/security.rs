@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use hadoop_rpc::sasl::Rule;
+
 use hadoop_rpc::server::{CallContext, Protocol, RpcError};
 use hdds_client::addresses::ScmPort;
 use hdds_proto::hdds::NodeType;
@@ -28,9 +28,10 @@ use scm_core::log::Answer;
 use scm_core::{Call, tables};
 use uuid::Uuid;
 
-use super::{Service, decode, need};
+use super::{Service, command_type, decode, need};
+use crate::authorization::{self, Callers};
 use crate::machine::Machine;
-use crate::security::{self, Security, big_integer, is};
+use crate::security::{self, Security, big_integer};
 
 /// Certificates.
 pub const CERTIFICATES: &str = "org.apache.hadoop.hdds.protocol.SCMSecurityProtocol";
@@ -38,45 +39,6 @@ pub const CERTIFICATES: &str = "org.apache.hadoop.hdds.protocol.SCMSecurityProto
 pub const SECRETS_OF_OM: &str = "org.apache.hadoop.hdds.protocol.SecretKeyProtocolOm";
 pub const SECRETS_OF_DATANODE: &str = "org.apache.hadoop.hdds.protocol.SecretKeyProtocolDatanode";
 pub const SECRETS_OF_SCM: &str = "org.apache.hadoop.hdds.protocol.SecretKeyProtocolScm";
-
-/// Who may call which protocol of SCM.
-pub const RULES: [Rule; 7] = [
-    Rule {
-        protocol: hdds_client::scm::location::PROTOCOL,
-        list: "hdds.security.client.scm.container.protocol.acl",
-        caller: None,
-    },
-    Rule {
-        protocol: hdds_client::scm::block::PROTOCOL,
-        list: "hdds.security.client.scm.block.protocol.acl",
-        caller: None,
-    },
-    Rule {
-        protocol: hdds_client::scm::datanode::PROTOCOL,
-        list: "hdds.security.client.datanode.container.protocol.acl",
-        caller: Some("hdds.datanode.kerberos.principal"),
-    },
-    Rule {
-        protocol: CERTIFICATES,
-        list: "hdds.security.client.scm.certificate.protocol.acl",
-        caller: None,
-    },
-    Rule {
-        protocol: SECRETS_OF_OM,
-        list: "hdds.security.client.scm.secretkey.om.protocol.acl",
-        caller: Some("ozone.om.kerberos.principal"),
-    },
-    Rule {
-        protocol: SECRETS_OF_DATANODE,
-        list: "hdds.security.client.scm.secretkey.datanode.protocol.acl",
-        caller: Some("hdds.datanode.kerberos.principal"),
-    },
-    Rule {
-        protocol: SECRETS_OF_SCM,
-        list: "hdds.security.client.scm.secretkey.scm.protocol.acl",
-        caller: Some("hdds.scm.kerberos.principal"),
-    },
-];
 
 /// How often a number of a certificate is tried for, while others take some.
 const TRIES_MAX: usize = 100;
@@ -171,22 +133,31 @@ impl CertificateProtocol {
         request: ScmSecurityRequest,
         response: &mut ScmSecurityResponse,
     ) -> Result<Result<(), Refused>, RpcError> {
-        let (daemons, signers) = (&self.security.daemons, &self.security.signers);
+        let signers = &self.security.signers;
         let kind = Type::try_from(request.cmd_type);
+        match kind.map(authorization::certificates) {
+            // A denied signing request is reported in the envelope, where daemons of Java Ozone expect it.
+            Ok(callers @ Callers::AdministratorsOr(_)) => {
+                if self.security.authorize(callers, context).is_err() {
+                    let message = format!("{} is no daemon of this kind", context.principal);
+                    return Ok(Err((Status::UnableToIssueCertificate, message)));
+                }
+            }
+            Ok(callers) => self.security.authorize(callers, context)?,
+            Err(_) => return Ok(Err((Status::InternalError, "unknown command type".to_owned()))),
+        }
         let signed = match kind {
             Ok(Type::GetOmCertificate) => {
                 let asked = missing(request.get_om_cert_request)?;
-                let who = (daemons.ozone_manager.as_ref(), NodeType::Om);
-                self.sign(context, &asked.csr, who).await?
+                self.sign(context, &asked.csr, NodeType::Om).await?
             }
             Ok(Type::GetDataNodeCertificate) => {
                 let asked = missing(request.get_data_node_cert_request)?;
-                let who = (daemons.datanode.as_ref(), NodeType::Datanode);
-                self.sign(context, &asked.csr, who).await?
+                self.sign(context, &asked.csr, NodeType::Datanode).await?
             }
             Ok(Type::GetScmCertificate) => {
                 let asked = missing(request.get_scm_certificate_request)?;
-                self.sign(context, &asked.csr, (daemons.scm.as_ref(), NodeType::Scm)).await?
+                self.sign(context, &asked.csr, NodeType::Scm).await?
             }
             Ok(Type::GetCertificate) => {
                 let asked = missing(request.get_certificate_request)?;
@@ -237,19 +208,14 @@ impl CertificateProtocol {
         }))
     }
 
-    /// Signs for a daemon that has proven to be one: Java signs for everybody.
+    /// Signs the certificate request of an authorized caller.
     async fn sign(
         &self,
         context: &CallContext,
         csr: &str,
-        (daemon, kind): (Option<&hadoop_auth::ServicePrincipal>, NodeType),
+        kind: NodeType,
     ) -> Result<Result<Vec<CertificateDer<'static>>, Refused>, RpcError> {
         let security = &self.security;
-        let is_daemon = is(daemon, &context.principal, context.remote.ip());
-        if !is_daemon && !security.is_admin(&context.user) {
-            let message = format!("{} is no daemon of this kind", context.principal);
-            return Ok(Err((Status::UnableToIssueCertificate, message)));
-        }
         let keys = security.signers.keys();
         let (authority, role, life) = match kind {
             NodeType::Scm => (
@@ -313,6 +279,8 @@ impl Protocol for SecretKeyProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let request: ScmSecretKeyRequest = decode(request)?;
+        let kind = command_type(request.cmd_type)?;
+        self.security.authorize(authorization::secret_keys(kind), &context)?;
         self.service.require_leader(ScmPort::Security).await?;
         let mut response = ScmSecretKeyResponse {
             cmd_type: request.cmd_type,
@@ -331,13 +299,13 @@ impl Protocol for SecretKeyProtocol {
             refuse(&mut response, KeyStatus::SecretKeyNotInitialized, message);
             return Ok(response.encode_to_vec().into());
         }
-        match KeyType::try_from(request.cmd_type) {
-            Ok(KeyType::GetCurrentSecretKey) => {
+        match kind {
+            KeyType::GetCurrentSecretKey => {
                 response.current_secret_key_response_proto = known
                     .current()
                     .map(|key| ScmGetCurrentSecretKeyResponse { secret_key: key.to_proto() });
             }
-            Ok(KeyType::GetSecretKey) => {
+            KeyType::GetSecretKey => {
                 let id = missing(request.get_secret_key_request)?.secret_key_id;
                 let (most, least) =
                     (id.most_sig_bits.cast_unsigned(), id.least_sig_bits.cast_unsigned());
@@ -346,12 +314,12 @@ impl Protocol for SecretKeyProtocol {
                 response.get_secret_key_response_proto =
                     Some(ScmGetSecretKeyResponse { secret_key });
             }
-            Ok(KeyType::GetAllSecretKeys) => {
+            KeyType::GetAllSecretKeys => {
                 let secret_keys = known.all().iter().map(|key| key.to_proto()).collect();
                 response.secret_keys_list_response_proto =
                     Some(ScmSecretKeysListResponse { secret_keys });
             }
-            Ok(KeyType::CheckAndRotate) if self.security.is_admin(&context.user) => {
+            KeyType::CheckAndRotate => {
                 let force = request.check_and_rotate_request.is_some_and(|asked| asked.force());
                 match security::rotate(&self.service, &self.security, force).await {
                     Ok(status) => {
@@ -363,7 +331,6 @@ impl Protocol for SecretKeyProtocol {
                     }
                 }
             }
-            _ => refuse(&mut response, KeyStatus::InternalError, "this request is not served"),
         }
         Ok(response.encode_to_vec().into())
     }

@@ -1,0 +1,98 @@
+//! Who may make which call of a datanode. `docs/security.md` has the same tables.
+//!
+//! Container commands need a token, on whichever port they arrive (9855, 9858, 9859). The ports between daemons (9856, 9857, 9886)
+//! accept only connections with a certificate of the cluster.
+
+use hadoop_rpc::sasl::Rule;
+use hdds_proto::datanode::{ContainerCommandRequestProto as Request, DatanodeBlockId, Type};
+use hdds_security::token::{Access, Needed};
+use hdds_types::{BlockId, ContainerId, LocalId};
+
+use crate::disk_balancer;
+
+/// The service-level ACL of each protocol of port 19864.
+pub const RULES: [Rule; 2] = [
+    Rule {
+        protocol: disk_balancer::PROTOCOL_NAME,
+        list: "hdds.security.client.datanode.disk.balancer.protocol.acl",
+        caller: None,
+    },
+    Rule {
+        protocol: "org.apache.hadoop.hdds.protocol.ReconfigureProtocol",
+        list: "ozone.security.reconfigure.protocol.acl",
+        caller: None,
+    },
+];
+
+/// The methods of the disk balancer that every user may call. All others are for administrators.
+pub const DISK_BALANCER_FOR_USERS: [&str; 1] = ["getDiskBalancerInfo"];
+
+/// The token that a container command needs. There is no catch-all arm: a new command type does not compile without a rule.
+#[allow(deprecated, reason = "commands that are no longer served have a rule too")]
+pub fn token_for(kind: Type, request: &Request) -> Needed {
+    let block = |id: Option<DatanodeBlockId>, access| Needed::Block(block_id(id), access);
+    let (read, write, delete) = (Access::Read, Access::Write, Access::Delete);
+    match kind {
+        Type::GetBlock => block(request.get_block.as_ref().map(|it| it.block_id), read),
+        Type::ReadChunk => block(request.read_chunk.as_ref().map(|it| it.block_id), read),
+        Type::ReadBlock => block(request.read_block.as_ref().map(|it| it.block_id), read),
+        Type::GetCommittedBlockLength => {
+            block(request.get_committed_block_length.as_ref().map(|it| it.block_id), read)
+        }
+        Type::GetSmallFile => {
+            block(request.get_small_file.as_ref().map(|it| it.block.block_id), read)
+        }
+        Type::WriteChunk | Type::StreamInit => {
+            block(request.write_chunk.as_ref().map(|it| it.block_id), write)
+        }
+        Type::FinalizeBlock => block(request.finalize_block.as_ref().map(|it| it.block_id), write),
+        Type::PutBlock => block(request.put_block.as_ref().map(|it| it.block_data.block_id), write),
+        Type::PutSmallFile => {
+            block(request.put_small_file.as_ref().map(|it| it.block.block_data.block_id), write)
+        }
+        Type::DeleteBlock => block(request.delete_block.as_ref().map(|it| it.block_id), delete),
+        Type::DeleteChunk => block(request.delete_chunk.as_ref().map(|it| it.block_id), delete),
+        Type::CloseContainer
+        | Type::CreateContainer
+        | Type::DeleteContainer
+        | Type::ReadContainer
+        | Type::UpdateContainer
+        | Type::ListBlock
+        | Type::ListContainer
+        | Type::ListChunk
+        | Type::CompactChunk
+        | Type::StreamWrite => Needed::Container(ContainerId(request.container_id.cast_unsigned())),
+        // As in Java Ozone: peers send a token of either kind, or an empty one where that kind is disabled.
+        Type::Echo | Type::GetContainerChecksumInfo => Needed::Any,
+    }
+}
+
+/// Checks that a command acts only on the block of its token. A command names its container twice, and a `WriteChunk` may carry a
+/// `PutBlock` with a block id of its own.
+///
+/// # Errors
+/// What else it names.
+pub fn check_scope(request: &Request, granted: BlockId) -> Result<(), String> {
+    if request.container_id.cast_unsigned() != granted.container.0 {
+        return Err(format!(
+            "a token for a block of container {} does not grant access to container {}",
+            granted.container, request.container_id
+        ));
+    }
+    let carried = request.write_chunk.as_ref().and_then(|write| write.block.as_ref());
+    match carried.map(|put| block_id(Some(put.block_data.block_id))) {
+        Some(other) if other != granted => {
+            Err(format!("a token for block {granted} does not grant access to block {other}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn block_id(id: Option<DatanodeBlockId>) -> BlockId {
+    let id = id.unwrap_or_default();
+    BlockId {
+        container: ContainerId(id.container_id.cast_unsigned()),
+        local: LocalId(id.local_id.cast_unsigned()),
+        bcsid: 0,
+    }
+}
