@@ -98,6 +98,16 @@ class Machines(cluster.Separate):
     def is_out_of_safe_mode(self) -> bool:
         return "out of safe mode" in self.admin.run("admin", "safemode", "status")
 
+    def http_address(self, name: str) -> str:
+        """Of a daemon in an HA cluster."""
+        keys = {
+            "o": f"ozone.om.http-address.{cluster.SERVICE}.{name}",
+            "s": f"ozone.scm.http-address.{cluster.SCM_SERVICE}.{name}",
+            "d": "hdds.datanode.http-address",
+            "g": "ozone.s3g.webadmin.http-address",
+        }
+        return cluster.read_site(self.root / "conf" / name)[keys[name[0]]]
+
     def up(self, *names: str) -> None:
         for name in names:
             self.start_daemon(name)

@@ -12,12 +12,13 @@ import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-import cluster
-from machines import Failed, Machines, Options
+import manual
+from machines import Failed, Machines, Options, mounted
 from objects import Objects
 
 COMMAND_SECONDS_MAX = 120
 SIZES = [1, 10_000, 10_000, 300_000]
+KINDS = {"o": "om", "s": "scm", "d": "datanode"}
 GUARDS = ("ozone.security.enabled", "ozone.acl.enabled", "hdds.grpc.tls.enabled", "hdds.block.token.enabled", "hdds.container.token.enabled")
 
 
@@ -51,6 +52,27 @@ class Operated(Machines):
         require(bool(done.returncode) == fails, f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
+    def follow(self, heading: str, *names: str, block: int = 0, **values: object) -> None:
+        """Runs a block of docs/recovery.md on the machine of each daemon, without the commands for other kinds of daemons.
+
+        `values` are for its placeholders.
+        """
+        values[manual.BACKUP] = self.backup
+        for name in names:
+            kind = KINDS[name[0]]
+            others = set(KINDS.values()) - {kind}
+            for program, *words in manual.commands("recovery.md", heading, block):
+                require(program == "ozone", f"cannot run {program}")
+                if others & {word.removeprefix("--") for word in words}:
+                    continue
+                if words in ([kind], ["om", "--bootstrap"]):
+                    self.spawn(name, *self.config(name), *words)
+                else:
+                    self.on(name, *(values.get(word, word) for word in words))
+
+    def replace(self, *names: str) -> None:
+        self.follow("Replace a member", *names, block=1)
+
     def data(self, name: str) -> pathlib.Path:
         return self.root / "data" / name
 
@@ -70,9 +92,7 @@ class Operated(Machines):
 
     def readiness(self, name: str) -> dict[str, Any]:
         """Without credentials, as a probe asks."""
-        site = cluster.read_site(self.root / "conf" / name)
-        own = {"o": f"ozone.om.http-address.{cluster.SERVICE}.{name}", "s": f"ozone.scm.http-address.{cluster.SCM_SERVICE}.{name}"}
-        url = f"http://{site[own.get(name[0], 'hdds.datanode.http-address')]}/health/ready"
+        url = f"http://{self.http_address(name)}/health/ready"
         try:
             return json.load(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=5))
         except urllib.error.HTTPError as response:
@@ -100,6 +120,15 @@ class Operated(Machines):
         time.sleep(6)
         require(not any(self.readiness(name)["ready"] for name in names), f"{names} serve")
 
+    def leader(self, service: str) -> str:
+        """Of `ozoneManagers` or `scms`."""
+
+        def look() -> str | None:
+            members = json.loads(self.admin.attempt("admin", "status", "--json").stdout)[service]
+            return next((member["id"] for member in members if member["role"] == "LEADER"), None)
+
+        return self.until(f"one of the {service} leads", look)
+
     def fsck(self) -> dict[str, Any]:
         return json.loads(self.admin.attempt("admin", "fsck", "--json").stdout)
 
@@ -115,14 +144,15 @@ class Operated(Machines):
 
 
 @contextlib.contextmanager
-def operated(options: Options, secure: bool = True) -> Iterator[Operated]:
+def operated(options: Options, secure: bool = True, on_images: bool = False) -> Iterator[Operated]:
     made = Operated(options)
-    try:
-        if secure:
-            made.make_secure()
-        made.begin()
-        made.objects.put(SIZES)
-        yield made
-        made.check_alive()
-    finally:
-        made.kill()
+    with mounted(options.root, made.managers + made.datanodes) if on_images else contextlib.nullcontext() as made.disks:
+        try:
+            if secure:
+                made.make_secure()
+            made.begin()
+            made.objects.put(SIZES)
+            yield made
+            made.check_alive()
+        finally:
+            made.kill()

@@ -1,23 +1,17 @@
 """The scenarios of `recovery`."""
 
+import itertools
+import json
+import pathlib
 import stat
 import time
 
 from machines import BUCKET, Options
-from operated import SIZES, Operated, operated, require
+from operated import KINDS, SIZES, Operated, operated, require
 
 STOP_SECONDS_MAX = 10
-
-
-def bootstrap_oms(it: Operated, *names: str) -> None:
-    for name in names:
-        it.spawn(name, *it.config(name), "om", "--bootstrap")
-
-
-def bootstrap_scms(it: Operated, *names: str) -> None:
-    for name in names:
-        it.on(name, "scm", "--bootstrap")
-        it.up(name)
+CHECKSUM_BYTES = 4
+NO_SPACE = "No space left on device"
 
 
 def start_as_new(it: Operated, *names: str) -> None:
@@ -32,6 +26,34 @@ def write_to_new_containers(it: Operated) -> None:
     it.close_containers()
     require(pipelines <= it.admin.pipelines("OPEN").keys(), "containers closed only with their pipelines")
     it.objects.put(SIZES)
+
+
+def reset_after_corruption(it: Operated, name: str, pattern: str) -> None:
+    kind = KINDS[name[0]]
+    it.down(name)
+    with next(it.data(name).glob(pattern)).open("r+b") as file:
+        file.seek(20)
+        file.write(b"corrupt")
+    it.on(name, kind, fails=True)
+    it.follow("Replace a member", name)
+    require(list(it.data(name).glob(f"{kind}.db.before-*")), "the database was not kept")
+    it.replace(name)
+    it.await_ready(name)
+
+
+def tear(segment: pathlib.Path) -> None:
+    """Appends the first 20 bytes of an entry of 100."""
+    data, end = segment.read_bytes(), len(b"RaftLog1")
+    while end < len(data) and data[end]:
+        length = 0
+        for shift in itertools.count(0, 7):
+            length, end = length | (data[end] & 0x7F) << shift, end + 1
+            if data[end - 1] < 0x80:
+                break
+        end += length + CHECKSUM_BYTES
+    with segment.open("r+b") as file:
+        file.seek(end)
+        file.write(bytes([100, *range(1, 21)]))
 
 
 def one_om_lost(options: Options) -> str:
@@ -61,17 +83,18 @@ def two_oms_lost(options: Options) -> str:
         require("om2 is running" in it.on("om1", "repair", "recover", "--om", fails=True), "recovered beside a running member")
         it.down("om2", "om3")
         it.on("om2", "repair", "recover", "--om", fails=True)
-        it.on("om1", "repair", "recover", "--om")
-        it.up(*it.oms)
+        it.follow("Recover from the survivor", "om1")
+        it.await_ready("om1")
+        it.replace("om2", "om3")
         return it.verify()
 
 
 def all_oms_lost(options: Options) -> str:
     """The namespace comes back from a backup, and fsck names what has changed since."""
     with operated(options) as it:
-        it.admin.run("admin", "backup", it.backup)
+        it.follow("Backup", "om1")
         it.objects.put(SIZES)
-        it.admin.run("admin", "backup", it.backup)
+        it.follow("Backup", "om1")
         saved = dict(it.objects.files)
         deleted = max(saved, key=lambda name: int(name.rsplit("-", 1)[1]))
         write_to_new_containers(it)
@@ -87,10 +110,9 @@ def all_oms_lost(options: Options) -> str:
         it.wipe(*it.oms)
         it.on("om1", "repair", "restore", it.backup, "--om", "--dry-run")
         require(not (it.data("om1") / "om.db").exists(), "a dry run has restored")
-        it.on("om1", "repair", "restore", it.backup, "--om")
-        it.up("om1")
+        it.follow("Restore", "om1")
         it.await_ready("om1")
-        bootstrap_oms(it, "om2", "om3")
+        it.replace("om2", "om3")
         it.await_ready(*it.oms)
         report = it.fsck()
         require([key["path"] for key in report["keys"]] == [f"{BUCKET}/{deleted}"], f"fsck: {report}")
@@ -104,15 +126,7 @@ def corrupt_om(options: Options) -> str:
     """An Ozone Manager with a corrupt database, and one with a corrupt log, are reset; their files are kept."""
     with operated(options) as it:
         for name, pattern in [("om1", "om.db/MANIFEST-*"), ("om2", "om.ratis/*/current/log_inprogress_*")]:
-            it.down(name)
-            with next(it.data(name).glob(pattern)).open("r+b") as file:
-                file.seek(20)
-                file.write(b"corrupt")
-            it.on(name, "om", fails=True)
-            it.on(name, "repair", "reset", "--om")
-            require(list(it.data(name).glob("om.db.before-*")), "the database was not kept")
-            bootstrap_oms(it, name)
-            it.await_ready(name)
+            reset_after_corruption(it, name, pattern)
         return it.verify()
 
 
@@ -143,9 +157,8 @@ def two_scms_lost(options: Options) -> str:
         it.until("scm3 listens", lambda: any("SCM: no leader" in problem for problem in it.problems()))
         require("without a leader" in it.on("scm1", "scm", "--init", fails=True), "--init did not explain")
         it.down("scm3")
-        it.on("scm3", "repair", "recover", "--scm")
-        it.up("scm3")
-        bootstrap_scms(it, "scm1", "scm2")
+        it.follow("Recover from the survivor", "scm3")
+        it.replace("scm1", "scm2")
         it.restart(*it.oms, *it.datanodes)
         return it.verify()
 
@@ -153,19 +166,100 @@ def two_scms_lost(options: Options) -> str:
 def all_scms_lost(options: Options) -> str:
     """SCM comes back from a backup under a new root certificate, and loses none of the newer objects."""
     with operated(options) as it:
-        it.admin.run("admin", "backup", it.backup)
+        it.follow("Backup", "om1")
         write_to_new_containers(it)
         write_to_new_containers(it)
         containers = set(it.admin.containers())
         it.wipe(*it.scms)
-        it.on("scm2", "repair", "restore", it.backup, "--scm")
-        it.up("scm2")
-        bootstrap_scms(it, "scm1", "scm3")
+        it.follow("Restore", "scm2")
+        it.replace("scm1", "scm3")
         it.restart(*it.oms, *it.datanodes)
         read = it.verify()
         new = set(it.admin.containers()) - containers
         require(min(new) > max(containers) + 1000, f"container ids {new} after {containers}")
         return read
+
+
+def corrupt_scm(options: Options) -> str:
+    """An SCM with a corrupt database, and one with a corrupt log, are reset."""
+    with operated(options) as it:
+        for name, pattern in [("scm1", "scm.db/MANIFEST-*"), ("scm2", "scm.ratis/*/current/log_inprogress_*")]:
+            reset_after_corruption(it, name, pattern)
+        return it.verify()
+
+
+def torn_log(options: Options) -> str:
+    """A machine crashes in the middle of an append to each of its Raft logs. Its daemons only need to be started."""
+    with operated(options) as it:
+        machine = ("scm1", "om1", "dn1")
+        it.crash(*machine)
+        for name in machine:
+            segments = list(it.data(name).rglob("log_inprogress_*"))
+            require(segments, f"{name} has no open segment")
+            for segment in segments:
+                tear(segment)
+        it.follow("A torn log", *machine)
+        it.verify()
+        # The majorities now need the members whose logs were torn.
+        it.crash("scm2", "om2", "dn2")
+        it.objects.put(SIZES)
+        return it.objects.verify()
+
+
+def full_disk(options: Options) -> str:
+    """The disks of both leaders and of a datanode fill up. Reads go on, and status names all three."""
+    with operated(options, on_images=True) as it:
+        om, scm = it.leader("ozoneManagers"), it.leader("scms")
+        for name in (om, scm, "dn1"):
+            it.disks.fill(name, 0)
+        it.await_problem("datanode", "full")
+        # A Raft log has preallocated space. The OM's is used up by writes, none of which may fail; SCM gets too few for that.
+        ended = it.processes.pop(om)
+        try:
+            it.until(f"{om} ends", lambda: it.admin.run("freon", "omkg", "-n", "2000", "-v", "vol1", "-b", "filler") and not ended.alive())
+        finally:
+            ended.kill()
+        require(NO_SPACE in ended.log.read_text().splitlines()[-1], f"{om} did not name the cause")
+        it.crash(scm)
+        for name in (om, scm):
+            require(NO_SPACE in it.on(name, KINDS[name[0]], fails=True), f"the start of {name} did not name the cause")
+            it.await_problem(name, "down")
+        it.objects.verify()
+        for name in (om, scm, "dn1"):
+            it.disks.empty(name)
+        it.follow("A full disk", scm, om)
+        return it.verify()
+
+
+def lost_disk(options: Options) -> str:
+    """A machine loses the disk of all its daemons, with the only replica of some keys. fsck names exactly those."""
+    with operated(options) as it:
+        source = it.root / "single"
+        source.write_text("one replica")
+        paths = [f"{BUCKET}/single-{number}" for number in range(6)]
+        for path in paths:
+            it.admin.run("sh", "key", "put", "--type", "RATIS", "--replication", "ONE", path, source)
+        containers = {path: json.loads(it.admin.run("sh", "key", "info", path))["ozoneKeyLocations"][0]["containerID"] for path in paths}
+        holders = {id: next(iter(it.until(f"container {id} is reported", lambda id=id: it.admin.replicas(id)))) for id in containers.values()}
+        datanode = holders[containers[paths[0]]]
+        lost = [path for path in paths if holders[containers[path]] == datanode]
+        former_id = it.admin.datanodes()[datanode]["id"]
+        it.wipe("scm1", "om1", datanode)
+        it.await_problem(former_id)
+        it.follow("A lost disk", "scm1", "om1", datanode)
+
+        def findings() -> list[tuple[str, str]]:
+            return sorted((key["path"], key["status"]) for key in it.fsck()["keys"])
+
+        it.until("fsck names the lost keys, and no others", lambda: findings() == [(path, "MISSING") for path in lost], findings)
+        for path in lost:
+            it.follow("A lost disk", "om2", block=1, KEY=path, ID=containers[path])
+        for path in set(paths) - set(lost):
+            require(it.admin.run("sh", "key", "cat", path) == source.read_text(), f"{path} has wrong bytes")
+        it.verify()
+        # A container that is gone for good must not keep a restarted SCM in safe mode.
+        it.restart(*it.scms)
+        return f"fsck named the {len(lost)} lost keys; {it.verify()}"
 
 
 def datanode_lost(options: Options) -> str:
@@ -227,6 +321,10 @@ ALL = (
     one_scm_lost,
     two_scms_lost,
     all_scms_lost,
+    corrupt_scm,
+    torn_log,
+    full_disk,
+    lost_disk,
     datanode_lost,
     becomes_secure,
     key_rotation,
