@@ -118,6 +118,26 @@ class WithoutAccessControl(unittest.TestCase):
         self.denied(bob.put_object, Bucket=self.name, Key="his", ObjectLockLegalHoldStatus="ON")
         bob.put_object(Bucket=self.name, Key="his")
 
+    def test_a_directory_operation_that_a_policy_stops_halfway_fails_and_says_so(self):
+        bucket = f"/s3v/{self.name}-legacy"
+        self.done("sh", "bucket", "create", "--layout", "LEGACY", bucket)
+        self.done("sh", "bucket", "addacl", "-a", f"user:{self.bob}:a,user:{self.bob}:a[DEFAULT]", bucket)
+        for name in ("top/open", "top/secret/x", "other/open", "other/secret/x"):
+            self.done("sh", "key", "put", f"{bucket}/{name}", __file__)
+        deny = {"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": f"arn:aws:s3:::{self.name}-legacy/*/secret/x"}
+        self.done("admin", "policy", "set", self.bob, "deny", "-", given=json.dumps({"Statement": deny}))
+        deleted = self.ozone("fs", "-rm", "-r", "-skipTrash", f"{bucket}/top", user=self.bob)
+        self.assertEqual((deleted.returncode, deleted.stdout), (1, ""))
+        self.assertRegex(deleted.stderr, "top/secret/x.*explicit Deny")
+        moved = self.ozone("fs", "-mv", f"{bucket}/other", f"{bucket}/moved", user=self.bob)
+        self.assertRegex(moved.stderr, "keys, which stay under the new name")
+
+    def test_a_policy_for_a_group_without_members_gets_a_warning(self):
+        deny = json.dumps({"Statement": {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "*"}})
+        self.done("admin", "group", "add", self.name, self.bob)
+        for group, warning in ((self.name, "^$"), (f"{self.name}x", "has no members")):
+            self.assertRegex(self.ozone("admin", "policy", "set", "--group", group, "deny", "-", given=deny).stderr, warning)
+
     def test_deleting_a_bucket_recursively_destroys_no_version_that_a_policy_protects(self):
         everything = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
         statements = [everything, everything | {"Effect": "Deny", "Action": ["s3:DeleteObjectVersion", "s3:DeleteBucket"]}]

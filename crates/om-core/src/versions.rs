@@ -13,6 +13,7 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
+use chrono::DateTime;
 use om_proto::object_lock::{Configuration, LegalHold, Lock, Period, Retention};
 use om_proto::s3::{
     COMMIT_TIME, DELETE_MARKER, NULL_VERSION, OBJECT_LOCK, VERSION_ID, VERSION_PLACE, VERSIONING,
@@ -457,8 +458,9 @@ pub fn check_unlocked(version: &KeyInfo, may_bypass: bool, now: u64) -> Result<(
         return Err(OmError::new(Status::PermissionDenied, message));
     }
     let Some(retention) = lock.binding_retention(now, may_bypass) else { return Ok(()) };
-    let (mode, until) = (retention.mode.as_str(), retention.until);
-    let message = format!("{name} is locked ({mode}) until {until} ms since 1970");
+    let until = i64::try_from(retention.until).ok().and_then(DateTime::from_timestamp_millis);
+    let until = until.unwrap_or(DateTime::<chrono::Utc>::MAX_UTC);
+    let message = format!("{name} is locked ({}) until {until}", retention.mode.as_str());
     Err(OmError::new(Status::PermissionDenied, message))
 }
 

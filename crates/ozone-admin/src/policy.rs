@@ -104,7 +104,13 @@ pub fn run(session: &Session, args: PolicyArgs) -> Result<(), Failure> {
             session.print(policies.get(&name).ok_or_else(missing)?.trim_end())
         }
         PolicyCommand::Set { user, name, file } => {
-            session.block_on(set(user, name, Some(document(&file)?)))
+                        session.block_on(async {
+                set(user.clone(), name, Some(document(&file)?)).await?;
+                if args.group && !has_members(&client, &user).await? {
+                    ozone_cli::tell!("Warning: the group {user} has no members; `ozone admin group list` shows all groups");
+                }
+                Ok(())
+            })
         }
         PolicyCommand::Remove { user, name } => session.block_on(set(user, name, None)),
         PolicyCommand::Check(_) if args.group => {
@@ -129,6 +135,11 @@ async fn check(session: &Session, client: &OzoneClient, args: &CheckArgs) -> Res
         found.details.iter().try_for_each(|line| session.print(&format!("  {line}")))?;
     }
     if found.is_allowed == Some(true) { Ok(()) } else { Err(Failure::Said) }
+}
+
+async fn has_members(client: &OzoneClient, group: &str) -> Result<bool, Failure> {
+    let users = client.all_s3_identities(false).await?;
+    Ok(users.iter().flat_map(|user| &user.groups).any(|own| own == group))
 }
 
 async fn policies(

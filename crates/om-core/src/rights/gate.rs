@@ -96,7 +96,11 @@ impl<'a> Gate<'a> {
     ) -> Result<(), Failure> {
         match verdict {
             Verdict::Allow => Ok(()),
-            Verdict::Deny => Err(self.refusal(need)),
+            Verdict::Deny => {
+                let message =
+                    format!("{} (an explicit Deny in a policy)", self.denial(need).trim_end());
+                Err(Failure::new(Status::PermissionDenied, message))
+            }
             Verdict::Silent => by_acls(),
         }
     }
@@ -278,17 +282,18 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) fn refusal(&self, need: &Need<'_>) -> Failure {
+        Failure::new(Status::PermissionDenied, self.denial(need))
+    }
+
+    fn denial(&self, need: &Need<'_>) -> String {
         let Need { object, right, .. } = need;
         let (kind, volume) = (object.kind.as_str_name().to_lowercase(), object.volume);
         let bucket = object.bucket.map(|name| format!("Bucket:{name} ")).unwrap_or_default();
         let key = object.key.as_ref().map(|name| format!("Key:{name}")).unwrap_or_default();
-        Failure::new(
-            Status::PermissionDenied,
-            format!(
-                "User {} doesn't have {} permission to access {kind} Volume:{volume} {bucket}{key}",
-                self.caller.user,
-                right.name()
-            ),
+        format!(
+            "User {} doesn't have {} permission to access {kind} Volume:{volume} {bucket}{key}",
+            self.caller.user,
+            right.name()
         )
     }
 

@@ -78,10 +78,26 @@ impl OzoneFileSystem {
             }
             return Ok(renamed);
         }
+        let mut moved = 0;
+        match self.rename_below(bucket, (&key, &new_key), &mut moved).await {
+            Ok(true) => self.keep_parent(from).await.map(|()| true),
+            Err(error) if moved > 0 => Err(FsError::Io(format!(
+                "Failed to rename {from} to {to} after {moved} keys, which stay under the new name: {error}"
+            ))),
+            other => other,
+        }
+    }
+
+    /// Renames the keys below a directory one by one, and counts them in `moved`.
+    async fn rename_below(
+        &self,
+        bucket: &Bucket,
+        (key, new_key): (&str, &str),
+        moved: &mut u64,
+    ) -> Result<bool, FsError> {
+        let (prefix, page) = (format!("{key}/"), self.settings.listing_page);
         let mut start: Option<String> = None;
         loop {
-            let prefix = format!("{key}/");
-            let page = self.settings.listing_page;
             let (keys, more) =
                 self.client.list_keys(bucket, &prefix, start.as_deref(), page).await?;
             for found in &keys {
@@ -92,14 +108,13 @@ impl OzoneFileSystem {
                 if !is_renamed {
                     return Ok(false);
                 }
+                *moved += 1;
             }
             match keys.last() {
                 Some(last) if more => start = Some(last.name.clone()),
-                _ => break,
+                _ => return Ok(true),
             }
         }
-        self.keep_parent(from).await?;
-        Ok(true)
     }
 
     /// Where a renamed file or directory goes: into a directory that exists, else to the path
@@ -166,9 +181,9 @@ impl OzoneFileSystem {
         if !recursive && !self.list_page(path, None).await?.entries.is_empty() {
             return Err(FsError::NotEmpty(path.to_owned()));
         }
-        let deleted = self.delete_below(&found, &format!("{key}/")).await?;
+        self.delete_below(&found, &format!("{key}/")).await?;
         self.keep_parent(path).await?;
-        Ok(deleted || recursive)
+        Ok(true)
     }
 
     async fn delete_key(
@@ -189,10 +204,10 @@ impl OzoneFileSystem {
         }
     }
 
-    /// Deletes every key with a prefix, a batch at a time. `false` if a batch failed.
-    async fn delete_below(&self, bucket: &Bucket, prefix: &str) -> Result<bool, FsError> {
+    /// Deletes every key with a prefix, a batch at a time. A batch that fails does not stop the others; its error is returned.
+    async fn delete_below(&self, bucket: &Bucket, prefix: &str) -> Result<(), FsError> {
         let page = self.settings.listing_page;
-        let mut succeeded = true;
+        let mut outcome = Ok(());
         let mut start: Option<String> = None;
         loop {
             let (keys, more) =
@@ -202,14 +217,11 @@ impl OzoneFileSystem {
             for batch in names.chunks(self.settings.batch) {
                 let deleted =
                     self.client.delete_keys(&bucket.volume, &bucket.name, batch.to_vec()).await;
-                if let Err(error) = deleted {
-                    tracing::debug!(%error, "a batch of keys was not deleted");
-                    succeeded = false;
-                }
+                outcome = outcome.and(deleted);
             }
             match last {
                 Some(last) if more => start = Some(last),
-                _ => return Ok(succeeded),
+                _ => return Ok(outcome?),
             }
         }
     }
