@@ -9,6 +9,7 @@ import io
 import os
 import random
 import subprocess
+import tempfile
 import threading
 import time
 import urllib.parse
@@ -245,6 +246,16 @@ class Imports(Case):
         self.assertEqual(self.copied("a"), b"newer")
         self.expect(0, "^1 copied", "--overwrite")
         self.assertEqual(self.copied("a"), b"a")
+
+    def test_a_later_write_to_the_target_stays_whatever_its_modification_time(self):
+        self.put("a")
+        ozone("sh", "bucket", "create", "--layout", "LEGACY", "--user", "alice", f"/s3v/{self.copy}")
+        with tempfile.NamedTemporaryFile(buffering=0) as file:
+            file.write(b"newer")
+            os.utime(file.name, (1e9, 1e9))
+            ozone("fs", "-put", "-p", file.name, f"/s3v/{self.copy}/a")
+        self.expect(255, "1 kept")
+        self.assertEqual(self.copied("a"), b"newer")
 
     def test_a_write_to_the_target_during_the_copy_stays(self):
         def racing(request):

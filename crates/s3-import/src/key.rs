@@ -1,7 +1,7 @@
 //! The import of one key: what is copied, what is updated, and what stays in the target.
 
 use anyhow::ensure;
-use chrono::{TimeDelta, Timelike};
+use chrono::{DateTime, TimeDelta, Timelike};
 use http::{HeaderMap, Method, StatusCode};
 
 use crate::directories::has_user_metadata;
@@ -58,6 +58,11 @@ impl Run<'_> {
             let listed = Listing::history_of(&self.import.target, &source.key, is_marker).await?;
             target = listed.last().and_then(Version::time);
         }
+        // A file system client can set the modification time back.
+        let committed =
+            header(&latest.headers, "x-ozonide-commit-time").and_then(|it| it.parse().ok());
+        let target =
+            target.max(committed.and_then(DateTime::from_timestamp_millis).map(Into::into));
         Ok(source.time().zip(target).is_some_and(|(source, target)| {
             // Some stores, Ozonide among them, list whole seconds.
             let precision =

@@ -144,20 +144,30 @@ impl Selection {
         if !key.tags.is_empty() {
             headers.insert("x-amz-tagging-count", key.tags.len().into());
         }
+        let committed = commit_time(object);
+        if committed / 1000 > key.summary.modification_time.cast_unsigned() / 1000 {
+            headers.insert(COMMIT_TIME_HEADER, committed.into());
+        }
         headers.extend(customer.map(CustomerKey::headers).unwrap_or_default());
         headers
     }
 }
 
+/// When the object was written, in milliseconds since 1970, if `Last-Modified` was set to an earlier time.
+const COMMIT_TIME_HEADER: &str = "x-ozonide-commit-time";
+
+fn commit_time(Object { key, .. }: &Object) -> u64 {
+    om_proto::s3::commit_time(
+        key.metadata.get(om_proto::s3::COMMIT_TIME).map(String::as_str),
+        key.summary.creation_time.cast_unsigned(),
+        key.summary.modification_time.cast_unsigned(),
+    )
+}
+
 impl Service {
     async fn expiration_of(&self, bucket: &str, name: &str, object: &Object) -> Option<String> {
-        let key = &object.key;
-        let committed = om_proto::s3::commit_time(
-            key.metadata.get(om_proto::s3::COMMIT_TIME).map(String::as_str),
-            key.summary.creation_time.cast_unsigned(),
-            key.summary.modification_time.cast_unsigned(),
-        );
-        self.expiration(bucket, (name, object.size, &key.tags), committed.cast_signed()).await
+        let committed = commit_time(object).cast_signed();
+        self.expiration(bucket, (name, object.size, &object.key.tags), committed).await
     }
 
     pub(crate) async fn get_object(
