@@ -11,7 +11,7 @@ use hdds_proto::hdds::GetScmInfoRequestProto;
 use om_proto::{OmRequest, ServiceListRequest};
 use ozone_config::Configuration;
 use ozone_http::PageClient;
-use ozone_http::health::Readiness;
+use ozone_http::health::{Condition, Readiness};
 use prost::Message;
 use serde::Serialize;
 
@@ -56,6 +56,12 @@ pub struct Member {
     pub error: Option<String>,
     /// `None` if its HTTP port does not report that.
     pub readiness: Option<Readiness>,
+}
+
+impl Member {
+    pub(crate) fn has(&self, condition: Condition) -> bool {
+        self.readiness.as_ref().is_some_and(|it| it.conditions.contains(&condition))
+    }
 }
 
 fn as_text<S: serde::Serializer>(address: &HostPort, serializer: S) -> Result<S::Ok, S::Error> {

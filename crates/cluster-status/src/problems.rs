@@ -95,8 +95,7 @@ fn of_service(command: &str, title: &str, members: &[Member]) -> Vec<Problem> {
         let no_leader = problem(Severity::Critical, title, &message, action, &advice);
         problems.push(Problem { for_seconds: known.min(), ..no_leader });
     }
-    let mut conditions = members.iter().filter_map(|it| it.readiness.as_ref()?.condition);
-    if conditions.any(|condition| condition == Condition::NotFinalized) {
+    if members.iter().any(|member| member.has(Condition::NotFinalized)) {
         let action =
             "it serves with the features of the previous release, to which it can still go back";
         let advice = format!("`ozone admin {command} finalizeupgrade`");
@@ -111,6 +110,11 @@ fn of_service(command: &str, title: &str, members: &[Member]) -> Vec<Problem> {
     let severity = if has_leader { Severity::Warning } else { Severity::Critical };
     for member in members {
         let subject = &format!("{title} {} ({})", member.id, member.rpc);
+        if member.has(Condition::DiskFull) {
+            let message = "the disk of its database or Raft log is full";
+            let action = "it stops serving when a write fails";
+            problems.push(problem(Severity::Warning, subject, message, action, "free space there"));
+        }
         let error = member.error.as_deref().unwrap_or_default();
         let unready = member.readiness.as_ref().filter(|it| !it.ready && has_leader);
         problems.extend(match (member.role, unready) {
@@ -127,7 +131,7 @@ fn of_service(command: &str, title: &str, members: &[Member]) -> Vec<Problem> {
                 Some(problem(severity, subject, &message, "unknown", "check your credentials, then its log"))
             }
             // The leader's safe mode is a problem of its own, with the rules.
-            (Role::Leader, Some(readiness)) if readiness.condition == Some(Condition::SafeMode) => None,
+            (Role::Leader, Some(_)) if member.has(Condition::SafeMode) => None,
             (_, Some(readiness)) => {
                 let message = format!("not ready: {}", readiness.reason);
                 let unready = problem(severity, subject, &message, "it retries", "if this lasts, read its log");

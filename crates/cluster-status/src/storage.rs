@@ -1,6 +1,6 @@
 //! What the leading SCM knows of datanodes, pipelines and containers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -56,6 +56,18 @@ impl Datanode {
             full_volumes: node.full_volumes,
         }
     }
+}
+
+/// Leaves out dead datanodes whose ports another one has taken over, as after the loss of a disk: nothing can bring them
+/// back, and what they held shows in the health of the containers.
+fn without_replaced(nodes: Vec<Node>) -> impl Iterator<Item = Node> {
+    let is_dead = |node: &Node| node.node_states().next().is_none_or(|it| it == NodeState::Dead);
+    let endpoint = |node: &Node| {
+        let ratis = node.node_id.ports.iter().find(|port| port.name == "RATIS");
+        (node.node_id.host_name.clone(), ratis.map(|port| port.value))
+    };
+    let in_use: BTreeSet<_> = nodes.iter().filter(|node| !is_dead(node)).map(endpoint).collect();
+    nodes.into_iter().filter(move |node| !is_dead(node) || !in_use.contains(&endpoint(node)))
 }
 
 /// The block layer.
@@ -127,7 +139,7 @@ impl Storage {
         let samples = report.report.stat_sample.into_iter();
         let failing = rules.into_iter().filter(|rule| !rule.validate).map(|rule| rule.status_text);
         Ok(Self {
-            datanodes: nodes.into_iter().map(|node| Datanode::of(node, heartbeat)).collect(),
+            datanodes: without_replaced(nodes).map(|node| Datanode::of(node, heartbeat)).collect(),
             capacity_bytes: sum(|node| node.capacity()),
             used_bytes: sum(|node| node.used()),
             remaining_bytes: sum(|node| node.remaining()),

@@ -34,7 +34,10 @@ pub(crate) fn serve(
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![info(&seen, started_ms)]),
-        readiness: readiness(service),
+        readiness: health::with_disks(
+            readiness(service),
+            [service.settings.directory.clone(), service.settings.ratis_directory.clone()],
+        ),
     };
     let settings = service.settings.http_server.clone();
     HttpServer::serve(ports, &settings, daemon, own_routes(service))

@@ -137,6 +137,14 @@ fn last_written(path: &Path) -> std::io::Result<Option<SystemTime>> {
     Ok(newest)
 }
 
+/// Whether the disk of a directory lacks the space for a few log segments and a flush. `false` if that cannot be determined.
+pub fn is_nearly_full(directory: &Path) -> bool {
+    const AVAILABLE_BYTES_MIN: u64 = 64 << 20;
+    ozone_host::Host::default()
+        .capacity(directory)
+        .is_ok_and(|it| it.available < AVAILABLE_BYTES_MIN)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

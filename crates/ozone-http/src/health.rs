@@ -1,5 +1,6 @@
 //! `/health/live` and `/health/ready`, for load balancers and orchestrators. They need no authentication.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use axum::routing::get;
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
+use ozone_daemon::directories;
 use serde::{Deserialize, Serialize};
 
 use crate::PageClient;
@@ -33,8 +35,8 @@ pub struct Readiness {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
     /// For programs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub condition: Option<Condition>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
 }
 
 /// A state of a daemon that an operator may have to end.
@@ -46,6 +48,8 @@ pub enum Condition {
     SafeMode,
     /// An upgrade waits for its finalization.
     NotFinalized,
+    /// The disk of its database or of its Raft log is full, or nearly so.
+    DiskFull,
     /// Of a later release.
     #[serde(other)]
     Unknown,
@@ -59,11 +63,23 @@ pub fn probe(check: impl Fn() -> Readiness + Send + Sync + 'static) -> Probe {
     Arc::new(move || Box::pin(std::future::ready(check())))
 }
 
+/// Adds [`Condition::DiskFull`] to what `probe` finds, for the disks of these directories.
+pub fn with_disks(probe: Probe, directories: [PathBuf; 2]) -> Probe {
+    Arc::new(move || {
+        let (readiness, directories) = (probe(), directories.clone());
+        Box::pin(async move {
+            let check = move || directories.iter().any(|it| directories::is_nearly_full(it));
+            let is_full = tokio::task::spawn_blocking(check).await.unwrap_or(false);
+            readiness.await.with(is_full.then_some(Condition::DiskFull))
+        })
+    })
+}
+
 impl From<Result<String, String>> for Readiness {
     fn from(state: Result<String, String>) -> Self {
         let ready = state.is_ok();
         let (Ok(reason) | Err(reason)) = state;
-        Self { ready, reason, for_seconds: None, applied_index: None, condition: None }
+        Self { ready, reason, for_seconds: None, applied_index: None, conditions: Vec::new() }
     }
 }
 
@@ -76,8 +92,9 @@ impl Readiness {
 
     /// Adds a condition.
     #[must_use]
-    pub fn with(self, condition: Option<Condition>) -> Self {
-        Self { condition, ..self }
+    pub fn with(mut self, condition: Option<Condition>) -> Self {
+        self.conditions.extend(condition);
+        self
     }
 
     /// That of the daemon at `address`. `None` if it does not respond within `timeout`, or lacks the endpoint.

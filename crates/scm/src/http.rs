@@ -109,7 +109,9 @@ pub async fn start(
     let registry = ozone_http::registry("StorageContainerManager", &about.host);
     let (machine, pages) = (Arc::clone(&sources.machine), Arc::clone(&sources.pages));
     crate::metrics::register(&registry, &about, sources);
-    let readiness = readiness(about.clone(), machine.clone());
+    let database = ozone_daemon::directories::metadata_directory(conf, crate::storage::DB_DIRS)?;
+    let disks = [database, settings.ratis_directory.clone()];
+    let readiness = health::with_disks(readiness(about.clone(), machine.clone()), disks);
     let checkpoints = HttpCheckpoints { machine: machine.clone(), shared: about.shared.clone() };
     let daemon = Daemon {
         readiness,
