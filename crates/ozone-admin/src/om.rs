@@ -165,7 +165,14 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
         }
         OmAdminCommand::Roles(args) => {
             let client = session.client_of(&args.service.address(session)?)?;
-            let roles = session.block_on(async { Ok(client.om_roles().await?) })?;
+            let roles = session.block_on(async {
+                let service = args.service.id.as_deref();
+                super::ring::warn_of_failed_members(&session.conf, service, |it| {
+                    &it.ozone_managers
+                })
+                .await;
+                Ok(client.om_roles().await?)
+            })?;
             show_roles(session, &roles, &args)
         }
         OmAdminCommand::FetchKey(service) => {

@@ -1,8 +1,38 @@
 //! What `ozone admin om` and `ozone admin scm` ask in the same way of the members of a service.
 
 use clap::Args;
-use ozone_cli::Session;
-use ozone_cli::failure::Failure;
+use cluster_status::{Member, Members, Role};
+use ozone_cli::{Failure, Session, tell};
+use ozone_client::user;
+use ozone_config::Configuration;
+
+/// Reports on stderr what the output of `roles` cannot show: it comes from the leader, and calls every other member a follower.
+pub async fn warn_of_failed_members(
+    conf: &Configuration,
+    om_service: Option<&str>,
+    select: fn(&Members) -> &[Member],
+) {
+    // The request itself reports a malformed configuration.
+    if let Ok(members) = Box::pin(Members::probe(conf, om_service, &user::current())).await {
+        warnings(select(&members)).iter().for_each(|line| tell!("{line}"));
+    }
+}
+
+fn warnings(members: &[Member]) -> Vec<String> {
+    let ids = |role| members.iter().filter(move |it| it.role == role).map(|it| it.id.as_str());
+    let followers: Vec<&str> = ids(Role::Follower).collect();
+    let has_leader = ids(Role::Leader).next().is_some();
+    if followers.is_empty() && !has_leader {
+        return Vec::new();
+    }
+    let down = members.iter().filter(|it| it.role == Role::Down).map(|it| {
+        format!("{} ({}) is down: {}", it.id, it.rpc, it.error.as_deref().unwrap_or_default())
+    });
+    let no_leader = (!has_leader).then(|| {
+        format!("There is no leader; running: {}. See `ozone admin status`.", followers.join(", "))
+    });
+    down.chain(no_leader).collect()
+}
 
 /// How `roles` shows the members; else a line for each.
 #[derive(Args, Debug)]

@@ -5,7 +5,7 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use serde_json::{Map, Value, json};
 
-use super::ring::{NewLeader, RolesForm};
+use super::ring::{NewLeader, RolesForm, warn_of_failed_members};
 use super::scm::{ScmOption, failed};
 use super::table::framed;
 
@@ -71,7 +71,10 @@ impl<'a> Member<'a> {
 /// What to print, and the exit code.
 pub fn roles(session: &Session, args: &RolesArgs) -> Result<(), Failure> {
     let client = args.scm.client(session)?;
-    let info = session.block_on(async { client.get_scm_info().await.map_err(failed) })?;
+    let info = session.block_on(async {
+        warn_of_failed_members(&args.scm.configuration(session), None, |it| &it.scms).await;
+        client.get_scm_info().await.map_err(failed)
+    })?;
     let lines = info.peer_roles;
     if !args.form.json && !args.form.table {
         return lines.iter().try_for_each(|line| session.print(line));

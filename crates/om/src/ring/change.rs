@@ -217,7 +217,9 @@ impl<'a> Newcomer<'a> {
         for member in &self.others {
             let answer = match call(&rpc, member, ADMIN, "getOMConfiguration", Vec::new()).await {
                 Ok(answer) => answer,
-                Err(error) if unreachable + 1 == self.others.len() => return Err(error),
+                Err(error) if unreachable + 1 == self.others.len() => {
+                    return Err(error.context("no other Ozone Manager responds; start one that has the service's state first"));
+                }
                 Err(error) => {
                     tracing::warn!("failed to check the configuration of a member: {error:#}");
                     unreachable += 1;

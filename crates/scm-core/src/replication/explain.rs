@@ -1,6 +1,6 @@
 //! Why a container is where it is, what will happen to it next, and what stops that: in words.
 
-use hdds_types::ContainerId;
+use hdds_types::{ContainerId, ContainerState};
 
 use super::{DeleteReason, Health, Kind, Step};
 use crate::ledger::{Container, ReplicaState};
@@ -47,7 +47,13 @@ impl Core {
         if plan.steps.iter().any(|planned| !planned.at_once) {
             lines.extend(self.why_not_now(now));
         } else if plan.health == Health::Healthy && plan.steps.is_empty() {
-            lines.push("Nothing has to be done".to_owned());
+            let line = match container.state {
+                ContainerState::Closing => {
+                    "It waits for its replicas to report that they are closed"
+                }
+                _ => "Nothing has to be done",
+            };
+            lines.push(line.to_owned());
         }
         Some(lines)
     }
