@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -34,6 +34,9 @@ const KEY_BYTES: usize = 32;
 /// For so long a header of HTTP is good, and clocks may differ.
 const HEADER_LIFE: Duration = Duration::from_secs(300);
 
+/// Unauthenticated callers choose the key id, so an unknown one causes at most one read of the file in this time.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+
 /// What a file holds.
 #[derive(Clone, Default)]
 pub struct Keys {
@@ -41,6 +44,8 @@ pub struct Keys {
     names: BTreeMap<String, Key>,
     /// Where they were read from.
     path: Option<PathBuf>,
+    /// When the file was last read again, and the keys of the cluster that it had then.
+    reread: Arc<Mutex<Option<(Instant, Vec<Key>)>>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -191,10 +196,21 @@ impl Keys {
         if realm != REALM || name.is_empty() || principal.contains(char::is_whitespace) {
             return None;
         }
-        let of =
-            |keys: &Self| Some(keys.cluster.iter().find(|key| key.id == id)?.of(first(principal)));
-        let key = of(self).or_else(|| of(&Self::read(self.path.as_ref()?).ok()?))?;
+        let key = self.cluster_key(id, Instant::now())?.of(first(principal));
         Some((principal.to_owned(), time, sign(&key.bytes, identifier)))
+    }
+
+    /// The key of the cluster with this id, which may have been added to the file since the start.
+    fn cluster_key(&self, id: &str, now: Instant) -> Option<Key> {
+        let find = |keys: &[Key]| keys.iter().find(|key| key.id == id).cloned();
+        find(&self.cluster).or_else(|| {
+            let (path, mut reread) = (self.path.as_ref()?, self.reread.lock());
+            if reread.as_ref().is_none_or(|(at, _)| now >= *at + REREAD_INTERVAL) {
+                let keys = Self::read(path).map(|keys| keys.cluster).unwrap_or_default();
+                *reread = Some((now, keys));
+            }
+            find(&reread.as_ref()?.1)
+        })
     }
 
     /// Who an identifier names, and the password that only that one knows.
@@ -303,6 +319,11 @@ mod tests {
         assert!(running.password(&identifier).is_none());
 
         std::fs::write(&file, format!("{new}{old}")).unwrap();
+        let (id, (read_at, _)) =
+            (key_id(&identifier).unwrap(), running.reread.lock().clone().unwrap());
+        let too_soon = read_at + REREAD_INTERVAL / 2;
+        assert!(running.cluster_key(id, too_soon).is_none(), "the file is not read for each call");
+        assert!(running.cluster_key(id, read_at + REREAD_INTERVAL).is_some());
         assert!(running.password(&identifier).is_some());
         let (own, _) = running.prove("om/h@KEYS").unwrap();
         assert!(Keys::parse(&old).unwrap().password(&own).is_some());
