@@ -64,6 +64,8 @@ pub(super) struct Own {
     folder: PathBuf,
     files: Files,
     version_file: PathBuf,
+    /// A setting that names a file of an external root CA.
+    external_root: Option<String>,
 }
 
 /// Of one SCM.
@@ -168,6 +170,12 @@ impl Signers {
     }
 }
 
+fn external_root(conf: &Configuration) -> Option<String> {
+    let is_file = |key: &str| key.starts_with("hdds.x509.rootca.") && key.ends_with(".file");
+    let found = conf.written().find(|(key, value)| is_file(key) && !value.trim().is_empty());
+    found.map(|(key, _)| key.to_owned())
+}
+
 impl Own {
     pub fn read(
         conf: &Configuration,
@@ -197,6 +205,7 @@ impl Own {
             folder: folder(conf)?,
             files: Files::read(conf)?,
             version_file: version_file.to_owned(),
+            external_root: external_root(conf),
         })
     }
 
@@ -210,6 +219,12 @@ impl Own {
 
     /// Makes a root of a key.
     pub fn root(&self, key: KeyPair, serial: u64) -> anyhow::Result<Authority> {
+        if let Some(setting) = &self.external_root {
+            anyhow::bail!(
+                "{setting} is set, but an external root CA is not supported; remove the \
+                 hdds.x509.rootca.*.file settings to let SCM create a self-signed root"
+            );
+        }
         let ScmNodeDetailsProto { scm_node_id, cluster_id, host_name } = &self.details;
         let (host, names, life) =
             (ozone_daemon::host_name(), own_names(host_name), self.settings.authority_life);
