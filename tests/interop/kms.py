@@ -8,6 +8,7 @@ import time
 import urllib.request
 
 from cluster import HOST, free_ports, write_site
+from kerberos import REALM, Realm
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-interop"
@@ -38,13 +39,19 @@ class Kms:
     def provider(self):
         return f"kms://http@{HOST}:{self.port}/kms"
 
+    def secure(self, conf: pathlib.Path) -> tuple[dict[str, object], dict[str, str], list[str]]:
+        """More settings, ACLs and options of Java."""
+        return {}, {}, []
+
     def start(self):
         conf = self.root / "conf"
         write_site(conf, {})
         (conf / "ozone-site.xml").rename(conf / "core-site.xml")
+        settings, acls, java_options = self.secure(conf)
         self._write(
             conf / "kms-site.xml",
-            {
+            settings
+            | {
                 "hadoop.kms.key.provider.uri": f"jceks://file@{self.root}/keys.jceks",
                 "hadoop.kms.http.host": HOST,
                 "hadoop.kms.http.port": self.port,
@@ -52,8 +59,9 @@ class Kms:
         )
         operations = ("MANAGEMENT", "GENERATE_EEK", "DECRYPT_EEK", "READ")
         rights = {f"default.key.acl.{name}": "*" for name in operations} | {f"key.acl.closed.{name}": "*" for name in operations}
-        self._write(conf / "kms-acls.xml", rights | {"key.acl.closed.DECRYPT_EEK": "nobody-of-this-host"})
+        self._write(conf / "kms-acls.xml", rights | {"key.acl.closed.DECRYPT_EEK": "nobody-of-this-host"} | acls)
         options = [
+            *java_options,
             f"-Dkms.config.dir={conf}",
             f"-Dkms.log.dir={self.root}",
             f"-Dhadoop.log.dir={self.root}",
@@ -114,3 +122,40 @@ class Kms:
         scratch = path.parent / "scratch"
         write_site(scratch, settings)
         (scratch / "ozone-site.xml").rename(path)
+
+
+class SecureKms(Kms):
+    """Behind HTTPS and SPNEGO. Only alice may decrypt, and the S3 gateway may act for others. `both` has the key and its certificate."""
+
+    def __init__(self, root: pathlib.Path, realm: Realm, both: pathlib.Path, certificate: pathlib.Path) -> None:
+        super().__init__(root)
+        self.realm, self.both, self.certificate = realm, both, certificate
+
+    @property
+    def provider(self) -> str:
+        return f"kms://https@{HOST}:{self.port}/kms"
+
+    def secure(self, conf: pathlib.Path) -> tuple[dict[str, object], dict[str, str], list[str]]:
+        store = conf / "own.p12"
+        subprocess.run(["openssl", "pkcs12", "-export", "-in", self.both, "-out", store, "-passout", "pass:storepass"], check=True)
+        of_store = {"location": store, "type": "pkcs12", "password": "storepass"}
+        self._write(conf / "ssl-server.xml", {f"ssl.server.keystore.{name}": value for name, value in of_store.items()})
+        settings = {
+            "hadoop.kms.ssl.enabled": "true",
+            "hadoop.kms.authentication.type": "kerberos",
+            "hadoop.kms.authentication.kerberos.keytab": self.realm.keytab("om"),
+            "hadoop.kms.authentication.kerberos.principal": f"HTTP/{HOST}@{REALM}",
+            "hadoop.kms.proxyuser.s3g.users": "*",
+            "hadoop.kms.proxyuser.s3g.hosts": "*",
+        }
+        return settings, {"default.key.acl.DECRYPT_EEK": "alice"}, self.realm.environment["OZONE_JAVA_OPTS"].split()
+
+    def _call(self, path: str, body: object = None) -> object:
+        command = ["curl", "-sS", "--fail", "--noproxy", "*", "--negotiate", "-u", ":", "--cacert", self.certificate]
+        if body is not None:
+            command += ["-H", "Content-Type: application/json", "-d", json.dumps(body)]
+        command.append(f"https://{HOST}:{self.port}/kms/v1/{path}")
+        done = subprocess.run(command, env=self.realm.of("admin"), capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise OSError(done.stderr)
+        return json.loads(done.stdout)

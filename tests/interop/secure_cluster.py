@@ -13,8 +13,9 @@ SERVICES = {"scm": "hdds.scm", "om": "ozone.om", "dn": "hdds.datanode", "s3g": "
 class Secure(Separate):
     """Daemons that log in with keytabs."""
 
-    def __init__(self, binary, root, realm, more=None, **members):
+    def __init__(self, binary, root, realm, more=None, shown=None, **members):
         self.realm = realm
+        self.shown = shown
         settings = {
             "ozone.security.enabled": "true",
             "ozone.acl.enabled": "true",
@@ -43,7 +44,7 @@ class Secure(Separate):
         rows = "".join(f"<property><name>{key}</name><value>{value}</value></property>" for key, value in core.items())
         for folder in (self.root / "conf").iterdir():
             (folder / "core-site.xml").write_text(f"<configuration>{rows}</configuration>\n")
-        self.shown = https.make_certificate(self.root)
+        self.shown = self.shown or https.make_certificate(self.root)
         https.add(sorted((self.root / "conf").iterdir()), *self.shown)
 
     def start(self):

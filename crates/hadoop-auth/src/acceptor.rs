@@ -9,6 +9,9 @@ use parking_lot::Mutex;
 
 use crate::AuthError;
 
+/// What the principals of web servers begin with.
+const HTTP: &str = "HTTP/";
+
 /// A service that is spoken to with tickets. Its keytab is read again once it has changed: keys are replaced under running
 /// services.
 #[derive(Debug)]
@@ -34,6 +37,22 @@ impl Acceptor {
         }
         let keytab = Mutex::new((modified(path), Arc::new(keytab)));
         Ok(Self { principal: principal.to_owned(), path: path.to_owned(), keytab })
+    }
+
+    /// A web server with the keys in `path`; without a `principal`, any `HTTP/` key will do.
+    ///
+    /// # Errors
+    /// The file cannot be read or has no such key.
+    pub fn for_http(principal: Option<&str>, path: &Path) -> Result<Self, AuthError> {
+        let keytab = load(path)?;
+        let mut names = keytab.keys().iter().map(|key| key.principal.as_str());
+        let any = names.find(|name| name.starts_with(HTTP)).unwrap_or("HTTP/*");
+        Self::open(principal.unwrap_or(any), path)
+    }
+
+    /// As in Hadoop, a web server accepts tickets for every `HTTP/` key of its keytab, such as that of a load balancer.
+    pub(crate) fn check_http_service(&self, found: &str) -> Result<(), AuthError> {
+        if found.starts_with(HTTP) { Ok(()) } else { self.check_service(found) }
     }
 
     /// Full name of the service.

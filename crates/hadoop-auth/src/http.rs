@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dns_lookup::AddrInfoHints;
 use hmac::{Hmac, KeyInit, Mac};
 use krb5::spnego::SpnegoAcceptor;
 use sha2::Sha256;
@@ -30,7 +31,7 @@ impl Acceptor {
         let answer = acceptor.step(&token)?;
         let context = acceptor.context().filter(|_| acceptor.is_established());
         let context = context.ok_or_else(|| AuthError::new("Negotiate: no ticket came"))?;
-        self.check_service(&context.service_principal)?;
+        self.check_http_service(&context.service_principal)?;
         Ok(Negotiated {
             principal: context.client_principal.clone(),
             answer: answer.map(|answer| STANDARD.encode(answer)),
@@ -47,12 +48,32 @@ impl Login {
         if let Some(header) = self.key_header() {
             return header;
         }
-        let realm = self.service_realms(host, None)?.swap_remove(0);
-        let ticket = self.ticket(&format!("HTTP/{host}@{realm}"))?;
+        let ticket_for = |host: &str| {
+            let realm = self.service_realms(host, None)?.swap_remove(0);
+            self.ticket(&format!("HTTP/{host}@{realm}"))
+        };
+        let host = host.trim_matches(['[', ']']).to_ascii_lowercase();
+        let ticket = ticket_for(&host).or_else(|error| {
+            let canonical = canonical_name(&host).filter(|name| *name != host);
+            canonical.map_or(Err(error), |name| ticket_for(&name))
+        })?;
         let flags = krb5::initiator::GSS_C_MUTUAL_FLAG | krb5::initiator::GSS_C_INTEG_FLAG;
         let (_, token) = krb5::InitiatorContext::new(&ticket, flags)?;
         Ok(format!("Negotiate {}", STANDARD.encode(token)))
     }
+}
+
+/// The fully qualified name of a short name, an alias or an address.
+fn canonical_name(host: &str) -> Option<String> {
+    let name = match host.parse() {
+        Ok(address) => dns_lookup::lookup_addr(&address).ok()?,
+        Err(_) => {
+            let hints = AddrInfoHints { flags: libc::AI_CANONNAME, ..AddrInfoHints::default() };
+            let found = dns_lookup::getaddrinfo(Some(host), None, Some(hints)).ok()?;
+            found.flatten().find_map(|info| info.canonname)?
+        }
+    };
+    Some(name.to_ascii_lowercase())
 }
 
 /// Signs the cookie `hadoop.auth`, which all daemons with the same secret take.

@@ -1,56 +1,119 @@
 //! The cache in front of a group mapping (Hadoop's `Groups`).
+//!
+//! Callers are request handlers, so none waits long for LDAP: a lookup runs on a thread of its own, and a server that fails or is
+//! slow is not waited for again until it has had time to recover.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ozone_config::{ConfigError, Configuration};
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
+use crate::ldap::{self, Ldap};
 use crate::system;
 
+const MAPPING: &str = "hadoop.security.group.mapping";
 /// Users cached at most; then expired entries are evicted.
 const USERS_MAX: usize = 10_000;
+/// How long a caller waits for LDAP.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// While lookups fail, an entry is used for this many times its expiry, as in Hadoop.
+const STALE_FACTOR: u32 = 10;
 
 /// The groups of one user, the primary one first.
 pub type Names = Arc<[Arc<str>]>;
 
-/// Looks up the groups of users, and caches them.
-#[derive(Debug)]
-pub struct Groups {
+type LookUp = Box<dyn Fn(&str) -> anyhow::Result<Vec<String>> + Send + Sync>;
+
+/// Looks up the groups of users, and caches them. Clones share the cache.
+#[derive(Clone)]
+pub struct Groups(Arc<Shared>);
+
+struct Shared {
+    /// `None` for the system's accounts.
+    remote: Option<LookUp>,
     /// `hadoop.security.groups.cache.secs`, 300 s.
     expiry: Duration,
-    /// `hadoop.security.groups.negative-cache.secs`, 30 s: for a user without groups.
+    /// `hadoop.security.groups.negative-cache.secs`, 30 s: for a user without groups, and after a failure.
     negative_expiry: Duration,
-    cached: Mutex<HashMap<Arc<str>, Entry>>,
+    wait_max: Duration,
+    state: Mutex<State>,
+    finished: Condvar,
 }
 
-#[derive(Debug)]
+#[derive(Default)]
+struct State {
+    entries: HashMap<Arc<str>, Entry>,
+    /// Lookups in progress, with the time after which they are overdue.
+    pending: HashMap<Arc<str>, Instant>,
+    /// No lookup starts before this time.
+    retry_at: Option<Instant>,
+}
+
 struct Entry {
     names: Names,
-    until: Instant,
+    fresh_until: Instant,
+    usable_until: Instant,
+}
+
+impl std::fmt::Debug for Groups {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if self.0.remote.is_some() { "Groups(LDAP)" } else { "Groups(system)" })
+    }
 }
 
 impl Groups {
-    /// Reads the settings.
+    /// From LDAP if `hadoop.security.group.mapping` names it, else from the system's accounts.
+    ///
+    /// # Errors
+    /// A value is malformed, or a password or store of LDAP cannot be read.
+    pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
+        if conf.get(MAPPING)?.is_none_or(|class| class.trim() != ldap::CLASS) {
+            return Self::of_system(conf);
+        }
+        let ldap = Ldap::read(conf).map_err(|error| {
+            conf.malformed(MAPPING, ldap::CLASS, &format!("usable LDAP settings ({error:#})"))
+        })?;
+        Self::new(conf, Some(Box::new(move |user: &str| ldap.groups_of(user))), WAIT_MAX)
+    }
+
+    /// From the system's accounts, whatever the mapping is.
     ///
     /// # Errors
     /// A value is malformed.
-    pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
-        let seconds = |key, default: u32| conf.integer(key, default).map(u64::from);
-        Ok(Self {
-            expiry: Duration::from_secs(seconds("hadoop.security.groups.cache.secs", 300)?),
-            negative_expiry: Duration::from_secs(seconds(
-                "hadoop.security.groups.negative-cache.secs",
-                30,
-            )?),
-            cached: Mutex::default(),
-        })
+    pub fn of_system(conf: &Configuration) -> Result<Self, ConfigError> {
+        Self::new(conf, None, WAIT_MAX)
     }
 
-    /// The groups of a user, by the short name.
+    fn new(
+        conf: &Configuration,
+        remote: Option<LookUp>,
+        wait_max: Duration,
+    ) -> Result<Self, ConfigError> {
+        // Zero and less turn a cache off.
+        let seconds = |key, default: i64| {
+            let seconds = conf.integer(key, default)?.clamp(0, i64::from(u32::MAX));
+            Ok::<_, ConfigError>(Duration::from_secs(seconds.cast_unsigned()))
+        };
+        Ok(Self(Arc::new(Shared {
+            remote,
+            expiry: seconds("hadoop.security.groups.cache.secs", 300)?,
+            negative_expiry: seconds("hadoop.security.groups.negative-cache.secs", 30)?,
+            wait_max,
+            state: Mutex::default(),
+            finished: Condvar::new(),
+        })))
+    }
+
+    /// The groups of a user, by the short name; none if the lookup fails.
     pub fn of(&self, user: &str) -> Names {
-        self.at(Instant::now(), user, system::groups_of)
+        self.try_of(user).unwrap_or_default()
+    }
+
+    /// The groups of a user; `None` if the lookup fails, which is logged.
+    pub fn try_of(&self, user: &str) -> Option<Names> {
+        self.at(Instant::now(), user)
     }
 
     /// Whether a user is in one of `groups`.
@@ -58,21 +121,127 @@ impl Groups {
         !groups.is_empty() && self.of(user).iter().any(|own| groups.iter().any(|it| **own == *it))
     }
 
-    fn at(&self, now: Instant, user: &str, look_up: impl FnOnce(&str) -> Vec<String>) -> Names {
-        if let Some(entry) = self.cached.lock().get(user)
-            && now < entry.until
+    fn at(&self, now: Instant, user: &str) -> Option<Names> {
+        let shared = &self.0;
+        let mut state = shared.state.lock();
+        if let Some(entry) = state.entries.get(user).filter(|entry| now < entry.fresh_until) {
+            return Some(entry.names.clone());
+        }
+        if shared.remote.is_none() {
+            drop(state);
+            let names = system::groups_of(user);
+            return Some(shared.store(&mut shared.state.lock(), now, user, names));
+        }
+        let is_down = state.retry_at.is_some_and(|retry_at| now < retry_at)
+            || state.pending.values().any(|overdue| *overdue <= Instant::now());
+        if !is_down {
+            if !state.pending.contains_key(user) {
+                self.start(&mut state, now, user);
+            }
+            if let Some(overdue) = state.pending.get(user).copied() {
+                let is_pending = |state: &mut State| state.pending.contains_key(user);
+                if shared.finished.wait_while_until(&mut state, is_pending, overdue).timed_out() {
+                    tracing::warn!(
+                        user,
+                        "the lookup of groups in LDAP is slow; not waiting for it"
+                    );
+                }
+            }
+        }
+        let entry = state.entries.get(user).filter(|entry| now <= entry.usable_until);
+        entry.map(|entry| entry.names.clone())
+    }
+
+    fn start(&self, state: &mut State, now: Instant, user: &str) {
+        let (shared, name, begun) = (self.0.clone(), Arc::<str>::from(user), Instant::now());
+        let look_up = move || {
+            let Some(remote) = &shared.remote else { return };
+            // The LDAP library panics on some malformed responses.
+            let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| remote(&name)));
+            let found = found.unwrap_or_else(|_| Err(anyhow::anyhow!("malformed response")));
+            let (mut state, now) = (shared.state.lock(), now + begun.elapsed());
+            match found {
+                Ok(names) => drop(shared.store(&mut state, now, &name, names)),
+                Err(error) => {
+                    tracing::warn!(user = &*name, "failed to look up groups in LDAP: {error:#}");
+                    state.retry_at = Some(now + shared.negative_expiry);
+                }
+            }
+            state.pending.remove(&name);
+            shared.finished.notify_all();
+        };
+        match std::thread::Builder::new().name("ldap-groups".to_owned()).spawn(look_up) {
+            Ok(_) => drop(state.pending.insert(user.into(), begun + self.0.wait_max)),
+            Err(error) => tracing::warn!(%error, "failed to start a lookup of groups"),
+        }
+    }
+}
+
+impl Shared {
+    fn store(&self, state: &mut State, now: Instant, user: &str, names: Vec<String>) -> Names {
+        let names: Names = names.into_iter().map(Arc::from).collect();
+        let life = if names.is_empty() { self.negative_expiry } else { self.expiry };
+        let entries = &mut state.entries;
+        if entries.len() >= USERS_MAX {
+            entries.retain(|_, entry| now < entry.fresh_until);
+        }
+        if entries.len() >= USERS_MAX
+            && let Some(evicted) = entries.keys().next().cloned()
         {
-            return entry.names.clone();
+            entries.remove(&evicted);
         }
-        let names: Names = look_up(user).into_iter().map(Arc::from).collect();
-        let until = now + if names.is_empty() { self.negative_expiry } else { self.expiry };
-        let mut cached = self.cached.lock();
-        if cached.len() >= USERS_MAX {
-            cached.retain(|_, entry| now < entry.until);
-        }
-        if cached.len() < USERS_MAX || cached.contains_key(user) {
-            cached.insert(user.into(), Entry { names: names.clone(), until });
-        }
+        let (fresh_until, usable_until) = (now + life, now + life * STALE_FACTOR);
+        entries.insert(user.into(), Entry { names: names.clone(), fresh_until, usable_until });
         names
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Sender, channel};
+
+    use super::*;
+
+    /// A mapping whose lookups wait for their results; `None` is a failure.
+    fn scripted(wait_max: Duration) -> (Groups, Sender<Option<&'static str>>) {
+        let (results, received) = channel::<Option<&'static str>>();
+        let received = Mutex::new(received);
+        let remote: LookUp = Box::new(move |_| {
+            let names = received.lock().recv()?.ok_or_else(|| anyhow::anyhow!("down"))?;
+            Ok(names.split_whitespace().map(str::to_owned).collect())
+        });
+        (Groups::new(&Configuration::default(), Some(remote), wait_max).unwrap(), results)
+    }
+
+    fn after(groups: &Groups, begin: Instant, seconds: u64, user: &str) -> Option<String> {
+        Some(groups.at(begin + Duration::from_secs(seconds), user)?.join(" "))
+    }
+
+    #[test]
+    fn groups_expire_and_so_does_having_none() {
+        let ((groups, results), begin) = (scripted(Duration::from_secs(60)), Instant::now());
+        ["", "staff admins", "staff"].into_iter().for_each(|it| results.send(Some(it)).unwrap());
+        let found = [0, 29, 50, 349, 400].map(|at| after(&groups, begin, at, "alice").unwrap());
+        assert_eq!(found, ["", "", "staff admins", "staff admins", "staff"]);
+    }
+
+    #[test]
+    fn during_an_outage_known_groups_are_used_for_a_while_and_the_server_is_spared() {
+        let ((groups, results), begin) = (scripted(Duration::from_secs(60)), Instant::now());
+        [Some("staff"), None, None, Some("ops")]
+            .into_iter()
+            .for_each(|it| results.send(it).unwrap());
+        assert_eq!(after(&groups, begin, 0, "alice").as_deref(), Some("staff"));
+        assert_eq!(after(&groups, begin, 400, "alice").as_deref(), Some("staff"));
+        assert_eq!(after(&groups, begin, 410, "bob"), None, "no lookup so soon after a failure");
+        assert_eq!(after(&groups, begin, 3100, "alice"), None);
+        assert_eq!(after(&groups, begin, 3200, "alice").as_deref(), Some("ops"));
+    }
+
+    #[test]
+    fn a_server_that_hangs_gets_one_lookup_and_blocks_no_caller() {
+        let (groups, _results) = scripted(Duration::from_millis(1));
+        assert!(["alice", "alice", "bob"].iter().all(|user| groups.try_of(user).is_none()));
+        assert_eq!(groups.0.state.lock().pending.len(), 1);
     }
 }

@@ -4,6 +4,7 @@
 
 mod administrators;
 mod cache;
+mod ldap;
 mod system;
 
 pub use administrators::Administrators;

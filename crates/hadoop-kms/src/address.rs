@@ -22,7 +22,7 @@ impl KmsAddress {
     /// Reads the address of a provider.
     ///
     /// # Errors
-    /// It is another kind of provider, needs TLS, or names no host.
+    /// It is another kind of provider, or names no host.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         let refuse = |reason| AddressError { address: text.to_owned(), reason };
         let rest = text.strip_prefix("kms://").ok_or_else(|| {
@@ -30,12 +30,8 @@ impl KmsAddress {
         })?;
         let (protocol, rest) =
             rest.split_once('@').ok_or_else(|| refuse("write kms://http@HOST:PORT/kms"))?;
-        match protocol {
-            "http" => {}
-            "https" => {
-                return Err(refuse("https is not supported; write kms://http@HOST:PORT/kms"));
-            }
-            _ => return Err(refuse("the part before @ must be http")),
+        if !matches!(protocol, "http" | "https") {
+            return Err(refuse("the part before @ must be http or https"));
         }
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
@@ -50,7 +46,7 @@ impl KmsAddress {
             return Err(refuse("it must name 1 to 64 hosts, with ; between them"));
         }
         let slash = if path.is_empty() { "" } else { "/" };
-        let url = |host: &str| format!("http://{host}{port}{slash}{path}");
+        let url = |host: &str| format!("{protocol}://{host}{port}{slash}{path}");
         Ok(Self { text: text.to_owned(), servers: hosts.into_iter().map(url).collect() })
     }
 
@@ -61,6 +57,11 @@ impl KmsAddress {
     pub fn configured(conf: &Configuration) -> Result<Option<String>, ConfigError> {
         let text = conf.get(PROVIDER_PATH)?;
         Ok(text.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()))
+    }
+
+    /// Whether its servers use HTTPS.
+    pub(crate) fn is_https(&self) -> bool {
+        self.text.starts_with("kms://https@")
     }
 
     /// URL of each server, without a slash at the end.
@@ -101,6 +102,7 @@ mod tests {
         assert_eq!(servers("kms://http@kms1:9600/kms"), ["http://kms1:9600/kms"]);
         assert_eq!(servers("kms://http@a;b:9600/kms/"), ["http://a:9600/kms", "http://b:9600/kms"]);
         assert_eq!(servers("kms://http@a"), ["http://a"]);
+        assert_eq!(servers("kms://https@a:9600/kms"), ["https://a:9600/kms"]);
         assert_eq!(servers("kms://http@[::1]:9600/kms"), ["http://[::1]:9600/kms"]);
         assert_eq!(servers("kms://http@[::1]/kms"), ["http://[::1]/kms"]);
     }
@@ -108,7 +110,6 @@ mod tests {
     #[test]
     fn what_cannot_be_used_is_refused_with_the_reason() {
         for (text, reason) in [
-            ("kms://https@a:9600/kms", "https is not supported"),
             ("jceks://file/tmp/keys", "key stores are not supported"),
             ("kms://a:9600/kms", "kms://http@HOST:PORT/kms"),
             ("kms://ftp@a/kms", "must be http"),

@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, Request, StatusCode, header};
+use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use ozone_config::Configuration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
+use crate::spnego::{Credential, Spnego};
 use crate::wire::{DecryptRequest, Decrypted, Refusal, WireEncryptedKey};
 use crate::{DataKey, EncryptedKey, KeyMetadata, KmsAddress, KmsError, KmsSettings};
 
@@ -31,16 +34,21 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@');
 
-/// One provider, as one user, who says who he is (`user.name`). Clones share connections.
+/// One provider, for one user. Clones share connections.
+///
+/// The user is named in each request (`user.name`), unless the server requires Kerberos: then the login of the process counts.
 #[derive(Clone)]
 pub struct KmsClient {
     inner: Arc<Inner>,
+    user: Arc<str>,
+    /// With Kerberos, the login acts as a proxy for `user` (`doAs`) if that is another user.
+    is_proxy: bool,
 }
 
 struct Inner {
-    http: Client<HttpConnector, Full<Bytes>>,
+    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     address: KmsAddress,
-    user: String,
+    spnego: Option<Spnego>,
     settings: KmsSettings,
     /// Whose turn it is.
     next: AtomicUsize,
@@ -48,7 +56,7 @@ struct Inner {
 
 impl fmt::Debug for KmsClient {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(to, "KmsClient({} as {})", self.inner.address, self.inner.user)
+        write!(to, "KmsClient({} as {})", self.inner.address, self.user)
     }
 }
 
@@ -63,19 +71,47 @@ struct Call {
 }
 
 impl KmsClient {
-    /// A client that acts as `user`. Connects on first use.
-    pub fn new(address: KmsAddress, user: &str, settings: KmsSettings) -> Self {
+    /// A client that acts as `user`. The Kerberos login and the trust store (`ssl-client.xml`) are those of `conf`. Connects on
+    /// first use.
+    ///
+    /// # Errors
+    /// The trust store cannot be read, or a Kerberos setting is malformed.
+    pub fn new(
+        conf: &Configuration,
+        address: KmsAddress,
+        user: &str,
+        settings: KmsSettings,
+    ) -> Result<Self, KmsError> {
+        let unusable = |reason| KmsError::Unreachable { server: address.to_string(), reason };
+        let tls = match address.is_https() {
+            true => hadoop_keystore::https_client(conf),
+            false => hadoop_keystore::tls_without_trust(),
+        };
+        let tls = tls.map_err(|error| unusable(format!("{error:#}")))?;
+        let spnego = Spnego::read(conf).map_err(|error| unusable(error.to_string()))?;
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(settings.timeout));
         connector.set_nodelay(true);
+        connector.enforce_http(false);
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls)
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(connector);
         let http = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .build(connector);
-        let user = utf8_percent_encode(user, ESCAPED).to_string();
         let next = AtomicUsize::new(first_turn(&address));
-        Self { inner: Arc::new(Inner { http, address, user, settings, next }) }
+        let inner = Arc::new(Inner { http, address, spnego, settings, next });
+        Ok(Self { inner, user: user.into(), is_proxy: false })
+    }
+
+    /// The same connections, with the permissions of `user`. With Kerberos, the server must allow the login to act for others.
+    #[must_use]
+    pub fn acting_for(&self, user: &str) -> Self {
+        Self { inner: self.inner.clone(), user: user.into(), is_proxy: true }
     }
 
     /// Settings in force.
@@ -189,30 +225,58 @@ impl KmsClient {
         let unreachable =
             |reason: String| KmsError::Unreachable { server: server.to_owned(), reason };
         let limit = self.inner.settings.timeout;
-        let exchange = timeout(limit, self.exchange(server, call)).await;
-        let (status, body) = exchange
+        let exchange = timeout(limit, self.authenticated(server, call)).await;
+        let response = exchange
             .map_err(|_| unreachable(format!("no answer within {limit:?}")))?
             .map_err(unreachable)?;
-        if status == StatusCode::OK {
-            return Ok(body);
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            status => Err(refusal(server, status, response.body())),
         }
-        Err(refusal(server, status, &body))
     }
 
-    async fn exchange(&self, server: &str, call: &Call) -> Result<(StatusCode, Bytes), String> {
-        let user = &self.inner.user;
-        let uri = format!("{server}/v1/{}?{}user.name={user}", call.path, call.query);
-        let request = Request::builder()
+    /// Sends a call, and again with a Kerberos ticket if the server requires one.
+    async fn authenticated(&self, server: &str, call: &Call) -> Result<Response<Bytes>, String> {
+        let Some(spnego) = &self.inner.spnego else {
+            return self.exchange(server, call, None).await;
+        };
+        let response = self.exchange(server, call, spnego.cookie(server).as_ref()).await?;
+        if response.status() != StatusCode::UNAUTHORIZED {
+            return Ok(response);
+        }
+        let ticket = spnego.ticket(server).await?;
+        let response = self.exchange(server, call, Some(&ticket)).await?;
+        spnego.keep_cookie(server, ticket, response.headers());
+        Ok(response)
+    }
+
+    async fn exchange(
+        &self,
+        server: &str,
+        call: &Call,
+        credential: Option<&Credential>,
+    ) -> Result<Response<Bytes>, String> {
+        let user = match credential {
+            None => format!("user.name={}", escape(&self.user)),
+            Some(own) if self.is_proxy && own.user != *self.user => {
+                format!("doAs={}", escape(&self.user))
+            }
+            Some(_) => String::new(),
+        };
+        let uri = format!("{server}/v1/{}?{}{user}", call.path, call.query);
+        let mut request = Request::builder()
             .method(call.method.clone())
-            .uri(uri)
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(call.body.clone()))
-            .map_err(|error| error.to_string())?;
+            .uri(uri.trim_end_matches(['?', '&']))
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some(credential) = credential {
+            request = request.header(&credential.name, &credential.value);
+        }
+        let request =
+            request.body(Full::new(call.body.clone())).map_err(|error| error.to_string())?;
         let response = self.inner.http.request(request).await.map_err(|error| chain(&error))?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| error.to_string())?.to_bytes();
-        Ok((status, body))
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+        Ok(Response::from_parts(head, body.map_err(|error| error.to_string())?.to_bytes()))
     }
 }
 
@@ -241,7 +305,7 @@ fn refusal(server: &str, status: StatusCode, body: &[u8]) -> KmsError {
     let message = match told.and_then(|told| told.message) {
         Some(message) => message,
         None if status == StatusCode::UNAUTHORIZED => {
-            "it wants to know users by Kerberos, which is not supported".to_owned()
+            "it requires Kerberos authentication; check hadoop.security.authentication".to_owned()
         }
         None => status.canonical_reason().unwrap_or("no reason is given").to_owned(),
     };

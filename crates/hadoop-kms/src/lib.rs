@@ -8,7 +8,7 @@
 //!  bytes of the file
 //! ```
 //! * Several servers take turns, and stand in for each other ([`KmsClient`]).
-//! * Every call is bounded in time and bytes. Servers behind TLS or Kerberos are refused clearly.
+//! * Every call is bounded in time and bytes. Servers may require HTTPS and Kerberos (SPNEGO).
 //! * A data key is in no message, log or `Debug` output.
 //!
 //! Start reading at [`KmsClient`], then [`KeyCache`].
@@ -18,6 +18,7 @@ mod cache;
 mod client;
 mod error;
 mod settings;
+mod spnego;
 mod wire;
 
 pub use address::{KmsAddress, PROVIDER_PATH};

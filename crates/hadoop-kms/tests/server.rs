@@ -15,8 +15,25 @@ fn quick() -> KmsSettings {
     }
 }
 
+fn connect(address: KmsAddress, user: &str, settings: KmsSettings) -> KmsClient {
+    KmsClient::new(&ozone_config::Configuration::default(), address, user, settings).unwrap()
+}
+
 fn client(kms: &TestKms) -> KmsClient {
-    KmsClient::new(kms.address(), "some one", quick())
+    connect(kms.address(), "some one", quick())
+}
+
+#[tokio::test]
+async fn users_that_share_connections_each_call_in_their_own_name() {
+    let kms = TestKms::start(&["key1"]).await;
+    let client = client(&kms);
+    for user in ["alice", "bob"] {
+        client.acting_for(user).metadata("key1").await.unwrap();
+    }
+    assert_eq!(
+        kms.calls(),
+        ["alice", "bob"].map(|it| format!("key/key1/_metadata?user.name={it}"))
+    );
 }
 
 fn both(first: &str, second: &TestKms) -> KmsAddress {
@@ -49,7 +66,7 @@ async fn a_server_that_is_down_is_told_with_its_address_in_bounded_time() {
     let kms = TestKms::start(&["key1"]).await;
     let address = kms.address();
     drop(kms);
-    let client = KmsClient::new(address.clone(), "me", quick());
+    let client = connect(address.clone(), "me", quick());
     let error = client.metadata("key1").await.unwrap_err();
     assert!(matches!(error, KmsError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(&address.servers()[0]), "{error}");
@@ -60,7 +77,7 @@ async fn a_server_that_never_answers_is_given_up() {
     let kms = TestKms::start(&["key1"]).await;
     let timeout = Duration::from_millis(50);
     let settings = KmsSettings { timeout, retries_max: Some(0), ..quick() };
-    let client = KmsClient::new(kms.address(), "me", settings);
+    let client = connect(kms.address(), "me", settings);
     kms.expect(Manner::Hangs);
     let error = client.metadata("key1").await.unwrap_err();
     assert!(error.to_string().contains("no answer within"), "{error}");
@@ -70,7 +87,7 @@ async fn a_server_that_never_answers_is_given_up() {
 async fn another_server_stands_in_for_one_that_fails() {
     let kms = TestKms::start(&["key1"]).await;
     for _ in 0..4 {
-        let client = KmsClient::new(both("127.0.0.2", &kms), "me", quick());
+        let client = connect(both("127.0.0.2", &kms), "me", quick());
         assert!(client.metadata("key1").await.unwrap().is_some());
         assert!(client.metadata("key1").await.unwrap().is_some());
     }

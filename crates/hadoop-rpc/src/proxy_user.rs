@@ -46,7 +46,7 @@ pub(crate) struct Hosts {
 }
 
 impl ProxyUsers {
-    /// From `hadoop.proxyuser.*`. Groups come from the system's `/etc/group` and `/etc/passwd`.
+    /// From `hadoop.proxyuser.*`. Groups come from the group mapping.
     ///
     /// # Errors
     /// `${}` references in a rule form a loop.
@@ -66,7 +66,13 @@ impl ProxyUsers {
                 _ => {}
             }
         }
-        Ok(Self { rules, groups: Arc::new(system_groups) })
+        let has_groups = rules.values().any(|rule| matches!(rule.groups, List::Named(_)));
+        let mapping = has_groups.then(|| hadoop_groups::Groups::read(conf)).transpose()?;
+        let groups = move |user: &str| -> Vec<String> {
+            let names = mapping.as_ref().map(|mapping| mapping.of(user)).unwrap_or_default();
+            names.iter().map(|name| name.to_string()).collect()
+        };
+        Ok(Self { rules, groups: Arc::new(groups) })
     }
 
     /// The same rules with another source of groups.
@@ -196,25 +202,6 @@ fn within(address: IpAddr, network: IpAddr, bits: u8) -> bool {
         (IpAddr::V6(a), IpAddr::V6(b)) => shared(a.into(), b.into(), u128::BITS),
         _ => false,
     }
-}
-
-/// Groups by the system's files, as `id -Gn` prints them.
-pub(crate) fn system_groups(user: &str) -> Vec<String> {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    let passwd = read("/etc/passwd");
-    let primary = passwd.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        (fields.next() == Some(user)).then(|| fields.nth(2).unwrap_or_default().to_owned())
-    });
-    let groups = read("/etc/group");
-    let member = |line: &str| {
-        let fields: Vec<&str> = line.split(':').collect();
-        let [name, _, id, members, ..] = fields[..] else { return None };
-        let belongs =
-            primary.as_deref() == Some(id) || members.split(',').any(|member| member == user);
-        belongs.then(|| name.to_owned())
-    };
-    groups.lines().filter_map(member).collect()
 }
 
 #[cfg(test)]

@@ -86,10 +86,12 @@ pub(crate) struct KeyProvider {
 }
 
 impl KeyProvider {
-    /// `None` if the settings name none.
-    pub fn new(settings: &Settings) -> Option<Self> {
+    /// `None` if the settings name none, or one that cannot be used.
+    pub fn new(conf: &Configuration, settings: &Settings) -> Option<Self> {
         let address = settings.address.clone()?;
-        let client = KmsClient::new(address, &users::process_user(), settings.kms.clone());
+        let client = KmsClient::new(conf, address, &users::process_user(), settings.kms.clone())
+            .inspect_err(|error| tracing::error!(%error, "buckets cannot be encrypted"))
+            .ok()?;
         Some(Self {
             ready: KeyCache::new(client.clone()),
             client,

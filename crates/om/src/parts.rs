@@ -84,7 +84,7 @@ impl Service {
                 membership: membership.clone(),
                 access: access.clone(),
                 blocks: blocks.clone(),
-                key_provider: KeyProvider::new(&settings.encryption).map(Arc::new),
+                key_provider: KeyProvider::new(conf, &settings.encryption).map(Arc::new),
             }),
             quota_repair: Arc::new(QuotaRepair::new(Context {
                 settings: settings.clone(),

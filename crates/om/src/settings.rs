@@ -1,6 +1,7 @@
 //! Settings of the Ozone Manager, under Ozone's keys.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -20,7 +21,7 @@ use crate::grpc::GrpcSettings;
 use crate::identity;
 use crate::ring::{self, Member, Tuning};
 use crate::service::trash::Schedule;
-use crate::users::GroupSettings;
+use crate::users::Groups;
 
 /// What an Ozone Manager needs to know before it starts.
 #[derive(Clone, Debug)]
@@ -35,8 +36,8 @@ pub struct Settings {
     pub rpc: HostPort,
     /// The port for gRPC, if it is wanted.
     pub grpc: Option<GrpcSettings>,
-    /// How long groups of users count.
-    pub groups: GroupSettings,
+    /// The groups of users.
+    pub groups: Arc<Groups>,
     /// `ozone.om.http-address[.<service>.<node>]`, default port 9874.
     pub http: HostPort,
     /// The HTTP port itself.
@@ -136,7 +137,7 @@ impl Settings {
             rpc,
             members,
             grpc: GrpcSettings::read(conf, own)?,
-            groups: GroupSettings::read(conf)?,
+            groups: Arc::new(Groups::read(conf)?),
             http,
             http_server: HttpSettings::read(
                 conf,

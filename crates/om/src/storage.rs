@@ -77,7 +77,7 @@ impl Storage {
             pages,
             place: Mutex::new(place),
         });
-        let groups = Arc::new(Groups::new(settings.groups));
+        let groups = settings.groups.clone();
         let machine = Arc::new(OmStateMachine::new(
             settings.rules.agreed,
             groups.clone(),

@@ -69,6 +69,8 @@ pub struct OzoneClient {
     names: Option<Arc<NameRules>>,
     /// Who keeps the keys of encrypted buckets; found on first use.
     pub(crate) key_provider: Arc<OnceCell<KmsClient>>,
+    /// For the login and the trust store of `key_provider`.
+    pub(crate) conf: Arc<Configuration>,
     /// For small keys.
     pub(crate) ahead: key::BlocksAhead,
     /// Aborts of open keys that are under way.
@@ -100,7 +102,20 @@ impl OzoneClient {
         let (user, key_provider) = (user.into(), Arc::default());
         let (ahead, aborts) = (key::BlocksAhead::default(), TaskTracker::new());
         let (writer, extent) = (None, key::Extent::Whole);
-        Ok(Self { om, blocks, settings, user, writer, names, key_provider, ahead, aborts, extent })
+        let conf = Arc::new(conf.clone());
+        Ok(Self {
+            om,
+            blocks,
+            settings,
+            user,
+            writer,
+            names,
+            key_provider,
+            conf,
+            ahead,
+            aborts,
+            extent,
+        })
     }
 
     /// The same connections, in the name of an S3 access id: it owns what is made, and its rights count.

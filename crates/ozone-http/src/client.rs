@@ -14,7 +14,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use ozone_config::Configuration;
 
-use crate::https::{self, Policy};
+use crate::https::Policy;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,8 +33,12 @@ where
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     connector.set_nodelay(true);
     connector.enforce_http(false);
+    let tls = match is_secure {
+        true => hadoop_keystore::https_client(conf)?,
+        false => hadoop_keystore::tls_without_trust()?,
+    };
     let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(https::client(is_secure.then_some(conf))?)
+        .with_tls_config(tls)
         .https_or_http()
         .enable_http1()
         .wrap_connector(connector);

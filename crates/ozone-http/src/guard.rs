@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use hadoop_auth::http::{CookieSigner, Negotiated};
 use hadoop_auth::keys::Keys;
 use hadoop_auth::{Acceptor, Method, NameRules, ServicePrincipal};
+use hadoop_groups::Administrators;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use ozone_config::Configuration;
 
@@ -28,8 +29,7 @@ pub struct Guard {
     proofs: Proofs,
     names: NameRules,
     signer: CookieSigner,
-    /// `*` for everybody.
-    admins: Vec<String>,
+    admins: Administrators,
 }
 
 #[derive(Debug)]
@@ -64,9 +64,10 @@ impl Guard {
             return Ok(None);
         }
         let named = ServicePrincipal::exact(conf, principal)?;
-        let named = named.with_context(|| format!("{principal} is not set"))?.on(host)?;
+        let named = named.with_context(|| format!("{principal} is not set"))?;
+        let named = (named.to_string() != "*").then(|| named.on(host)).transpose()?;
         let path = conf.get_or_default(keytab)?.with_context(|| format!("{keytab} is not set"))?;
-        let acceptor = Acceptor::open(&named, path.as_ref())?;
+        let acceptor = Acceptor::for_http(named.as_deref(), path.as_ref())?;
         Self::new(conf, Proofs::Tickets(acceptor), daemon, host).map(Some)
     }
 
@@ -78,11 +79,12 @@ impl Guard {
             _ => CookieSigner::default(),
         };
         let names = NameRules::read(conf)?;
-        let mut admins = conf.list("ozone.administrators")?;
-        // The daemon itself: others of its ring fetch its tables.
-        if let Some(daemon) = ServicePrincipal::exact(conf, daemon)? {
-            admins.push(names.short(&daemon.on(host)?)?);
-        }
+        // The daemon itself: other members of its Raft group fetch its checkpoints.
+        let own = match ServicePrincipal::exact(conf, daemon)? {
+            Some(daemon) => names.short(&daemon.on(host)?)?,
+            None => String::new(),
+        };
+        let admins = Administrators::read(conf, &own)?;
         Ok(Self { proofs, names, signer, admins })
     }
 
@@ -150,7 +152,7 @@ impl Guard {
     }
 
     fn is_admin(&self, visitor: &Visitor) -> bool {
-        self.admins.iter().any(|admin| admin == "*" || *admin == visitor.name)
+        self.admins.is_admin(&visitor.name)
     }
 }
 

@@ -20,6 +20,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone-http",
         &[
+            "hadoop-groups",
+            "hadoop-keystore",
             "hadoop-auth",
             "ozone-config",
             "ozone-daemon",
@@ -34,11 +36,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // engines
     ("ozone-db", &[]),
     ("ozone-db-rocks", &["ozone-db", "ozone-host"]),
-    ("hadoop-groups", &["ozone-config"]),
-    ("hadoop-kms", &["ozone-config"]),
+    ("hadoop-keystore", &["ozone-config", "ozone-transport"]),
+    ("hadoop-groups", &["hadoop-keystore", "ozone-config"]),
+    ("hadoop-kms", &["hadoop-auth", "hadoop-keystore", "ozone-config"]),
     ("hadoop-auth", &["ozone-config"]),
     ("ozone-transport", &[]),
-    ("hadoop-rpc", &["hadoop-auth", "proto-build", "ozone-config", "ozone-metrics"]),
+    (
+        "hadoop-rpc",
+        &["hadoop-groups", "hadoop-auth", "proto-build", "ozone-config", "ozone-metrics"],
+    ),
     ("ratis-proto", &["proto-build"]),
     ("ratis-core", &["ratis-proto"]),
     ("ratis-log", &["ozone-host", "ratis-proto", "ozone-metrics"]),
@@ -156,6 +162,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om",
         &[
+            "hadoop-groups",
             "hadoop-auth",
             "hdds-security",
             "ozone-transport",

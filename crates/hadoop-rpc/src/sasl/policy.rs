@@ -7,10 +7,11 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use hadoop_auth::ServicePrincipal;
+use hadoop_groups::Groups;
 use ozone_config::{ConfigError, Configuration};
 
 use super::Proof;
-use crate::proxy_user::{Hosts, system_groups};
+use crate::proxy_user::Hosts;
 
 const AUTHORIZATION: &str = "hadoop.security.authorization";
 const DEFAULT: &str = "security.service.authorization.default";
@@ -28,7 +29,11 @@ pub struct Rule {
 
 /// The lists of one server.
 #[derive(Clone, Debug, Default)]
-pub struct Policy(HashMap<&'static str, Judged>);
+pub struct Policy {
+    protocols: HashMap<&'static str, Judged>,
+    /// Only where a list names a group.
+    mapping: Option<Groups>,
+}
 
 #[derive(Clone, Debug)]
 struct Judged {
@@ -69,14 +74,20 @@ impl People {
         }
     }
 
-    fn has(&self, user: &str) -> bool {
+    fn names_groups(&self) -> bool {
+        matches!(self, Self::Named { groups, .. } if !groups.is_empty())
+    }
+
+    /// `None` if that depends on groups that could not be looked up.
+    fn has(&self, user: &str, mapping: Option<&Groups>) -> Option<bool> {
         match self {
-            Self::Nobody => false,
-            Self::Everybody => true,
-            Self::Named { users, groups } => {
-                users.iter().any(|name| name == user)
-                    || (!groups.is_empty()
-                        && system_groups(user).iter().any(|group| groups.contains(group)))
+            Self::Nobody => Some(false),
+            Self::Everybody => Some(true),
+            Self::Named { users, .. } if users.iter().any(|name| name == user) => Some(true),
+            Self::Named { groups, .. } if groups.is_empty() => Some(false),
+            Self::Named { groups, .. } => {
+                let own = mapping?.try_of(user)?;
+                Some(own.iter().any(|own| groups.iter().any(|group| **own == *group)))
             }
         }
     }
@@ -117,7 +128,10 @@ impl Policy {
             };
             judged.insert(rule.protocol, entry);
         }
-        Ok(Self(judged))
+        let has_groups =
+            judged.values().any(|it| it.allowed.names_groups() || it.blocked.names_groups());
+        let mapping = has_groups.then(|| Groups::read(conf)).transpose()?;
+        Ok(Self { protocols: judged, mapping })
     }
 
     /// Whether somebody may call a protocol.
@@ -132,19 +146,23 @@ impl Policy {
         proof: Proof,
         remote: IpAddr,
     ) -> Result<(), String> {
-        let Some(judged) = self.0.get(protocol) else { return Ok(()) };
         let refuse = |why: &str| {
             let how = if proof == Proof::Kerberos { "KERBEROS" } else { "TOKEN" };
             Err(format!(
                 "User {principal} (auth:{how}) is not authorized for protocol interface {protocol}: {why}"
             ))
         };
+        let Some(judged) = self.protocols.get(protocol) else {
+            // A server that has rules denies a protocol without one.
+            return if self.protocols.is_empty() { Ok(()) } else { refuse("it has no rule here") };
+        };
         if let Some(caller) = &judged.caller
             && !caller.allows(principal, remote)
         {
             return refuse(&format!("this service is only accessible by {caller}"));
         }
-        if !judged.allowed.has(user) || judged.blocked.has(user) {
+        let has = |people: &People| people.has(user, self.mapping.as_ref());
+        if has(&judged.allowed) != Some(true) || has(&judged.blocked) != Some(false) {
             return refuse("denied by configured ACL");
         }
         if !judged.hosts.has(remote) || judged.blocked_hosts.has(remote) {
@@ -189,7 +207,12 @@ mod tests {
         assert!(
             may(&[on, ("security.service.authorization.default.acl", "x")], "P", "bob@R").is_err()
         );
-        assert!(may(&[on], "P", "bob@R").is_ok() && may(&[on], "other", "bob@R").is_ok());
+        assert!(may(&[on], "P", "bob@R").is_ok());
+    }
+
+    #[test]
+    fn a_protocol_without_a_rule_is_denied() {
+        assert!(may(&[], "other", "bob@R").unwrap_err().ends_with("it has no rule here"));
     }
 
     #[test]

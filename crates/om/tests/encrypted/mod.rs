@@ -95,7 +95,7 @@ async fn a_key_server_that_is_down_is_told_and_nothing_else_suffers() {
 async fn a_provider_that_cannot_be_used_counts_as_none() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
-    let (om, client) = start_with(directory.path(), &scm, "kms://https@localhost:1/kms").await;
+    let (om, client) = start_with(directory.path(), &scm, "jceks://file/keys.jceks").await;
     client.ok(create_volume("vol")).await;
     assert_eq!(client.refused(encrypted("key1")).await.0, Status::InvalidKmsProvider);
     om.shutdown().await.unwrap();

@@ -90,7 +90,7 @@ impl OzoneClient {
             iv: info.iv.to_vec(),
             material: info.key.to_vec(),
         };
-        let key = self.key_provider().await?.decrypt(&encrypted).await?;
+        let key = self.key_provider().await?.acting_for(&self.user).decrypt(&encrypted).await?;
         Cipher::new(&key, &info.iv).ok_or_else(|| {
             let text = format!(
                 "the data key of an encrypted key has {} bytes and its IV {}; AES wants 16, 24 or 32, \
@@ -115,7 +115,7 @@ impl OzoneClient {
                 })?;
                 let address = KmsAddress::parse(&path)
                     .map_err(|error| ClientError::Invalid(error.to_string()))?;
-                Ok(KmsClient::new(address, &self.user, self.settings.kms.clone()))
+                Ok(KmsClient::new(&self.conf, address, &self.user, self.settings.kms.clone())?)
             })
             .await
     }

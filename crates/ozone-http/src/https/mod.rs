@@ -1,8 +1,5 @@
 //! HTTPS: keys and trust from the files that Java's daemons take theirs from, read again when they change.
 
-mod elliptic;
-mod jks;
-mod store;
 #[cfg(test)]
 mod tests;
 
@@ -10,12 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
+use hadoop_keystore::Store;
 use ozone_config::Configuration;
-use ozone_transport::rustls::pki_types::CertificateDer;
-use ozone_transport::rustls::{ClientConfig, ServerConfig};
+use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{Credentials, Peers};
-
-use store::Store;
 
 /// How often files are looked at: a certificate may be renewed every few weeks.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -63,10 +58,10 @@ impl Https {
     pub fn of_server(conf: &Configuration) -> anyhow::Result<Option<Self>> {
         let file = conf.string("ozone.https.server.keystore.resource", "ssl-server.xml")?;
         let Some(stores) = conf.of_file(&file)? else { return Ok(None) };
-        let Some(own) = Store::read(&stores, "ssl.server.keystore")? else { return Ok(None) };
+        let Some(own) = Store::read(conf, &stores, "ssl.server.keystore")? else { return Ok(None) };
         let trusted = match conf.boolean("ozone.https.client.need-auth", false)? {
             false => None,
-            true => Some(Store::read(&stores, "ssl.server.truststore")?.with_context(|| {
+            true => Some(Store::read(conf, &stores, "ssl.server.truststore")?.with_context(|| {
                 format!("ozone.https.client.need-auth is true; {file} has to name ssl.server.truststore.location")
             })?),
         };
@@ -126,37 +121,4 @@ impl Https {
             }
         }
     }
-}
-
-/// For connections to HTTPS ports: `ssl-client.xml`, and without it what the machine trusts. `None` for who makes none.
-///
-/// # Errors
-/// A file cannot be read, or holds no certificate.
-pub(crate) fn client(conf: Option<&Configuration>) -> anyhow::Result<ClientConfig> {
-    let credentials = Credentials::default();
-    let mut config = ClientConfig::clone(&*credentials.client(Peers::Anybody)?);
-    config.alpn_protocols.clear();
-    let Some(conf) = conf else { return Ok(config) };
-    let file = conf.string("ozone.https.client.keystore.resource", "ssl-client.xml")?;
-    let stores = conf.of_file(&file)?.unwrap_or_default();
-    credentials.set_roots(match Store::read(&stores, "ssl.client.truststore")? {
-        Some(trusted) => trusted.certificates()?,
-        None => trusted_here(),
-    });
-    if let Some(own) = Store::read(&stores, "ssl.client.keystore")?
-        && let Some((chain, key)) = own.open()?.own
-    {
-        credentials.set_own(chain, key)?;
-        let shown = credentials.client(Peers::Daemons)?;
-        config.client_auth_cert_resolver = shown.client_auth_cert_resolver.clone();
-    }
-    Ok(config)
-}
-
-fn trusted_here() -> Vec<CertificateDer<'static>> {
-    let found = rustls_native_certs::load_native_certs();
-    if let Some(error) = found.errors.first() {
-        tracing::debug!(%error, "not all certificates of this machine can be read");
-    }
-    found.certs
 }

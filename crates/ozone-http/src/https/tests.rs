@@ -70,6 +70,20 @@ fn keys_are_read_from_what_keytool_and_openssl_write() {
 }
 
 #[test]
+fn passwords_of_a_key_store_may_be_in_a_credential_provider() {
+    let folder = tempfile::tempdir().unwrap();
+    let own = given("own.jks");
+    site(&folder, "ssl-server.xml", &[("ssl.server.keystore.location", own.to_str().unwrap())]);
+    let error = format!("{:#}", Https::of_server(&conf(&folder)).unwrap_err());
+    assert!(error.contains("no password is set"), "{error}");
+
+    let root = env!("CARGO_MANIFEST_DIR");
+    let provider = format!("jceks://file{root}/../../golden/credentials/default.jceks");
+    site(&folder, "core-site.xml", &[("hadoop.security.credential.provider.path", &provider)]);
+    assert!(Https::of_server(&conf(&folder)).unwrap().is_some());
+}
+
+#[test]
 fn what_is_wrong_with_a_store_is_said() {
     let path = |name| given(name).display().to_string();
     let folder = tempfile::tempdir().unwrap();

@@ -71,7 +71,8 @@ impl Masters {
         }
         let Some(path) = KmsAddress::configured(conf)? else { return Ok(Self::None) };
         let user = ozone_client::user::current();
-        Ok(Self::Kms(KmsClient::new(KmsAddress::parse(&path)?, &user, KmsSettings::load(conf)?)))
+        let (address, settings) = (KmsAddress::parse(&path)?, KmsSettings::load(conf)?);
+        Ok(Self::Kms(KmsClient::new(conf, address, &user, settings)?))
     }
 
     /// Nothing can be encrypted.

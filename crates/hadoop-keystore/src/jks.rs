@@ -21,14 +21,8 @@ pub fn is_store(bytes: &[u8]) -> bool {
 /// # Errors
 /// It is damaged, or has another password.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> anyhow::Result<Contents> {
-    let end = bytes.len().checked_sub(DIGEST_BYTES).context("it ends too early")?;
-    let (body, sum) = bytes.split_at(end);
-    let expected = Sha1::new().chain_update(letters(password)).chain_update(WHITENER);
-    ensure!(
-        expected.chain_update(body).finalize()[..] == *sum,
-        "it is damaged, or has another password"
-    );
-    let mut rest = Rest(&body[MAGIC.len()..]);
+    let mut rest = Rest(verified(bytes, password)?);
+    rest.take(MAGIC.len())?;
     let version = rest.number()?;
     let mut found = Contents::default();
     for _ in 0..rest.number()? {
@@ -54,12 +48,27 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> anyhow::Result<
     Ok(found)
 }
 
+/// A store without the digest at its end. Without a password that is not checked, as in Java: trust stores are often read so.
+///
+/// # Errors
+/// The store is corrupt, or the password is wrong.
+pub fn verified<'a>(bytes: &'a [u8], password: &str) -> anyhow::Result<&'a [u8]> {
+    let end = bytes.len().checked_sub(DIGEST_BYTES).context("it ends too early")?;
+    let (body, digest) = bytes.split_at(end);
+    let expected = Sha1::new().chain_update(letters(password)).chain_update(WHITENER);
+    ensure!(
+        password.is_empty() || expected.chain_update(body).finalize()[..] == *digest,
+        "it is damaged, or has another password"
+    );
+    Ok(body)
+}
+
 /// As passwords go into sums: two bytes a letter.
 fn letters(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-fn certificate(rest: &mut Rest<'_>, version: u32) -> anyhow::Result<CertificateDer<'static>> {
+pub fn certificate(rest: &mut Rest<'_>, version: u32) -> anyhow::Result<CertificateDer<'static>> {
     if version > 1 {
         rest.short()?;
     }
@@ -87,27 +96,27 @@ fn reveal(hidden: &[u8], password: &str) -> anyhow::Result<Vec<u8>> {
 }
 
 /// What has not been read yet.
-struct Rest<'a>(&'a [u8]);
+pub struct Rest<'a>(pub &'a [u8]);
 
 impl<'a> Rest<'a> {
-    fn take(&mut self, count: usize) -> anyhow::Result<&'a [u8]> {
+    pub fn take(&mut self, count: usize) -> anyhow::Result<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count).context("it ends too early")?;
         self.0 = rest;
         Ok(taken)
     }
 
-    fn number(&mut self) -> anyhow::Result<u32> {
+    pub fn number(&mut self) -> anyhow::Result<u32> {
         Ok(self.take(4)?.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)))
     }
 
     /// With its length in front, in two bytes.
-    fn short(&mut self) -> anyhow::Result<&'a [u8]> {
+    pub fn short(&mut self) -> anyhow::Result<&'a [u8]> {
         let count = self.take(2)?.iter().fold(0, |count, byte| count << 8 | usize::from(*byte));
         self.take(count)
     }
 
     /// With its length in front, in four bytes.
-    fn long(&mut self) -> anyhow::Result<&'a [u8]> {
+    pub fn long(&mut self) -> anyhow::Result<&'a [u8]> {
         let count = self.number()? as usize;
         self.take(count)
     }

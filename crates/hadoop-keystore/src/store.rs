@@ -1,7 +1,8 @@
 //! A file with keys and certificates: PEM, PKCS 12 or Java's own format, whatever it is called.
 
 use std::fs;
-use std::path::PathBuf;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, bail, ensure};
@@ -10,7 +11,7 @@ use ozone_transport::rustls::pki_types::pem::PemObject;
 use ozone_transport::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 
-use super::{elliptic, jks};
+use crate::{elliptic, jceks, jks, password};
 
 /// Stores hold a few certificates; a root store has some hundred.
 const BYTES_MAX: u64 = 64 << 20;
@@ -41,22 +42,35 @@ impl std::fmt::Debug for Store {
 }
 
 impl Store {
-    /// `<prefix>.location`, `.password` and `.keypassword`; `None` without a location.
+    /// One file, whose key has the password of the store.
+    pub fn new(path: PathBuf, password: String) -> Self {
+        Self { paths: vec![path], key_password: password.clone(), password }
+    }
+
+    /// `<prefix>.location`, `.password` and `.keypassword` of `file`, such as `ssl-server.xml`; `None` without a location.
     ///
     /// # Errors
-    /// A value refers to itself.
-    pub fn read(conf: &Configuration, prefix: &str) -> anyhow::Result<Option<Self>> {
-        let paths = conf.list(&format!("{prefix}.location"))?;
+    /// A value refers to itself, or a credential provider cannot be read.
+    pub fn read(
+        site: &Configuration,
+        file: &Configuration,
+        prefix: &str,
+    ) -> anyhow::Result<Option<Self>> {
+        let paths: Vec<PathBuf> =
+            file.list(&format!("{prefix}.location"))?.into_iter().map(PathBuf::from).collect();
         if paths.is_empty() {
             return Ok(None);
         }
-        let password = conf.get(&format!("{prefix}.password"))?.unwrap_or_default();
-        let key_password = conf.get(&format!("{prefix}.keypassword"))?;
-        Ok(Some(Self {
-            paths: paths.into_iter().map(PathBuf::from).collect(),
-            key_password: key_password.unwrap_or_else(|| password.clone()),
-            password,
-        }))
+        let is_pem = paths.iter().all(|path| read_file(path).is_ok_and(|bytes| is_pem(&bytes)));
+        let of_store = match password(site, file, &format!("{prefix}.password")) {
+            // PEM has no password, so a provider that cannot be read does not matter.
+            Err(_) if is_pem => String::new(),
+            found => found?.unwrap_or_default(),
+        };
+        // Most keys have the password of their store; if this one has not, `open` reports it.
+        let of_key = password(site, file, &format!("{prefix}.keypassword")).ok().flatten();
+        let key_password = of_key.unwrap_or_else(|| of_store.clone());
+        Ok(Some(Self { paths, password: of_store, key_password }))
     }
 
     /// Its files, for messages.
@@ -78,14 +92,15 @@ impl Store {
     pub fn open(&self) -> anyhow::Result<Contents> {
         let mut whole = Vec::new();
         for path in &self.paths {
-            let size = fs::metadata(path).map(|found| found.len());
-            let size = size.with_context(|| format!("reading {}", path.display()))?;
-            ensure!(size <= BYTES_MAX, "{} is too large for a key store", path.display());
-            let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
+            let bytes = read_file(path).with_context(|| format!("reading {}", path.display()))?;
             if !is_pem(&bytes) {
+                let hint = match self.password.is_empty() {
+                    true => " (no password is set, in clear text or in a credential provider)",
+                    false => "",
+                };
                 let read = self.binary(&bytes);
                 let mut found =
-                    read.with_context(|| format!("{} cannot be opened", path.display()))?;
+                    read.with_context(|| format!("{} cannot be opened{hint}", path.display()))?;
                 found.own = found.own.map(|(chain, key)| {
                     let key = elliptic::completed(key, &chain);
                     (chain, key)
@@ -113,7 +128,7 @@ impl Store {
         if jks::is_store(bytes) {
             return jks::read(bytes, &self.password, &self.key_password);
         }
-        if bytes.starts_with(&[0xCE; 4]) {
+        if bytes.starts_with(&jceks::MAGIC) {
             bail!(
                 "JCEKS is not supported; convert it: keytool -importkeystore -deststoretype PKCS12 …"
             );
@@ -135,6 +150,15 @@ impl Store {
         }
         Ok(found)
     }
+}
+
+/// Reads a store of any format.
+pub(crate) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if fs::File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+        return Err(io::Error::other("it is too large for a key store"));
+    }
+    Ok(bytes)
 }
 
 fn is_pem(bytes: &[u8]) -> bool {

@@ -1,0 +1,63 @@
+//! TLS settings of clients.
+
+use ozone_config::Configuration;
+use ozone_transport::rustls::ClientConfig;
+use ozone_transport::rustls::pki_types::CertificateDer;
+use ozone_transport::{Credentials, Peers};
+
+use crate::Store;
+
+/// For connections to HTTPS ports, from `ssl-client.xml`.
+///
+/// # Errors
+/// A file cannot be read, or holds no certificate.
+pub fn https_client(conf: &Configuration) -> anyhow::Result<ClientConfig> {
+    let file = conf.string("ozone.https.client.keystore.resource", "ssl-client.xml")?;
+    let stores = conf.of_file(&file)?.unwrap_or_default();
+    let trusted = Store::read(conf, &stores, "ssl.client.truststore")?;
+    let own = Store::read(conf, &stores, "ssl.client.keystore")?;
+    tls_client(trusted.as_ref(), own.as_ref())
+}
+
+/// Trusts the certificates of `trusted`, else those of the machine, and presents the certificate of `own`.
+///
+/// # Errors
+/// A file cannot be read, or holds no certificate.
+pub fn tls_client(trusted: Option<&Store>, own: Option<&Store>) -> anyhow::Result<ClientConfig> {
+    let credentials = Credentials::default();
+    let mut config = config_of(&credentials)?;
+    credentials.set_roots(match trusted {
+        Some(trusted) => trusted.certificates()?,
+        None => system_roots(),
+    });
+    if let Some(own) = own
+        && let Some((chain, key)) = own.open()?.own
+    {
+        credentials.set_own(chain, key)?;
+        let mutual = credentials.client(Peers::Daemons)?;
+        config.client_auth_cert_resolver = mutual.client_auth_cert_resolver.clone();
+    }
+    Ok(config)
+}
+
+/// For a client that makes plain connections only; it reads no file.
+///
+/// # Errors
+/// The cryptography of this build lacks something: a defect.
+pub fn tls_without_trust() -> anyhow::Result<ClientConfig> {
+    config_of(&Credentials::default())
+}
+
+fn config_of(credentials: &Credentials) -> anyhow::Result<ClientConfig> {
+    let mut config = ClientConfig::clone(&*credentials.client(Peers::Anybody)?);
+    config.alpn_protocols.clear();
+    Ok(config)
+}
+
+fn system_roots() -> Vec<CertificateDer<'static>> {
+    let found = rustls_native_certs::load_native_certs();
+    if let Some(error) = found.errors.first() {
+        tracing::debug!(%error, "failed to read some certificates of this machine");
+    }
+    found.certs
+}
