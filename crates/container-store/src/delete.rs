@@ -145,6 +145,15 @@ impl ContainerStore {
     /// Removes what was noted, in closed containers that `may_delete` allows, up to the round's
     /// limit. Blocks on the disks; run it on a thread of its own.
     pub fn delete_blocks(&self, may_delete: &dyn Fn(&Container) -> bool) -> DeletionRound {
+        self.delete_blocks_up_to(self.settings.deletions_per_round_max, may_delete)
+    }
+
+    /// As [`Self::delete_blocks`], with another limit of the round.
+    pub fn delete_blocks_up_to(
+        &self,
+        limit: usize,
+        may_delete: &dyn Fn(&Container) -> bool,
+    ) -> DeletionRound {
         self.resolve_shadowed(may_delete);
         let pending = |c: &Container| c.counters.pending_deletes.load(Ordering::Acquire);
         let mut candidates: Vec<Arc<Container>> = self
@@ -156,7 +165,7 @@ impl ContainerStore {
         candidates.sort_by_key(|container| std::cmp::Reverse(pending(container)));
         let mut round = DeletionRound::default();
         for container in candidates {
-            let left = self.settings.deletions_per_round_max.saturating_sub(round.files);
+            let left = limit.saturating_sub(round.files);
             if left == 0 {
                 break;
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use container_store::Container;
@@ -30,13 +31,7 @@ const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Starts all of it; it ends with the node.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.clone();
-    every(node, services, settings.block_deleting_interval, |_, services| {
-        let round = services.store.delete_blocks(&|container| may_delete(services, container));
-        services.dispatcher.metrics.deleted(round.blocks as u64, round.bytes);
-        if round.blocks > 0 {
-            tracing::info!(blocks = round.blocks, bytes = round.bytes, "blocks removed");
-        }
-    });
+    node.tasks.spawn(delete_blocks(node.clone(), services.clone()));
     every(node, services, settings.block_deleting_interval, |node, services| {
         let files = services.store.sweep(&|| !node.stop.is_cancelled());
         if files > 0 {
@@ -66,6 +61,26 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, settings.usage_refresh_interval, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.measure_used());
     });
+}
+
+/// The block deleting service, whose interval and limit are reconfigurable.
+async fn delete_blocks(node: Arc<Node>, services: Arc<Services>) {
+    while node.stop.run_until_cancelled(node.block_deleting_interval.sleep()).await.is_some() {
+        let (limit, services) =
+            (node.block_deleting_limit.load(Ordering::Relaxed), services.clone());
+        let ran = tokio::task::spawn_blocking(move || {
+            let round = services
+                .store
+                .delete_blocks_up_to(limit, &|container| may_delete(&services, container));
+            services.dispatcher.metrics.deleted(round.blocks as u64, round.bytes);
+            if round.blocks > 0 {
+                tracing::info!(blocks = round.blocks, bytes = round.bytes, "blocks removed");
+            }
+        });
+        if let Err(error) = ran.await {
+            tracing::error!(%error, "block deletion failed");
+        }
+    }
 }
 
 /// Sends a node report as soon as a disk fills up or has free space again.

@@ -27,6 +27,7 @@ mod pace;
 pub mod pipeline;
 mod raft_logs;
 mod readiness;
+mod reconfig;
 mod security;
 pub mod settings;
 pub mod unpack;
@@ -134,6 +135,8 @@ impl Datanode {
             security,
         )?;
         let node = Arc::new(node);
+        let reconfig = ozone_reconfig::Server::new(reconfig::Handler::new(&node, conf), conf);
+        let _ = node.reconfig.set(Arc::new(reconfig));
         if let Some(security) = &node.security {
             security.run(&node);
         }

@@ -6,17 +6,18 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
 use container_store::{ContainerStore, OpenDatabase, StoreSettings};
-use hadoop_rpc::server::RpcServer;
+use hadoop_rpc::server::{Protocol, RpcServer};
 use multiraft::MultiRaft;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::permissions;
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
+use ozone_reconfig::Interval;
 use ozone_transport::{Dialer, Peers};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -104,6 +105,12 @@ pub struct Node {
     pub care: CareMetrics,
     /// Keeps its disks evenly full.
     pub disk_balancer: DiskBalancer,
+    /// Blocks that one run of the block deleting service removes at most.
+    pub(crate) block_deleting_limit: AtomicUsize,
+    /// The pause between two such runs.
+    pub(crate) block_deleting_interval: Interval,
+    /// Serves `ReconfigureProtocol`.
+    pub(crate) reconfig: OnceLock<Arc<dyn Protocol>>,
     /// Which SCM gives orders.
     pub leadership: Leadership,
     /// Start of the process, in milliseconds since 1970.
@@ -140,6 +147,9 @@ impl Node {
             copies: Copies::new(settings.copies.clone()),
             care: CareMetrics::default(),
             disk_balancer: DiskBalancer::new(settings.disk_balancer.clone()),
+            block_deleting_limit: AtomicUsize::new(settings.store.deletions_per_round_max),
+            block_deleting_interval: Interval::new(settings.block_deleting_interval),
+            reconfig: OnceLock::new(),
             settings: Arc::new(settings),
             identity: Mutex::new(identity),
             network: Mutex::default(),
@@ -258,9 +268,7 @@ impl Node {
         ));
         background::start(self, &services);
         care::start(self, &services);
-        if let Some(server) = disk_balancer::start(self, &services).await? {
-            let _ = services.operators.set(server);
-        }
+        let _ = services.operators.set(disk_balancer::start(self, &services).await?);
         tracing::info!(cluster = cluster_id, address = %self.address, "datanode serves");
         Ok(self.services.get_or_init(|| services).clone())
     }

@@ -7,10 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
-use hdds_proto::hdds::{
-    GetReconfigureStatusResponseProto, GetServerNameResponseProto,
-    ListReconfigurePropertiesResponseProto, StartReconfigureResponseProto,
-};
+
 use om_proto::{CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse, fsck};
 use prost::Message;
 
@@ -23,7 +20,7 @@ pub const ADMIN: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
 /// Name of the protocol between Ozone Managers.
 pub const INTER_SERVICE: &str = "org.apache.hadoop.ozone.om.protocol.OMInterServiceProtocol";
 /// Name of the protocol that changes settings of a running server.
-pub const RECONFIGURE: &str = "org.apache.hadoop.hdds.protocol.ReconfigureProtocol";
+pub const RECONFIGURE: &str = ozone_reconfig::PROTOCOL;
 
 /// Answers [`ADMIN`].
 pub(crate) struct OmAdminProtocol {
@@ -82,25 +79,6 @@ impl Protocol for OmInterServiceProtocol {
 
     async fn call(&self, _: CallContext, _: &str, request: Bytes) -> Result<Bytes, RpcError> {
         Ok(encode(&self.0.take_in(parse(request)?).await?))
-    }
-}
-
-/// Answers [`RECONFIGURE`]: no setting can be changed while the server runs.
-pub struct ReconfigureProtocol;
-
-#[async_trait]
-impl Protocol for ReconfigureProtocol {
-    fn methods(&self) -> &'static [&'static str] {
-        &["getServerName", "getReconfigureStatus", "startReconfigure", "listReconfigureProperties"]
-    }
-
-    async fn call(&self, _: CallContext, method: &str, _: Bytes) -> Result<Bytes, RpcError> {
-        Ok(match method {
-            "getServerName" => encode(&GetServerNameResponseProto { name: "OM".to_owned() }),
-            "getReconfigureStatus" => encode(&GetReconfigureStatusResponseProto::default()),
-            "startReconfigure" => encode(&StartReconfigureResponseProto::default()),
-            _ => encode(&ListReconfigurePropertiesResponseProto::default()),
-        })
     }
 }
 

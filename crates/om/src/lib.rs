@@ -35,6 +35,7 @@ mod parts;
 mod prepare;
 mod quota_repair;
 mod raft_handle;
+mod reconfig;
 pub mod recovery;
 mod reference_scan;
 mod reserved_blocks;

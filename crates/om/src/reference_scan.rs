@@ -73,7 +73,7 @@ impl ReferenceScans {
         call: &CallContext,
         request: ScanRequest,
     ) -> Result<ScanResponse, RpcError> {
-        let (raft, rules) = (&self.context.raft, &self.context.settings.rules);
+        let (raft, rules) = (&self.context.raft, self.context.settings.current_rules());
         let knows_users = rules.acls_enforced || self.access.secured.is_some();
         if knows_users && !rules.is_admin(&self.access.caller(&call.user)) {
             let message = "PERMISSION_DENIED Only Ozone admins are allowed to run fsck";

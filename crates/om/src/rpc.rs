@@ -44,7 +44,8 @@ impl OzoneManagerProtocol {
             let is_stranger = self.0.access.secured.is_some() && context.proof == Proof::Claimed;
             return if is_stranger { Err(unsigned("nobody")) } else { Ok(()) };
         };
-        let (access_id, rules): (Arc<str>, _) = (signed.access_id().into(), &self.0.settings.rules);
+        let (access_id, rules): (Arc<str>, _) =
+            (signed.access_id().into(), self.0.settings.current_rules());
         if self.0.access.secured.is_some() && !(signed.proven() && self.is_gateway(context)) {
             signed.proven = None;
             if !self.0.tables.look(|ns| s3_signature::is_signed(signed, ns, rules)).unwrap_or(false)
@@ -69,7 +70,8 @@ impl OzoneManagerProtocol {
     /// Whether somebody asks who may see the secrets of all S3 users, and so has them sign by himself.
     fn is_gateway(&self, context: &CallContext) -> bool {
         let Service { settings, .. } = &*self.0;
-        context.proof.is_own() && settings.rules.is_s3_admin(&self.0.access.caller(&context.user))
+        context.proof.is_own()
+            && settings.current_rules().is_s3_admin(&self.0.access.caller(&context.user))
     }
 }
 

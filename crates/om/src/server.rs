@@ -17,7 +17,7 @@ use ozone_transport::{Credentials, Dialer, Peers};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol, ReconfigureProtocol};
+use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol};
 use crate::grpc::GrpcServer;
 use crate::parts::{Opened, Service};
 use crate::reference_scan::ReferenceScans;
@@ -33,7 +33,7 @@ use crate::service::{
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
 use crate::storage::{self, Storage};
-use crate::{encryption, http, init, users};
+use crate::{encryption, http, init, reconfig, users};
 
 /// How long a shutdown waits for the background services to finish their round.
 const SERVICES_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
@@ -226,7 +226,7 @@ async fn serve_rpc(
     let security =
         SecuritySettings::door(conf, Daemon::OzoneManager, host, &security::RULES, passwords)?;
     let settings = ServerSettings { security, ..ServerSettings::read(conf)? };
-    let rpc = RpcServer::start(address, settings, protocols(service))
+    let rpc = RpcServer::start(address, settings, protocols(conf, service))
         .await
         .with_context(|| format!("listening on {address}"))?;
     let port = *service.service_list.rpc_port.get_or_init(|| rpc.address().port());
@@ -236,7 +236,11 @@ async fn serve_rpc(
     Ok(rpc)
 }
 
-fn protocols(service: &Arc<Service>) -> Vec<(&'static str, Arc<dyn Protocol>)> {
+fn protocols(
+    conf: &Configuration,
+    service: &Arc<Service>,
+) -> Vec<(&'static str, Arc<dyn Protocol>)> {
+    let reconfig = ozone_reconfig::Server::new(reconfig::Handler(service.access.clone()), conf);
     let administrators = OmAdminProtocol {
         membership: service.membership.clone(),
         access: service.access.clone(),
@@ -246,7 +250,7 @@ fn protocols(service: &Arc<Service>) -> Vec<(&'static str, Arc<dyn Protocol>)> {
         (rpc::PROTOCOL, Arc::new(OzoneManagerProtocol(service.clone()))),
         (admin::ADMIN, Arc::new(administrators)),
         (admin::INTER_SERVICE, Arc::new(OmInterServiceProtocol(service.membership.clone()))),
-        (admin::RECONFIGURE, Arc::new(ReconfigureProtocol)),
+        (admin::RECONFIGURE, Arc::new(reconfig)),
     ]
 }
 

@@ -19,6 +19,7 @@ use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 use crate::encryption;
 use crate::grpc::GrpcSettings;
 use crate::identity;
+use crate::reconfig::Live;
 use crate::ring::{self, Member, Tuning};
 use crate::service::trash::Schedule;
 use crate::users::Groups;
@@ -58,18 +59,16 @@ pub struct Settings {
     pub(crate) raft: Tuning,
     /// Who keeps the keys of encrypted buckets.
     pub encryption: encryption::Settings,
-    /// What the namespace is allowed.
+    /// The rules of the namespace at the start. Requests are authorized by [`Self::current_rules`].
     pub rules: Rules,
+    /// The reconfigurable properties.
+    pub(crate) live: Arc<Live>,
     /// `ozone.om.container.location.cache.size`, 100,000 containers.
     pub location_cache_entries: usize,
     /// `ozone.om.container.location.cache.ttl`, 360 min.
     pub location_cache_ttl: Duration,
     /// `ozone.block.deleting.service.interval`, 60 s.
     pub key_deleting_interval: Duration,
-    /// `ozone.key.deleting.limit.per.task`, 50,000 keys.
-    pub key_deleting_limit: usize,
-    /// `ozone.directory.deleting.service.interval`, 1 min.
-    pub directory_deleting_interval: Duration,
     /// `ozone.path.deleting.limit.per.task`, 20,000 rows.
     pub directory_deleting_limit: usize,
     /// `ozone.om.open.key.cleanup.service.interval`, 24 h.
@@ -93,6 +92,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The rules of the namespace, with the reconfigured properties.
+    pub fn current_rules(&self) -> &Rules {
+        self.live.rules().unwrap_or(&self.rules)
+    }
+
     /// Reads them all.
     ///
     /// # Errors
@@ -177,12 +181,7 @@ impl Settings {
                 60,
                 Unit::Milliseconds,
             )?,
-            key_deleting_limit: conf.integer("ozone.key.deleting.limit.per.task", 50_000)?,
-            directory_deleting_interval: seconds(
-                "ozone.directory.deleting.service.interval",
-                60,
-                Unit::Milliseconds,
-            )?,
+            live: Arc::new(Live::read(conf)?),
             directory_deleting_limit: conf.integer("ozone.path.deleting.limit.per.task", 20_000)?,
             open_key_cleanup_interval: seconds(
                 "ozone.om.open.key.cleanup.service.interval",
@@ -323,14 +322,14 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
             .integer("ozone.om.user.max.volume", default.agreed.volumes_per_user_max)?,
         ..default.agreed
     };
-    Ok(Rules {
+    let rules = Rules {
         agreed,
         preallocated_blocks_max: conf
             .integer("ozone.key.preallocation.max.blocks", default.preallocated_blocks_max)?,
         strict_s3_names: conf.boolean("ozone.om.namespace.s3.strict", default.strict_s3_names)?,
         key_characters_checked: conf
             .boolean("ozone.om.keyname.character.check.enabled", default.key_characters_checked)?,
-        list_rows_max: conf.integer("ozone.om.server.list.max.size", default.list_rows_max)?,
+
         list_status_rows_max: conf
             .integer("ozone.fs.listing.page.size.max", default.list_status_rows_max)?,
         buckets_max: conf.integer("ozone.om.max.buckets", default.buckets_max)?,
@@ -341,6 +340,25 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         recon: conf
             .get("ozone.recon.kerberos.principal")?
             .and_then(|principal| principal.split(['/', '@']).next().map(str::to_owned)),
+        acls_enforced: acls_enforced(conf)?,
+        native_authorizer: native_authorizer(conf)?,
+        key_provider,
+        hsync: conf.boolean("ozone.fs.hsync.enabled", default.hsync)?
+            && conf.boolean("ozone.hbase.enhancements.allowed", false)?,
+        lease_soft_limit_ms: milliseconds(conf, "ozone.om.lease.soft.limit", 60)?,
+        ..default
+    };
+    with_reconfigurable_rules(conf, rules)
+}
+
+/// `rules` with the reconfigurable ones as `conf` has them.
+pub(crate) fn with_reconfigurable_rules(
+    conf: &Configuration,
+    rules: Rules,
+) -> anyhow::Result<Rules> {
+    let default = Rules::default();
+    Ok(Rules {
+        list_rows_max: conf.integer("ozone.om.server.list.max.size", default.list_rows_max)?,
         list_all_volumes: conf
             .boolean("ozone.om.volume.listall.allowed", default.list_all_volumes)?,
         admins: admins(conf, "ozone.administrators", "ozone.administrators.groups")?,
@@ -352,11 +370,6 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         )?,
         blacklist: named(conf, "ozone.blacklist.users", "ozone.blacklist.groups")?,
         read_blacklist: named(conf, "ozone.read.blacklist.users", "ozone.read.blacklist.groups")?,
-        acls_enforced: acls_enforced(conf)?,
-        native_authorizer: native_authorizer(conf)?,
-        key_provider,
-        hsync: conf.boolean("ozone.fs.hsync.enabled", default.hsync)?
-            && conf.boolean("ozone.hbase.enhancements.allowed", false)?,
-        lease_soft_limit_ms: milliseconds(conf, "ozone.om.lease.soft.limit", 60)?,
+        ..rules
     })
 }

@@ -1,7 +1,5 @@
 //! `/conf` (`HddsConfServlet`): settings in use, and by tag.
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
@@ -9,20 +7,20 @@ use http::{HeaderMap, StatusCode, header};
 use ozone_config::{Configuration, DEFAULTS, Source, tags};
 use serde_json::{Map, Value, json};
 
-use crate::Daemon;
 use crate::page::{escape, typed};
 use crate::query::Query;
 use crate::redact::Redactor;
+use crate::{Daemon, HttpSettings};
 
 const XML: &str = "application/xml;charset=utf-8";
 const JSON: &str = "application/json;charset=utf-8";
 const TEXT: &str = "text/plain;charset=utf-8";
 const XML_HEAD: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\" standalone=\"no\"?>";
 
-pub fn routes(daemon: &Daemon) -> Router {
-    let conf = Arc::clone(&daemon.conf);
+pub fn routes(daemon: &Daemon, http: &HttpSettings) -> Router {
+    let (started, reconfigured) = (daemon.conf.clone(), http.reconfigured.clone());
     let page = move |query: Query, headers: HeaderMap| {
-        let conf = Arc::clone(&conf);
+        let conf = reconfigured.read().clone().unwrap_or_else(|| started.clone());
         async move {
             match query.get("cmd") {
                 None => settings(&conf, query.get("name"), wants_json(&headers)),

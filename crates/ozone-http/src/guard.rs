@@ -88,6 +88,12 @@ impl Guard {
         Ok(Self { proofs, names, signer, admins })
     }
 
+    pub(crate) fn reload_admins(&self, conf: &Configuration) {
+        if let Err(error) = self.admins.reload(conf) {
+            tracing::warn!(%error, "failed to reload the administrators of the HTTP port");
+        }
+    }
+
     /// Who asks, and what to tell them for the next time.
     fn identify(&self, headers: &HeaderMap) -> Result<(Visitor, HeaderMap), Box<Response>> {
         let acceptor = match &self.proofs {

@@ -80,7 +80,7 @@ impl Daemon {
     pub fn router(self, settings: &HttpSettings, own: Router) -> Router {
         let metrics = prom::routes(&self, settings);
         let pages = page::routes(&self)
-            .merge(conf::routes(&self))
+            .merge(conf::routes(&self, settings))
             .merge(jmx::routes(&self))
             .merge(log_level::routes())
             .merge(stacks::routes())

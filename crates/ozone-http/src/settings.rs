@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use ozone_config::{Configuration, default_of};
+use parking_lot::RwLock;
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::Guard;
@@ -55,6 +56,8 @@ pub struct HttpSettings {
     pub prometheus_token: Option<String>,
     /// Asks for tickets in a secure cluster.
     pub guard: Option<Arc<Guard>>,
+    /// What `/conf` shows after a reconfiguration. Clones share it.
+    pub(crate) reconfigured: Arc<RwLock<Option<Arc<Configuration>>>>,
 }
 
 /// Where a port opens.
@@ -102,7 +105,16 @@ impl HttpSettings {
             prometheus: conf.boolean("hdds.prometheus.endpoint.enabled", true)?,
             prometheus_token: conf.get(token_key)?,
             guard,
+            reconfigured: Arc::default(),
         })
+    }
+
+    /// After a reconfiguration: `/conf` shows `conf`, and the pages for administrators admit those that it names.
+    pub fn reconfigure(&self, conf: &Configuration) {
+        if let Some(guard) = &self.guard {
+            guard.reload_admins(conf);
+        }
+        *self.reconfigured.write() = Some(Arc::new(conf.clone()));
     }
 }
 

@@ -25,6 +25,7 @@ mod log_check;
 mod machine;
 mod metrics;
 mod prepare;
+mod reconfig;
 pub mod recovery;
 mod replicate;
 mod restore;

@@ -19,6 +19,7 @@ use ozone_daemon::racks::ClientRacks;
 use ozone_daemon::{durable, outvoted, permissions, recovery};
 use ozone_db::Store;
 use ozone_http::{HttpServer, PageClient, digests};
+use ozone_reconfig::Interval;
 use ozone_transport::{Credentials, Dialer, Peers};
 use scm_core::ledger::load::local_id_start;
 use scm_core::{Core, Identity, Ledger, Millis, tables};
@@ -39,7 +40,7 @@ use crate::security::{self, RootOrigin, Secrets, Security};
 use crate::settings::ScmSettings;
 use crate::shared::{Shared, drive};
 use crate::{database, http, log_check, restore};
-use crate::{services, storage};
+use crate::{reconfig, services, storage};
 
 /// Ports open at the latest after this, even when the ring has no leader yet; callers are then told so.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
@@ -156,7 +157,7 @@ impl Scm {
             calls: Arc::default(),
             pipeline_wait: settings.pipeline_wait,
             racks: Arc::new(ClientRacks::new(settings.racks.clone(), DEFAULT_RACK)),
-            samples_max: settings.samples_max,
+            samples_max: Arc::new(settings.samples_max.into()),
             pages: Arc::default(),
             secrets,
             security: security.clone(),
@@ -194,11 +195,19 @@ impl Scm {
             }
             None => None,
         };
-        let client = listen(settings.client, limits.clone(), LOCATION, location).await?;
+        let safe_mode_log_interval = Interval::new(settings.safe_mode_log_interval);
+        let handler = reconfig::Handler {
+            service: service.clone(),
+            http: settings.http.clone(),
+            safe_mode_log_interval: safe_mode_log_interval.clone(),
+        };
+        let reconfig = Arc::new(ozone_reconfig::Server::new(handler, conf));
+        let protocols: Protocols = vec![(LOCATION, location), (ozone_reconfig::PROTOCOL, reconfig)];
+        let client = listen(settings.client, limits.clone(), protocols).await?;
         let block = audit::of_blocks(BlockProtocol(service.clone()), audit.as_ref());
-        let block = listen(settings.block, limits.clone(), BLOCK, block).await?;
+        let block = listen(settings.block, limits.clone(), vec![(BLOCK, block)]).await?;
         let datanode = Arc::new(DatanodeProtocol(service));
-        let datanode = listen(settings.datanode, limits, DATANODE, datanode).await?;
+        let datanode = listen(settings.datanode, limits, vec![(DATANODE, datanode)]).await?;
         let ports = http::Ports { client: client.address(), datanode: datanode.address(), ratis };
         let about = http::About::new(&settings, base, ports, &shared, &raft, group);
         let sources = http::Sources {
@@ -213,7 +222,14 @@ impl Scm {
             ],
         };
         let http = http::start(&settings, about, sources, conf).await?;
-        services::start(&settings, &shared, &machine, &tasks, &stop_services);
+        services::start(
+            &settings,
+            safe_mode_log_interval,
+            &shared,
+            &machine,
+            &tasks,
+            &stop_services,
+        );
         tasks.spawn(ring.clone().give_way_without_disk(machine.clone(), stop_services.clone()));
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?;
@@ -432,13 +448,15 @@ async fn join_ring(
     Ok(raft)
 }
 
+type Protocols = Vec<(&'static str, Arc<dyn Protocol>)>;
+
 async fn listen(
     address: SocketAddr,
     limits: ServerSettings,
-    name: &'static str,
-    protocol: Arc<dyn Protocol>,
+    protocols: Protocols,
 ) -> anyhow::Result<RpcServer> {
-    RpcServer::start(address, limits, vec![(name, protocol)])
+    let name = protocols.first().map_or("", |(name, _)| *name);
+    RpcServer::start(address, limits, protocols)
         .await
         .with_context(|| format!("cannot listen on {address} for {name}"))
 }

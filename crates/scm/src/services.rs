@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ozone_reconfig::Interval;
 use scm_core::{Core, Millis};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -28,6 +29,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Starts all services; they end with `stop`.
 pub fn start(
     settings: &ScmSettings,
+    safe_mode_log_interval: Interval,
     shared: &Arc<Shared>,
     machine: &Arc<Machine>,
     tasks: &TaskTracker,
@@ -49,7 +51,7 @@ pub fn start(
     every(settings.scrub_interval, Core::scrub_pipelines);
     every(settings.deletion_interval, Core::delete_blocks);
     every(CLOSE_INTERVAL, Core::close_expired_containers);
-    tasks.spawn(tell_safe_mode(Arc::clone(shared), settings.safe_mode_log_interval, stop.clone()));
+    tasks.spawn(tell_safe_mode(Arc::clone(shared), safe_mode_log_interval, stop.clone()));
     tasks.spawn(flush(Arc::clone(machine), settings.flush_interval, stop.clone()));
 }
 
@@ -81,13 +83,8 @@ async fn repeat_in_steps(
 }
 
 /// Says what is missing, as long as SCM is in safe mode (`SCMSafeModeManager`).
-async fn tell_safe_mode(shared: Arc<Shared>, every: Duration, stop: CancellationToken) {
-    let mut ticks = ticker(every);
-    // The first turn comes at once, when nobody can have registered yet.
-    if stopped(&stop, &mut ticks).await {
-        return;
-    }
-    while !stopped(&stop, &mut ticks).await {
+async fn tell_safe_mode(shared: Arc<Shared>, interval: Interval, stop: CancellationToken) {
+    while stop.run_until_cancelled(interval.sleep()).await.is_some() {
         if let Some(missing) = shared.read(missing_to_leave_safe_mode) {
             tracing::warn!(missing, "still in safe mode: no writes are served until this holds");
         }

@@ -155,11 +155,11 @@ impl ScmSettings {
             health_interval: duration("ozone.scm.heartbeat.thread.interval", 3, Milliseconds)?,
             creation_interval: duration("ozone.scm.pipeline.creation.interval", 120, Milliseconds)?,
             scrub_interval: duration("ozone.scm.pipeline.scrub.interval", 300, Milliseconds)?,
-            safe_mode_log_interval: duration("hdds.scm.safemode.log.interval", 60, Milliseconds)?,
+            safe_mode_log_interval: safe_mode_log_interval(conf)?,
             deletion_interval: duration("hdds.scm.block.deleting.service.interval", 60, Seconds)?,
             pipeline_wait: duration("hdds.pipeline.report.interval", 60, Milliseconds)?,
             racks: Racks::read(conf)?,
-            samples_max: conf.integer("hdds.scm.replication.container.sample.limit", 100)?,
+            samples_max: samples_max(conf)?,
             rules: Rules {
                 network: Schema { costs: topology_schema::costs(conf)? },
                 ..rules(conf)?
@@ -207,7 +207,20 @@ pub fn raft_directory(conf: &Configuration) -> anyhow::Result<PathBuf> {
     }
 }
 
-fn rules(conf: &Configuration) -> anyhow::Result<Rules> {
+pub(crate) fn safe_mode_log_interval(conf: &Configuration) -> anyhow::Result<Duration> {
+    Ok(conf.duration(
+        "hdds.scm.safemode.log.interval",
+        Duration::from_secs(60),
+        Unit::Milliseconds,
+    )?)
+}
+
+pub(crate) fn samples_max(conf: &Configuration) -> anyhow::Result<usize> {
+    Ok(conf.integer("hdds.scm.replication.container.sample.limit", 100)?)
+}
+
+/// All rules but the network topology.
+pub(crate) fn rules(conf: &Configuration) -> anyhow::Result<Rules> {
     let mut rules = Rules::default();
     node_and_container_rules(conf, &mut rules)?;
     replication_rules(conf, &mut rules)?;

@@ -449,6 +449,59 @@ async fn deleted_blocks_reach_the_datanodes_of_a_closed_container() {
     scm.shutdown().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_replication_manager_and_block_deletion_follow_a_reconfiguration() {
+    use hdds::container_replica_proto::State;
+    let directory = tempfile::tempdir().unwrap();
+    let site = directory.path().join("site.xml");
+    std::fs::write(&site, "<configuration/>").unwrap();
+    let sources = ozone_config::Sources { files: vec![site.clone()], ..Default::default() };
+    let mut conf = Configuration::load(&sources).unwrap();
+    configuration(directory.path()).written().for_each(|(key, value)| conf.set(key, value));
+    conf.set("hdds.scm.wait.time.after.safemode.exit", "0s");
+    conf.set("hdds.scm.block.deleting.service.interval", "50ms");
+    conf.set("ozone.scm.close.container.wait.duration", "0s");
+    init(&conf).unwrap();
+    let (scm, mut nodes) = start(&conf).await;
+    beat_until_writable(&scm, &mut nodes).await;
+    let text = "<configuration>\
+        <property><name>hdds.scm.replication.thread.interval</name><value>1s</value></property>\
+        <property><name>hdds.scm.block.deletion.per-interval.max</name><value>3</value></property>\
+        </configuration>";
+    std::fs::write(&site, text).unwrap();
+    ozone_reconfig::Client::new(scm.rpc_address(), &conf, "admin").unwrap().start().await.unwrap();
+
+    let (blocks, admin) = clients(&scm);
+    let id = blocks.allocate_blocks(three_blocks()).await.unwrap()[0].container_block_id.unwrap();
+    let replica = |state: State| hdds::ContainerReplicaProto {
+        container_id: id.container_id,
+        state: state.into(),
+        block_commit_sequence_id: Some(1),
+        ..Default::default()
+    };
+    nodes.iter_mut().for_each(|node| node.replicas = vec![replica(State::Open)]);
+    for local_id in [id.local_id, id.local_id + 1] {
+        let container_block_id = hdds::ContainerBlockId { local_id, ..id };
+        let block = hdds::BlockId { container_block_id, block_commit_sequence_id: Some(1) };
+        let key = KeyBlocks { key: "/v/b/k".to_owned(), blocks: vec![block], ..Default::default() };
+        blocks.delete_key_blocks(vec![key]).await.unwrap();
+    }
+    admin.close_container(ContainerId(id.container_id.cast_unsigned())).await.unwrap();
+    // By default the command is repeated after five minutes.
+    for _ in 0..3 {
+        nodes.iter_mut().for_each(|node| node.seen.clear());
+        until_commanded(&mut nodes, CommandType::CloseContainerCommand).await;
+    }
+    nodes.iter_mut().for_each(|node| node.replicas = vec![replica(State::Closed)]);
+    until_commanded(&mut nodes, CommandType::DeleteBlocksCommand).await;
+    // The three replicas of one block use up the limit of a run.
+    let commands = nodes.iter().flat_map(|node| &node.seen);
+    for command in commands.filter_map(|command| command.delete_blocks_command_proto.as_ref()) {
+        assert_eq!(command.deleted_blocks_transactions.len(), 1);
+    }
+    scm.shutdown().await.unwrap();
+}
+
 async fn until_commanded(nodes: &mut [FakeDatanode], kind: CommandType) {
     let begun = Instant::now();
     let told = |node: &FakeDatanode| {

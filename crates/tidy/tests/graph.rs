@@ -60,11 +60,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "hdds-security",
         &["hadoop-auth", "hdds-proto", "hdds-types", "ozone-config", "ozone-transport"],
     ),
+    ("ozone-reconfig", &["hadoop-rpc", "hdds-proto", "ozone-config"]),
     ("scm-core", &["hdds-proto", "hdds-types", "ozone-db"]),
     (
         "scm",
         &[
             "hadoop-groups",
+            "ozone-reconfig",
             "hadoop-auth",
             "hdds-security",
             "ozone-transport",
@@ -119,6 +121,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "datanode",
         &[
             "hadoop-groups",
+            "ozone-reconfig",
             "ozone-host",
             "hadoop-auth",
             "hdds-security",
@@ -163,6 +166,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "om",
         &[
             "hadoop-groups",
+            "ozone-reconfig",
             "hadoop-auth",
             "hdds-security",
             "ozone-transport",
@@ -293,6 +297,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone-admin",
         &[
+            "ozone-reconfig",
             "backup",
             "cluster-status",
             "fsck",

@@ -62,6 +62,8 @@ pub struct Copies {
     settings: CopySettings,
     state: Mutex<State>,
     running: AtomicUsize,
+    /// `hdds.datanode.replication.streams.limit`, which is reconfigurable.
+    streams_max: AtomicUsize,
     pace: Arc<Pace>,
     /// What became of them.
     pub metrics: CopyMetrics,
@@ -83,7 +85,16 @@ impl Copies {
     pub fn new(settings: CopySettings) -> Self {
         let pace = Arc::new(transfer::Pace::new(settings.bytes_per_second));
         let (state, running) = (Mutex::default(), AtomicUsize::new(0));
-        Self { settings, state, running, pace, metrics: CopyMetrics::default() }
+        let streams_max = AtomicUsize::new(settings.streams_max);
+        Self { settings, state, running, streams_max, pace, metrics: CopyMetrics::default() }
+    }
+
+    /// Changes the number of concurrent replications. Those in progress are finished.
+    pub(crate) fn set_streams_max(node: &Arc<Node>, limit: usize) {
+        let copies = &node.copies;
+        copies.streams_max.store(limit, Ordering::Relaxed);
+        let Some(services) = node.services() else { return };
+        (0..copies.queued()).for_each(|_| copies.start_worker(node, &services));
     }
 
     /// Bytes that were sent so far, also to who asked for them.
@@ -99,6 +110,11 @@ impl Copies {
     /// How many SCM should know of: those that wait, and those under way.
     pub fn count(&self) -> u32 {
         self.state.lock().urgent
+    }
+
+    /// Replications that have not begun.
+    pub fn queued(&self) -> usize {
+        self.state.lock().waiting.len()
     }
 
     /// Adds an order, unless the same is there already. It begins when a worker is free.
@@ -126,7 +142,7 @@ impl Copies {
     }
 
     fn workers_max(&self, node: &Node) -> usize {
-        let base = self.settings.streams_max.max(1);
+        let base = self.streams_max.load(Ordering::Relaxed).max(1);
         match node.identity.lock().state {
             OperationalState::InService => base,
             _ => (base as f64 * self.settings.leaving_factor.max(1.0)) as usize,
@@ -147,12 +163,14 @@ impl Copies {
         });
     }
 
-    /// Carries orders out until none waits.
+    /// Executes commands until none is queued, or the limit has dropped below the number of workers.
     async fn work(&self, node: &Arc<Node>, services: &Arc<Services>) {
         loop {
+            let most = self.workers_max(node);
             let order = {
                 let mut state = self.state.lock();
-                match state.waiting.pop_first() {
+                let is_needed = self.running.load(Ordering::Acquire) <= most;
+                match is_needed.then(|| state.waiting.pop_first()).flatten() {
                     Some((_, order)) => order,
                     None => {
                         // Under the lock: an order that comes now finds a free place.
@@ -254,12 +272,12 @@ impl Copies {
 
     /// `ReplicationSupervisorMetrics`.
     pub fn collect(&self, records: &mut Records) {
-        let waiting = self.state.lock().waiting.len();
+        let waiting = self.queued();
         let metrics = &self.metrics;
         let mut record = records.record("ReplicationSupervisorMetrics");
         record.gauge("NumInFlightReplications", self.running.load(Ordering::Relaxed) + waiting);
         record.gauge("NumQueuedReplications", waiting);
-        record.gauge("MaxReplicationStreams", self.settings.streams_max);
+        record.gauge("MaxReplicationStreams", self.streams_max.load(Ordering::Relaxed));
         record.counter("NumRequestedReplications", metrics.requested.get());
         record.counter("NumSuccessReplications", metrics.done.summary().count);
         record.counter("NumFailureReplications", metrics.failed.get());

@@ -171,36 +171,35 @@ impl DiskBalancer {
     }
 }
 
-/// Opens its port and starts it; `None` where it is switched off. Several datanodes may share a host without having a word
-/// about the port.
+/// Opens the client RPC port and starts the disk balancer, unless it is disabled. Datanodes that share a host without a
+/// configured port get a random one.
 ///
 /// # Errors
 /// The port is taken.
-pub async fn start(
-    node: &Arc<Node>,
-    services: &Arc<Services>,
-) -> anyhow::Result<Option<RpcServer>> {
+pub async fn start(node: &Arc<Node>, services: &Arc<Services>) -> anyhow::Result<RpcServer> {
     let settings = &node.disk_balancer.settings;
-    if !settings.is_on {
-        return Ok(None);
-    }
     let on = |port| SocketAddr::from((node.settings.bind_address, port));
     let security = node.security.as_ref().and_then(|security| security.door.clone());
     let limits = ServerSettings { io_threads: 1, security, ..ServerSettings::default() };
-    let protocol = protocol::DiskBalancerProtocol::new(node, services);
-    let protocols = |protocol| vec![(protocol::NAME, Arc::new(protocol) as Arc<dyn Protocol>)];
-    let listen =
-        RpcServer::start(on(settings.port), limits.clone(), protocols(protocol.clone())).await;
+    let mut protocols: Vec<(&'static str, Arc<dyn Protocol>)> = Vec::new();
+    protocols.extend(node.reconfig.get().map(|server| (ozone_reconfig::PROTOCOL, server.clone())));
+    if settings.is_on {
+        protocols
+            .push((protocol::NAME, Arc::new(protocol::DiskBalancerProtocol::new(node, services))));
+    }
+    let listen = RpcServer::start(on(settings.port), limits.clone(), protocols.clone()).await;
     let server = match listen {
         Err(error) if error.kind() == ErrorKind::AddrInUse && !settings.insists_on_port => {
-            RpcServer::start(on(0), limits, protocols(protocol)).await?
+            RpcServer::start(on(0), limits, protocols).await?
         }
         listening => listening.with_context(|| {
             format!("cannot listen on port {} (hdds.datanode.client.port)", settings.port)
         })?,
     };
-    every(node, services, settings.interval, turn);
-    Ok(Some(server))
+    if settings.is_on {
+        every(node, services, settings.interval, turn);
+    }
+    Ok(server)
 }
 
 /// Everything that can be done now.

@@ -47,7 +47,7 @@ pub struct Heard {
     pub failed_disks: usize,
     leads: HashMap<String, bool>,
     pub containers: HashMap<i64, State>,
-    deletions: Vec<(i64, bool)>,
+    pub deletions: Vec<(i64, bool)>,
     orders: Vec<ScmCommandProto>,
     /// Pipelines that it asked to close.
     pub given_up: Vec<String>,

@@ -5,6 +5,7 @@ mod cluster;
 mod commands;
 mod gaps;
 mod pipeline;
+mod reconfig;
 mod streams;
 mod support;
 mod upkeep;

@@ -44,7 +44,7 @@ impl AccessControl {
             user,
             principal: user,
             is_judged: false,
-            rules: &self.settings.rules,
+            rules: self.settings.current_rules(),
             groups: &*self.groups,
             now: crate::ids::now_ms(),
             unique_id: self.ids.next(),
@@ -53,7 +53,7 @@ impl AccessControl {
     }
 
     pub fn check_admin(&self, context: &CallContext, operation: &str) -> Result<(), OmError> {
-        let rules = &self.settings.rules;
+        let rules = self.settings.current_rules();
         if !rules.acls_enforced || rules.is_admin(&self.caller(&context.user)) {
             return Ok(());
         }

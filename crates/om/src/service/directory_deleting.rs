@@ -18,7 +18,11 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Works until stopped.
 pub async fn run(context: Context, stop: CancellationToken) {
     let mut walk = TreeWalk::default();
-    while context.next_round(context.settings.directory_deleting_interval, &stop).await {
+    let interval = &context.settings.live.directory_deleting_interval;
+    while stop.run_until_cancelled(interval.sleep()).await.is_some() {
+        if !context.raft.accepts_writes() {
+            continue;
+        }
         context.metrics.deleting.directories_begin();
         match round(&context, &mut walk, &stop).await {
             Ok(0) => {}

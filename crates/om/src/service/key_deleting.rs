@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hdds_client::scm::ScmBlockClient;
@@ -58,7 +59,7 @@ async fn round(
     start: &mut Vec<u8>,
     stop: &CancellationToken,
 ) -> Result<u64, Stopped> {
-    let mut left = context.settings.key_deleting_limit;
+    let mut left = context.settings.live.key_deleting_limit.load(Ordering::Relaxed);
     let mut whole = KeyRound::default();
     let mut next = Some(std::mem::take(start));
     while left > 0

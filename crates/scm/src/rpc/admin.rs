@@ -209,7 +209,7 @@ impl LocationProtocol {
                     Some(Box::new(ReconcileContainerResponseProto {}));
             }
             Type::GetReplicationManagerReport => {
-                let samples_max = self.0.samples_max;
+                let samples_max = self.0.samples_max.load(std::sync::atomic::Ordering::Relaxed);
                 let report = self.0.shared.read(|core| view::replication_report(core, samples_max));
                 response.get_replication_manager_report_response =
                     Some(Box::new(ReplicationManagerReportResponseProto { report }));

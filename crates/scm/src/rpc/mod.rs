@@ -13,6 +13,7 @@ pub mod security;
 mod view;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
@@ -53,7 +54,7 @@ pub struct Service {
     /// Who knows in which rack a datanode stands.
     pub racks: Arc<ClientRacks>,
     /// Containers named for each state of the report.
-    pub samples_max: usize,
+    pub samples_max: Arc<AtomicUsize>,
     /// The pages of this SCM while they are there.
     pub pages: Pages,
     /// The keys of tokens.

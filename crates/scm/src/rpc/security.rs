@@ -184,7 +184,11 @@ impl CertificateProtocol {
                 let table =
                     if is_of_scm { &tables::SCM_CERTIFICATES } else { &tables::VALID_CERTIFICATES };
                 let rows = table.rows(&*self.machine.store(), Range::ALL);
-                let rows = rows.map_err(|error| RpcError::io(error.to_string()))?;
+                let mut rows = rows.map_err(|error| RpcError::io(error.to_string()))?;
+                // A key is a serial number without leading zeros: the shorter one is the smaller.
+                let start = big_integer(u64::try_from(asked.start_cert_id()).unwrap_or(0));
+                rows.retain(|(serial, _)| (serial.len(), serial) >= (start.len(), &start));
+                rows.sort_by_key(|(serial, _)| serial.len());
                 let text =
                     |(_, pem): (Vec<u8>, Vec<u8>)| String::from_utf8_lossy(&pem).into_owned();
                 let count = if asked.count == 0 { usize::MAX } else { asked.count as usize };
