@@ -3,6 +3,7 @@
 #[cfg(feature = "daemons")]
 mod backup;
 pub mod balancer;
+mod cert;
 pub mod container;
 pub mod datanode;
 mod disk_balancer;
@@ -17,6 +18,7 @@ pub mod pipeline;
 #[cfg(feature = "daemons")]
 pub mod policy;
 mod reconcile;
+mod reconfig;
 pub mod replication_manager;
 mod ring;
 pub mod safe_mode;
@@ -40,7 +42,7 @@ use ozone_cli::service::{Service, ServiceOrHost};
 pub struct AdminArgs {
     /// Which kind of daemon.
     #[command(subcommand)]
-    pub command: AdminCommand,
+    pub command: Option<AdminCommand>,
 }
 
 /// Kinds of daemons.
@@ -75,6 +77,10 @@ pub enum AdminCommand {
     /// Which datanode stands in which rack
     #[command(name = "printTopology")]
     PrintTopology(topology::TopologyArgs),
+    /// Change settings of a running daemon
+    Reconfig(reconfig::ReconfigArgs),
+    /// Certificates that SCM has issued
+    Cert(cert::CertArgs),
     /// Users of S3 and their keys
     User(user::UserArgs),
     /// Groups of such users
@@ -104,6 +110,8 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Pipeline(args) => pipeline::run(&session, args.command),
         AdminCommand::Fsck(args) => fsck::run(&session, &args),
         AdminCommand::PrintTopology(args) => topology::run(&session, &args),
+        AdminCommand::Reconfig(args) => reconfig::run(&session, &args),
+        AdminCommand::Cert(args) => cert::run(&session, &args),
         AdminCommand::Group(args) => group::run(&session, args),
         AdminCommand::User(args) => user::run(&session, args.command),
         #[cfg(feature = "daemons")]

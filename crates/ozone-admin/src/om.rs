@@ -196,7 +196,7 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
 }
 
 fn decommission(session: &Session, args: &DecommissionArgs) -> Result<(), Failure> {
-    let node = &args.node;
+    let (node, address) = (&args.node, args.service.address(session)?);
     let failed = |error: addresses::AddressError| Failure::new(error.to_string());
     let services = addresses::om_services(&session.conf).map_err(failed)?;
     let service = args.service.id.clone().or_else(|| services.into_iter().next());
@@ -215,7 +215,7 @@ fn decommission(session: &Session, args: &DecommissionArgs) -> Result<(), Failur
             args.host
         )));
     }
-    let client = session.client_of(&args.service.address(session)?)?;
+    let client = session.client_of(&address)?;
     session.block_on(async {
         let key = format!("ozone.om.decommissioned.nodes.{service}");
         if !args.force {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use hdds_client::addresses::{ScmNode, ScmPort};
 use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
+use hdds_client::security::{ScmSecurityClient, Service};
 use hdds_proto::container::GetDeletedBlocksTxnSummaryRequestProto;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
@@ -13,14 +14,14 @@ use ozone_client::user;
 use ozone_config::Configuration;
 
 use super::scm_ring::{self, DecommissionArgs, RolesArgs, TransferArgs};
-use super::upgrade;
+use super::{cert, upgrade};
 
 /// How long an SCM that does not answer is tried, unless the configuration says it: somebody waits for the answer.
 const PATIENCE: [(&str, &str); 2] =
     [("hdds.scmclient.max.retry.timeout", "6s"), ("hdds.scmclient.failover.max.retry", "3")];
 
 /// Which SCM.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct ScmOption {
     /// The SCM, where the configuration does not name it
     #[arg(long, value_name = "host:port")]
@@ -49,6 +50,17 @@ impl ScmOption {
             conf.set("ozone.scm.default.service.id", service);
         }
         conf
+    }
+
+    /// A client of the leader's security service, which only a secure cluster has.
+    pub(super) fn security_client(&self, session: &Session) -> Result<ScmSecurityClient, Failure> {
+        let conf = self.configuration(session);
+        if !conf.boolean("ozone.security.enabled", false)? {
+            return Err(Failure::new(
+                "This command needs a secure cluster, but ozone.security.enabled is false",
+            ));
+        }
+        ScmSecurityClient::from_conf(&conf, Service::Scm).map_err(cert::failed)
     }
 
     /// A client of the SCM that leads.
@@ -97,6 +109,15 @@ pub enum ScmAdminCommand {
     Transfer(TransferArgs),
     /// Remove an SCM from the service, for good
     Decommission(DecommissionArgs),
+    /// Generate a new secret key for tokens, if one is due
+    Rotate {
+        /// Generate one even if none is due
+        #[arg(long)]
+        force: bool,
+        /// Which SCM.
+        #[command(flatten)]
+        scm: ScmOption,
+    },
     /// Deleted blocks that still take space
     #[command(name = "deletedBlocksTxn")]
     DeletedBlocks(DeletedBlocksArgs),
@@ -151,6 +172,14 @@ pub fn run(session: &Session, command: ScmAdminCommand) -> Result<(), Failure> {
         ScmAdminCommand::Roles(args) => scm_ring::roles(session, &args),
         ScmAdminCommand::Transfer(args) => scm_ring::transfer(session, &args),
         ScmAdminCommand::Decommission(args) => scm_ring::decommission(session, &args),
+        ScmAdminCommand::Rotate { force, scm } => {
+            let client = scm.security_client(session)?;
+            let rotated = async { client.rotate_secret_key(force).await.map_err(cert::failed) };
+            if session.block_on(rotated)? {
+                session.print("Secret key rotation is complete. A new key has been generated.")?;
+            }
+            Ok(())
+        }
         ScmAdminCommand::DeletedBlocks(args) => {
             let DeletedBlocksCommand::Summary(scm) = args.command;
             deleted_blocks(session, &scm)

@@ -243,6 +243,12 @@ pub fn size(bytes: i64) -> String {
     format!("{sign}{value:.2} {}B", UNITS[power])
 }
 
+/// A time in milliseconds since 1970 as `java.util.Date` prints it, in UTC.
+pub fn java_date(milliseconds: i64) -> String {
+    let time = chrono::DateTime::from_timestamp_millis(milliseconds).unwrap_or_default();
+    time.format("%a %b %d %H:%M:%S UTC %Y").to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

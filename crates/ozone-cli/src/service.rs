@@ -20,8 +20,17 @@ impl Service {
     /// # Errors
     /// The configuration does not name the service.
     pub fn address(&self, session: &Session) -> Result<OmAddress, Failure> {
-        let Some(id) = &self.id else { return Ok(OmAddress::Configured) };
         let known = session.conf.list("ozone.om.service.ids")?;
+        let Some(id) = self.id.as_ref().filter(|id| !id.is_empty()) else {
+            if known.len() > 1 && session.conf.get("ozone.om.internal.service.id")?.is_none() {
+                // Java's message lacks the blank in "ID configured".
+                return Err(Failure::new(
+                    "There is no Ozone Manager service ID specified, but there are either zero, or more than one \
+                     service IDconfigured.",
+                ));
+            }
+            return Ok(OmAddress::Configured);
+        };
         if known.contains(id) {
             return Ok(OmAddress::Named(id.clone(), None));
         }

@@ -216,6 +216,7 @@ fn run<D>(
         let mut stop = Stop::listen()?.within(SHUTDOWN_TIMEOUT);
         match stop.before(start(conf)).await {
             Ok(Ok(Some(daemon))) => {
+                crate::background::report_started();
                 if !is_secure {
                     tracing::info!(
                         "this cluster is open: whoever reaches its ports can read, change and delete \

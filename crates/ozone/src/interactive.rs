@@ -1,5 +1,5 @@
 //! Commands one after the other in one process: `ozone interactive`, and `--interactive` or
-//! `--execute` of `ozone sh` and `ozone s3` (`Shell`, `REPL`).
+//! `--execute` of `ozone sh`, `ozone s3` and `ozone admin` (`Shell`, `REPL`).
 //!
 //! ```text
 //!  line ─► words, quoted as in a shell ─► cli::parse of  ozone [TOOL] WORDS ─► run, with the settings of
@@ -54,6 +54,8 @@ pub enum Tool {
     Sh,
     /// A verb of `ozone s3`.
     S3,
+    /// A command of `ozone admin`.
+    Admin,
 }
 
 impl Tool {
@@ -63,6 +65,7 @@ impl Tool {
             Self::All => &["ozone"],
             Self::Sh => &["ozone", "sh"],
             Self::S3 => &["ozone", "s3"],
+            Self::Admin => &["ozone", "admin"],
         }
     }
 
@@ -182,6 +185,9 @@ fn execute(global: &GlobalArgs, mut inner: Cli) -> Ended {
         Command::Interactive => true,
         Command::Sh(args) => args.command.is_none(),
         Command::S3(args) => args.command.is_none(),
+        Command::Admin { args, .. } => args.command.is_none(),
+        #[cfg(feature = "daemons")]
+        _ if inner.daemon.is_some() => true,
         #[cfg(feature = "daemons")]
         Command::Scm(_) | Command::Om(_) | Command::Datanode(_) | Command::Local(_) => true,
         _ => false,

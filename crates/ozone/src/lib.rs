@@ -18,11 +18,14 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+#[cfg(feature = "daemons")]
+mod background;
 pub mod cli;
 pub mod completion;
 #[cfg(feature = "daemons")]
 pub mod daemon;
 pub mod daemonlog;
+pub mod genconf;
 pub mod getconf;
 #[cfg(feature = "daemons")]
 pub mod import;
@@ -45,7 +48,10 @@ use ozone_cli::{GlobalArgs, leaving};
 /// Runs one command line; the first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     memory::keep_while_busy();
-    match cli::parse(arguments) {
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    match cli::parse(arguments.iter().cloned()) {
+        #[cfg(feature = "daemons")]
+        Ok(ref cli @ Cli { daemon: Some(ref mode), .. }) => background::run(mode, cli, &arguments),
         Ok(cli) => execute(cli),
         Err(code) => code,
     }
@@ -69,7 +75,11 @@ fn execute(cli: Cli) -> ExitCode {
         Command::Freon(args) => load(&global, args),
         Command::Fs(args) => ozone_fs::run(&global, args),
         Command::Getconf(args) => leave(getconf::run(&global, &args), global.verbose),
-        Command::Admin(args) => leave(ozone_admin::run(&global, args.command), global.verbose),
+        Command::Genconf(args) => leave(genconf::run(&args), global.verbose),
+        Command::Admin { args, many } => match args.command {
+            Some(command) => leave(ozone_admin::run(&global, command), global.verbose),
+            None => interactive::run(&global, Tool::Admin, &many.execute),
+        },
         Command::Repair(args) => leave(ozone_repair::run(&global, args.command), global.verbose),
         Command::Keys(args) => leave(keys::run(&global, &args.command), global.verbose),
         Command::Version => leave(version::run(), global.verbose),

@@ -2,15 +2,17 @@
 
 use bytes::Bytes;
 use hadoop_auth::AuthError;
-use hdds_proto::hdds::{DatanodeDetailsProto, OzoneManagerDetailsProto, ScmNodeDetailsProto};
+use hdds_proto::hdds::{
+    DatanodeDetailsProto, NodeType, OzoneManagerDetailsProto, ScmNodeDetailsProto,
+};
 use hdds_proto::security::symmetric::{
-    ScmGetSecretKeyRequest, ScmSecretKeyRequest, ScmSecretKeyResponse, Status as KeyStatus,
-    Type as KeyType,
+    ScmGetCheckAndRotateRequest, ScmGetSecretKeyRequest, ScmSecretKeyRequest, ScmSecretKeyResponse,
+    Status as KeyStatus, Type as KeyType,
 };
 use hdds_proto::security::{
-    ScmGetAllRootCaCertificatesRequestProto, ScmGetDataNodeCertRequestProto,
-    ScmGetOmCertRequestProto, ScmGetScmCertRequestProto, ScmSecurityRequest, ScmSecurityResponse,
-    Status, Type,
+    ScmGetAllRootCaCertificatesRequestProto, ScmGetCertificateRequestProto,
+    ScmGetDataNodeCertRequestProto, ScmGetOmCertRequestProto, ScmGetScmCertRequestProto,
+    ScmListCertificateRequestProto, ScmSecurityRequest, ScmSecurityResponse, Status, Type,
 };
 use hdds_security::certificate::{self, CertificateError};
 use hdds_security::{SecretKey, SecretKeyError};
@@ -217,6 +219,59 @@ impl ScmSecurityClient {
             ..ScmSecurityRequest::default()
         };
         Self::chain(self.certificate(request).await?)
+    }
+
+    /// The certificate with this decimal serial number, in PEM.
+    ///
+    /// # Errors
+    /// SCM does not have it, or is unreachable.
+    pub async fn certificate_of(&self, serial: &str) -> Result<String, SecurityError> {
+        let cert_serial_id = serial.to_owned();
+        let request = ScmSecurityRequest {
+            cmd_type: Type::GetCertificate.into(),
+            get_certificate_request: Some(ScmGetCertificateRequestProto { cert_serial_id }),
+            ..ScmSecurityRequest::default()
+        };
+        let response = self.certificate(request).await?.get_cert_response_proto;
+        Ok(response.ok_or_else(|| SecurityError::new("SCM sent no certificate"))?.x509_certificate)
+    }
+
+    /// Up to `count` certificates in PEM, from the serial number `start` on.
+    ///
+    /// # Errors
+    /// SCM rejects the request, or is unreachable.
+    pub async fn list_certificates(
+        &self,
+        role: NodeType,
+        start: u64,
+        count: u32,
+    ) -> Result<Vec<String>, SecurityError> {
+        let request = ScmSecurityRequest {
+            cmd_type: Type::ListCertificate.into(),
+            list_certificate_request: Some(ScmListCertificateRequestProto {
+                role: Some(role.into()),
+                start_cert_id: Some(i64::try_from(start).unwrap_or(i64::MAX)),
+                count,
+                is_revoked: None,
+            }),
+            ..ScmSecurityRequest::default()
+        };
+        let response = self.certificate(request).await?.list_certificate_response_proto;
+        Ok(response.unwrap_or_default().certificates)
+    }
+
+    /// Has SCM generate a new secret key if one is due, or with `force`. Returns whether it did.
+    ///
+    /// # Errors
+    /// The caller is not an administrator, or SCM is unreachable.
+    pub async fn rotate_secret_key(&self, force: bool) -> Result<bool, SecurityError> {
+        let request = ScmSecretKeyRequest {
+            cmd_type: KeyType::CheckAndRotate.into(),
+            check_and_rotate_request: Some(ScmGetCheckAndRotateRequest { force: Some(force) }),
+            ..Default::default()
+        };
+        let response = self.secret(request).await?.check_and_rotate_response_proto;
+        Ok(response.is_some_and(|response| response.status()))
     }
 
     async fn ask_for_roots(

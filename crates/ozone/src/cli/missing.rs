@@ -10,23 +10,18 @@ const JAVA: &str = "The tool of Apache Ozone 2.2.0 works with Ozonide";
 const RECOVERY: &str = "Use `ozone repair reset`, `recover` or `restore`";
 
 /// A command that exists, the words below it that do not, and the advice.
-const MISSING: [(&str, &str, &str); 16] = [
+const MISSING: &[(&str, &str, &str)] = &[
     (
         "",
         "debug",
         "Use `ozone admin status`, `fsck` and `container info --explain`, or the tool of Apache Ozone 2.2.0",
     ),
-    ("", "genconf", "docs/daemons.md has a minimal ozone-site.xml"),
-    ("", "--daemon", "Daemons run in the foreground; docs/daemons.md has a systemd unit"),
     ("", "recon httpfs csi ratis insight vapor dtutil", "Use that of Apache Ozone 2.2.0"),
     ("sh", "snapshot", "Existing snapshots can be read below BUCKET/.snapshot"),
-    ("admin", "reconfig", "Change ozone-site.xml and restart the daemon"),
-    ("admin", "cert", JAVA),
+    ("admin cert", "clean", "Expired certificates stay in scm.db, where they have no effect"),
     ("admin", "namespace", "Use `ozone fs -du` or `ozone fs -count`"),
-    ("admin", "--interactive --execute", "Use `ozone interactive`"),
     ("tenant", "--interactive --execute", "Use `ozone interactive`"),
     ("admin om", "snapshot updateranger", "Ozonide creates no snapshots and does not use Ranger"),
-    ("admin scm", "rotate", JAVA),
     ("admin container", "upgrade", "Use that of Apache Ozone 2.2.0 on the stopped datanode"),
     ("repair", "ldb scm", RECOVERY),
     ("repair om", "compact fso-tree snapshot update-transaction skip-ratis-transaction", RECOVERY),
@@ -71,9 +66,9 @@ mod tests {
     #[test]
     fn a_missing_command_is_named_and_a_misspelt_one_is_not() {
         let of = |line: &str| advice(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
-        let text = of("ozone --config /etc admin reconfig --service=OM start").unwrap();
+        let text = of("ozone --config /etc admin namespace du").unwrap();
         assert!(
-            text.starts_with("Ozonide does not have `ozone admin reconfig` yet. Change"),
+            text.starts_with("Ozonide does not have `ozone admin namespace` yet. Use"),
             "{text}"
         );
         assert_eq!(of("ozone sh key putt debug"), None);

@@ -20,7 +20,9 @@ use crate::completion::CompletionArgs;
 #[cfg(feature = "daemons")]
 use crate::daemon::{DatanodeArgs, OmArgs, S3gArgs, ScmArgs};
 use crate::daemonlog::DaemonlogArgs;
+use crate::genconf::GenconfArgs;
 use crate::getconf::GetconfArgs;
+use crate::interactive::ManyArgs;
 use crate::keys::KeysArgs;
 #[cfg(feature = "daemons")]
 use crate::local::LocalArgs;
@@ -35,6 +37,10 @@ pub struct Cli {
     /// Options for all commands.
     #[command(flatten)]
     pub global: GlobalArgs,
+    /// Run om, scm, datanode or s3g in the background, stop it, or check that it runs
+    #[cfg(feature = "daemons")]
+    #[arg(long, value_name = "start|stop|status", help_heading = None)]
+    pub daemon: Option<String>,
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
@@ -60,7 +66,14 @@ pub enum Command {
     /// Files and directories: ls, put, get, mv, rm and others, as `hadoop fs`
     Fs(FsArgs),
     /// Operate a running cluster: status, backup, fsck, datanodes, upgrades
-    Admin(AdminArgs),
+    Admin {
+        /// The command.
+        #[command(flatten)]
+        args: AdminArgs,
+        /// Several commands in its place.
+        #[command(flatten)]
+        many: ManyArgs,
+    },
     /// Keys of users and daemons, in a secure cluster without Kerberos
     Keys(KeysArgs),
     /// Restore or recover an Ozone Manager or SCM; repair quota usage
@@ -82,6 +95,8 @@ pub enum Command {
     S3g(S3gArgs),
     /// Log levels of a running daemon
     Daemonlog(DaemonlogArgs),
+    /// Write a template ozone-site.xml
+    Genconf(GenconfArgs),
     /// Values of the configuration
     Getconf(GetconfArgs),
     /// This program's version and that of Apache Ozone it is compatible with
@@ -96,6 +111,7 @@ impl Command {
         match self {
             Self::Sh(args) => args.command.is_none() && !args.many.any(),
             Self::S3(args) => args.command.is_none() && !args.many.any(),
+            Self::Admin { args, many } => args.command.is_none() && !many.any(),
             _ => false,
         }
     }
@@ -322,7 +338,7 @@ mod tests {
         let exclusive = "Error: --length=<limit>, --all are mutually exclusive (specify only one)";
         assert_eq!(line("ozone sh volume list --length 1 -a"), exclusive);
         assert_eq!(line("ozone sh volume list -a -l 1"), exclusive);
-        for text in ["ozone sh bucket", "ozone sh", "ozone s3"] {
+        for text in ["ozone sh bucket", "ozone sh", "ozone s3", "ozone admin"] {
             assert_eq!(line(text), "Missing required subcommand");
         }
         assert_eq!(line("ozone sh volume delete v --recursive"), "Unknown option: '--recursive'");
@@ -350,6 +366,9 @@ mod tests {
             "ozone getconf -ozonemanagers",
             "ozone shell key cat /v/b/k --verbose",
             "ozone sh --interactive",
+            "ozone admin --execute printTopology",
+            "ozone admin reconfig --service=DATANODE --in-service-datanodes start",
+            "ozone admin cert list -c 5 -r scm -t VALID -id=one --json",
             "ozone sh --execute volume\u{a0}list --execute exit",
             "ozone s3 get-secret -u anna -e --om-service-id first",
             "ozone s3 setsecret --secretKey=12345678",
