@@ -174,6 +174,25 @@ impl BlockWriter {
         Ok(self.written())
     }
 
+    /// As [`Self::finish`], but more may be written afterwards.
+    ///
+    /// # Errors
+    /// The block failed; see [`Self::abandon`].
+    pub async fn sync(&mut self) -> Result<Written, BlockError> {
+        self.check()?;
+        if self.flushed < self.length {
+            self.put_block(false);
+        }
+        while self.take_answer().await? {}
+        self.watch().await?;
+        Ok(self.written())
+    }
+
+    /// The number of chunks written; every PutBlock lists them all.
+    pub fn chunk_count(&self) -> usize {
+        self.chunks.len()
+    }
+
     /// Gives up: what is acknowledged (if anything), and the chunks that are not.
     pub fn abandon(self) -> (Option<Written>, Vec<Bytes>) {
         let written = (self.acknowledged > 0)

@@ -15,8 +15,8 @@ use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
 use om_proto::abort::OpenKeyId;
 use om_proto::{
-    AllocateBlockRequest, CreateFileRequest, CreateKeyRequest, KeyArgs, KeyInfo, KeyLocation,
-    MultipartCommitUploadPartRequest, OmRequest, Type,
+    AllocateBlockRequest, CommitKeyRequest, CreateFileRequest, CreateKeyRequest, KeyArgs, KeyInfo,
+    KeyLocation, MultipartCommitUploadPartRequest, OmRequest, Type,
 };
 
 use super::abort::AbortOnDrop;
@@ -28,6 +28,9 @@ use super::small::Session;
 use super::writer::put_replication;
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
+
+/// An hsync ends a block that has so many chunks: each one adds a chunk, and sends the list of all.
+const SYNCED_CHUNKS_MAX: usize = 1024;
 
 /// Writes a key or a part that the OM has opened.
 pub(super) struct OpenKey {
@@ -47,6 +50,8 @@ pub(super) struct OpenKey {
     pub upload_properties: BTreeMap<String, String>,
     pub exclude: ExcludeList,
     retries: Retries,
+    /// The number of blocks that an hsync has committed to the OM.
+    synced_blocks: Option<usize>,
     /// Until the commit is sent.
     abort: Option<Box<AbortOnDrop>>,
 }
@@ -153,6 +158,7 @@ impl OzoneClient {
             upload_properties: BTreeMap::new(),
             exclude: ExcludeList::default(),
             retries: Retries::default(),
+            synced_blocks: None,
         })
     }
 }
@@ -200,6 +206,65 @@ impl OpenKey {
             Some(abort) => abort.unless_committed(self.commit()).await,
             None => self.commit().await,
         }
+    }
+
+    /// Makes all data durable. The OM is asked only for a new block: readers get the length of the last from its datanodes.
+    pub async fn hsync(&mut self) -> Result<(), ClientError> {
+        if self.args.multipart_number.is_some() || matches!(self.secret, Secret::Gdpr(_)) {
+            let text = "hsync is not supported for parts and for keys under GDPR";
+            return Err(ClientError::Invalid(text.to_owned()));
+        }
+        let rest = std::mem::take(&mut self.buffer);
+        if !rest.is_empty() {
+            self.send(rest, false).await?;
+        }
+        let current = self.sync_block().await?;
+        let count = self.done.len() + usize::from(current.is_some());
+        if self.synced_blocks == Some(count) {
+            return Ok(());
+        }
+        let blocks = || self.done.iter().chain(&current);
+        let key_args = KeyArgs {
+            data_size: Some(blocks().map(|(_, length)| length).sum()),
+            key_locations: blocks().map(|(id, length)| wire(*id, *length)).collect(),
+            metadata: pairs(self.metadata.clone()),
+            sort_datanodes: None,
+            is_multipart_key: None,
+            ..KeyArgs::clone(&self.args)
+        };
+        let commit = CommitKeyRequest {
+            key_args,
+            client_id: self.session,
+            hsync: Some(true),
+            ..Default::default()
+        };
+        let request = OmRequest {
+            cmd_type: Type::CommitKey.into(),
+            commit_key_request: Some(Box::new(commit)),
+            ..Default::default()
+        };
+        let submit = self.client.om.submit(request);
+        match self.abort.take() {
+            Some(abort) => abort.unless_committed(submit).await?,
+            None => submit.await?,
+        };
+        self.synced_blocks = Some(count);
+        Ok(())
+    }
+
+    /// Waits for the replicas of the current block; returns it with its length, if it has data and stays open.
+    async fn sync_block(&mut self) -> Result<Option<(BlockId, u64)>, ClientError> {
+        while let Some(block) = self.current.as_mut().filter(|block| block.length() > 0) {
+            if block.chunk_count() >= SYNCED_CHUNKS_MAX {
+                self.finish_block().await?;
+                break;
+            }
+            match block.sync().await {
+                Ok(written) => return Ok(Some((written.block, written.length))),
+                Err(error) => self.recover(error).await?,
+            }
+        }
+        Ok(None)
     }
 
     /// Bytes that make the next chunk: the chunk size, or what is left of the block.

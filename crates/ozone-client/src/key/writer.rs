@@ -313,6 +313,20 @@ impl KeyWriter {
         })
     }
 
+    /// Makes what was written durable and visible to readers; the key stays open. If the writer is dropped afterwards,
+    /// the key keeps those data until its lease is recovered.
+    ///
+    /// # Errors
+    /// Data could not be written, the Ozone Manager has hsync disabled, or this is a part or a key under GDPR.
+    pub async fn hsync(&mut self) -> Result<(), ClientError> {
+        loop {
+            match &mut self.0 {
+                State::Open(key) => return Box::pin(key.hsync()).await,
+                State::Small(_) => self.append(Bytes::new()).await?,
+            }
+        }
+    }
+
     /// Writes what is left, waits for the replicas and makes the key visible.
     ///
     /// # Errors
