@@ -7,10 +7,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
-
-use om_proto::{CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse, fsck};
+use om_proto::{
+    CompactRequest, CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse, fsck,
+};
 use prost::Message;
 
+use crate::compaction::Compactions;
 use crate::reference_scan::ReferenceScans;
 use crate::ring::change::Membership;
 use crate::security::AccessControl;
@@ -26,6 +28,7 @@ pub const RECONFIGURE: &str = ozone_reconfig::PROTOCOL;
 pub(crate) struct OmAdminProtocol {
     pub membership: Arc<Membership>,
     pub access: Arc<AccessControl>,
+    pub compactions: Arc<Compactions>,
     pub scans: ReferenceScans,
 }
 
@@ -58,7 +61,14 @@ impl Protocol for OmAdminProtocol {
                 encode(&self.membership.let_go(parse(request)?).await?)
             }
             fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
-            "compactDB" => encode(&CompactResponse { success: false, error_msg: unsupported() }),
+            "compactDB" => {
+                let CompactRequest { column_family } = parse(request)?;
+                let error_msg = match self.access.check_admin(&context, "compact om.db") {
+                    Ok(()) => self.compactions.start(&column_family).err().map(|e| e.to_string()),
+                    Err(denied) => Some(denied.message.unwrap_or_default()),
+                };
+                encode(&CompactResponse { success: error_msg.is_none(), error_msg })
+            }
             _ => encode(&TriggerSnapshotDefragResponse {
                 success: false,
                 error_msg: unsupported(),

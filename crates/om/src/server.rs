@@ -244,6 +244,7 @@ fn protocols(
     let administrators = OmAdminProtocol {
         membership: service.membership.clone(),
         access: service.access.clone(),
+        compactions: crate::compaction::Compactions::new(service.context().tables.current.clone()),
         scans: ReferenceScans::new(service.context(), service.access.clone()),
     };
     vec![

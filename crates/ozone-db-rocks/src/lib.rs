@@ -6,6 +6,7 @@
 //!
 //! A database that refuses writes after an I/O error is opened anew here: see `recovery.rs`.
 
+mod compaction;
 mod recovery;
 
 use std::collections::BTreeSet;
@@ -288,6 +289,10 @@ impl Store for RocksStore {
             let checkpoint = Checkpoint::new(db).map_err(|e| self.error(&e))?;
             checkpoint.create_checkpoint(target).map_err(|e| self.error(&e))
         })
+    }
+
+    fn compact(&self, table: &'static str) -> Result<(), DbError> {
+        self.look(|db| compaction::compact(db, known(db, table)?).map_err(|e| error(&self.path, e)))
     }
 
     fn export_rows(

@@ -244,6 +244,14 @@ pub trait Store: Send + Sync + 'static {
     /// The directory exists, or the engine failed.
     fn checkpoint(&self, target: &Path) -> Result<(), DbError>;
 
+    /// Rewrites the files of a table without the rows that were removed or replaced, if the engine has files. Takes long.
+    ///
+    /// # Errors
+    /// Unknown table, or the engine failed.
+    fn compact(&self, table: &'static str) -> Result<(), DbError> {
+        self.estimated_rows(table).map(drop)
+    }
+
     /// About how many rows a table holds; cheap.
     ///
     /// # Errors
