@@ -5,6 +5,7 @@ use hdds_client::addresses::AddressError;
 use hdds_client::ring::RingError;
 use hdds_client::scm::ScmError;
 use ozone_client::ClientError;
+use ozone_client::fs::FsError;
 use ozone_config::ConfigError;
 use thiserror::Error;
 
@@ -14,6 +15,12 @@ pub enum FreonError {
     /// Volumes, buckets and keys.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// Files and directories.
+    #[error(transparent)]
+    Fs(#[from] FsError),
+    /// A request to an S3 endpoint.
+    #[error("{0}")]
+    S3(String),
     /// A command to a datanode.
     #[error(transparent)]
     Block(#[from] BlockError),
@@ -57,6 +64,8 @@ impl FreonError {
                 class.rsplit('.').next().unwrap_or(class).to_owned()
             }
             Self::Ring(_) => "PIPELINE".to_owned(),
+            Self::Fs(error) => error.status().map_or("OTHER", |it| it.as_str_name()).to_owned(),
+            Self::S3(_) => "S3".to_owned(),
             Self::Scm(_) => "SCM".to_owned(),
             Self::Wrong(_) => "WRONG_DATA".to_owned(),
             _ => "OTHER".to_owned(),

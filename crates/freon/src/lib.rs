@@ -1,7 +1,7 @@
 //! `ozone freon`: load on a cluster, and what it took.
 //!
 //! ```text
-//!  options (clap) ─► om::…, key::…, datanode::…: a Load (one step = one operation)
+//!  options (clap) ─► om::…, key::…, fs::…, s3::…, datanode::…: a Load (one step = one operation)
 //!                         │ step(counter)
 //!  engine: n workers ─────┴─► meters (histogram per timer) ─► report: as the Java tool prints it
 //! ```
@@ -17,6 +17,7 @@ pub mod content;
 pub mod datanode;
 pub mod engine;
 mod error;
+pub mod fs;
 pub mod key;
 pub mod limits;
 pub mod meters;
@@ -25,6 +26,8 @@ pub mod options;
 mod progress;
 pub mod randomkeys;
 pub mod report;
+#[cfg(feature = "s3")]
+pub mod s3;
 mod target;
 
 use std::io::IsTerminal;
@@ -93,6 +96,43 @@ pub enum FreonCommand {
     /// Make volumes, buckets and keys with random names
     #[command(visible_alias = "rk")]
     Randomkeys(randomkeys::RandomKeysArgs),
+    /// Write ranges of keys for ockrw
+    Ork(key::ork::OrkArgs),
+    /// Create nested directories
+    #[command(visible_alias = "dfs-directory-generator")]
+    Ddsg(fs::directories::DdsgArgs),
+    /// Create trees of directories with files
+    #[command(visible_alias = "dfs-tree-generator")]
+    Dtsg(fs::directories::DtsgArgs),
+    /// Write files
+    #[command(visible_alias = "dfs-file-generator")]
+    Dfsg(fs::files::DfsgArgs),
+    /// Read files and compare each with the first
+    #[command(visible_alias = "dfs-file-validator")]
+    Dfsv(fs::files::DfsvArgs),
+    /// Append to one file, with an hsync for each transaction
+    #[command(visible_alias = "hsync-generator")]
+    Hg(fs::hsync::HgArgs),
+    /// List and write files concurrently in one bucket
+    #[command(visible_alias = "om-bucket-read-write-file-ops")]
+    Obrwf(om::read_write::ObrwfArgs),
+    /// List and write keys concurrently in one bucket
+    #[command(visible_alias = "om-bucket-read-write-key-ops")]
+    Obrwk(om::read_write::ObrwkArgs),
+    /// Look up one key from many clients, which may read from followers
+    #[command(visible_alias = "follower-reader")]
+    Fr(om::clients::FrArgs),
+    /// Create, connect and close clients
+    #[command(visible_alias = "ozone-client-creator")]
+    Occ(om::clients::OccArgs),
+    /// Create buckets through S3
+    #[cfg(feature = "s3")]
+    #[command(visible_alias = "s3-bucket-generator")]
+    S3bg(s3::S3bgArgs),
+    /// Write objects through S3
+    #[cfg(feature = "s3")]
+    #[command(visible_alias = "s3-key-generator")]
+    S3kg(s3::S3kgArgs),
     /// What this machine can do at best: disk, loopback, checksums (ours, no load)
     Limits(limits::LimitsArgs),
 }
@@ -129,6 +169,20 @@ pub fn run(conf: &Configuration, args: FreonArgs) -> Result<(), FreonError> {
         FreonCommand::Dcv(args) => datanode::chunks::validate(&context, args),
         FreonCommand::Dbp(args) => datanode::blocks::run(&context, args),
         FreonCommand::Randomkeys(args) => randomkeys::run(&context, args),
+        FreonCommand::Ork(args) => key::ork::run(&context, args),
+        FreonCommand::Ddsg(args) => fs::directories::ddsg(&context, args),
+        FreonCommand::Dtsg(args) => fs::directories::dtsg(&context, args),
+        FreonCommand::Dfsg(args) => fs::files::generate(&context, args),
+        FreonCommand::Dfsv(args) => fs::files::validate(&context, args),
+        FreonCommand::Hg(args) => fs::hsync::run(&context, args),
+        FreonCommand::Obrwf(args) => om::read_write::files(&context, args),
+        FreonCommand::Obrwk(args) => om::read_write::keys(&context, args),
+        FreonCommand::Fr(args) => om::clients::read(&context, args),
+        FreonCommand::Occ(args) => om::clients::create(&context, args),
+        #[cfg(feature = "s3")]
+        FreonCommand::S3bg(args) => s3::buckets(&context, &args),
+        #[cfg(feature = "s3")]
+        FreonCommand::S3kg(args) => s3::objects(&context, args),
         FreonCommand::Limits(args) => limits::run(&args),
     }
 }

@@ -6,6 +6,7 @@ use clap::Args;
 use hdds_types::ReplicationConfig;
 use ozone_client::replication;
 use ozone_config::{Configuration, Unit, parse_duration, parse_size};
+use rand::distr::SampleString;
 
 use crate::FreonError;
 use crate::engine::Plan;
@@ -119,6 +120,11 @@ fn resolve(text: &str, variable: impl Fn(&str) -> Option<String>) -> String {
 pub fn random_text(chars: usize) -> String {
     const ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     (0..chars).map(|_| char::from(ALPHABET[rand::random_range(0..ALPHABET.len())])).collect()
+}
+
+/// Letters of both cases and digits.
+pub(crate) fn random_name(chars: u16) -> String {
+    rand::distr::Alphanumeric.sample_string(&mut rand::rng(), chars.into())
 }
 
 /// Where it happens.

@@ -29,7 +29,7 @@ fn default(option: &Arg) -> String {
 fn every_option_of_the_java_tool_is_known_with_its_default() {
     let program = Program::command();
     let mut wrong = Vec::new();
-    for line in GENUINE.lines() {
+    for line in GENUINE.lines().filter(|line| cfg!(feature = "s3") || !line.starts_with("s3")) {
         let fields: Vec<&str> = line.split('\t').collect();
         let [command, wanted, kind, wanted_default] = fields[..] else { panic!("{line:?}") };
         let command = program.find_subcommand(command).unwrap_or_else(|| panic!("no {command}"));

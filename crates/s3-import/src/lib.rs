@@ -18,6 +18,7 @@ mod key;
 mod listing;
 mod object;
 mod properties;
+mod put;
 mod retry;
 mod store;
 mod verify;

@@ -255,14 +255,14 @@ impl Store {
     }
 }
 
-async fn body_text(response: Response<Incoming>) -> anyhow::Result<String> {
+pub(crate) async fn body_text(response: Response<Incoming>) -> anyhow::Result<String> {
     let body = Limited::new(response.into_body(), TEXT_BYTES_MAX).collect();
     let body = timeout(RESPONSE_TIMEOUT, body).await?.map_err(|error| anyhow!(error))?;
     Ok(String::from_utf8_lossy(&body.to_bytes()).trim_start().to_owned())
 }
 
 /// The code and message of an error document.
-fn error_in(text: &str) -> Option<String> {
+pub(crate) fn error_in(text: &str) -> Option<String> {
     let document = text.contains("<Error").then(|| Document::parse(text).ok())??;
     let root = Some(document.root_element()).filter(|root| root.tag_name().name() == "Error")?;
     let [code, message] = ["Code", "Message"].map(|name| field(root, name).unwrap_or_default());

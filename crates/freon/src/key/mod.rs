@@ -4,11 +4,38 @@ pub mod ockg;
 pub mod ockr;
 pub mod ockrw;
 pub mod ockv;
+pub mod ork;
 
-use ozone_client::ClientError;
-use ozone_client::key::KeyWriter;
+use md5::{Digest, Md5};
+use ozone_client::key::{KeyWriter, NewKey};
+use ozone_client::{ClientError, OzoneClient};
 
 use crate::content::Content;
+use crate::engine::Plan;
+use crate::options::BucketOptions;
+
+/// Characters of a digest that make a name.
+const DIGEST_CHARS: usize = 7;
+
+/// The name of a key by the digest of its number (`KeyGeneratorUtil`).
+fn hashed_name(plan: &Plan, number: u64) -> String {
+    let digest = hex::encode(Md5::digest(number.to_string()));
+    format!("{}/{}", plan.prefix, &digest[..DIGEST_CHARS])
+}
+
+/// Creates a key with this content.
+pub(crate) async fn put(
+    client: &OzoneClient,
+    target: &BucketOptions,
+    key: &str,
+    new: NewKey,
+    content: &Content,
+) -> Result<(), ClientError> {
+    let new = NewKey { size: content.size(), ..new };
+    let mut writer = client.create_key(&target.volume, &target.bucket, key, new).await?;
+    write(&mut writer, content, client.settings().blocks.chunk_bytes).await?;
+    writer.close().await
+}
 
 /// Writes all of the content in pieces of a chunk, which the writer passes on uncopied.
 pub(crate) async fn write(

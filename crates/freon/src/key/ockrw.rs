@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
-use md5::{Digest, Md5};
 use ozone_client::key::NewKey;
 use ozone_client::{Bucket, ClientError, OzoneClient};
 
@@ -11,9 +10,6 @@ use crate::content::Content;
 use crate::engine::{self, Load, Plan, Step};
 use crate::options::{BaseOptions, BucketOptions, ServiceOptions};
 use crate::{Context, FreonError, target};
-
-/// Characters of a digest that make a name.
-const DIGEST_CHARS: usize = 7;
 
 /// Options of `ockrw`.
 #[derive(Args, Debug)]
@@ -121,8 +117,7 @@ impl Ockrw {
         if self.args.contiguous {
             return self.plan.key(number);
         }
-        let digest = hex::encode(Md5::digest(number.to_string()));
-        format!("{}/{}", self.plan.prefix, &digest[..DIGEST_CHARS])
+        super::hashed_name(&self.plan, number)
     }
 
     async fn read(

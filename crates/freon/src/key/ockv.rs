@@ -52,7 +52,7 @@ struct Ockv {
 }
 
 /// The first key.
-enum Reference {
+pub(crate) enum Reference {
     Bytes(Vec<Bytes>),
     Digest([u8; 16]),
 }
@@ -80,26 +80,49 @@ fn validate(context: &Context<'_>, args: OckvArgs, same: Option<String>) -> Resu
         let first = same.clone().unwrap_or_else(|| plan.key(0));
         let target = args.bucket;
         let reader = client.read_key(&target.volume, &target.bucket, &first).await?;
-        let reference = reference(reader, args.stream).await?;
+        let reference = Reference::read(reader, args.stream).await?;
         let load = Ockv { client, plan: plan.clone(), target, same, reference };
         engine::run(context, plan, load).await
     })
 }
 
-async fn reference(mut reader: KeyReader, mut stream: bool) -> Result<Reference, ClientError> {
-    let size = reader.length();
-    if !stream && size > REFERENCE_BYTES_MAX {
-        report::log(&format!("Forcing 'stream' option, as key size is too large: {size} bytes"));
-        stream = true;
+impl Reference {
+    /// Whether a key has the same bytes.
+    pub(crate) async fn matches(&self, reader: &mut KeyReader) -> Result<bool, ClientError> {
+        match self {
+            Self::Bytes(pieces) => equals(reader, pieces).await,
+            Self::Digest(first) => Ok(digest(reader).await? == *first),
+        }
     }
-    if stream {
-        return Ok(Reference::Digest(digest(&mut reader).await?));
+
+    /// The failure of a key that differs.
+    pub(crate) fn mismatch(key: &str) -> FreonError {
+        FreonError::Wrong(format!(
+            "Reference (=first) message digest doesn't match with digest of {key}"
+        ))
     }
-    let mut pieces = Vec::new();
-    while let Some(piece) = reader.next().await? {
-        pieces.push(piece);
+
+    /// Keeps the bytes of a key, or with `stream` their digest.
+    pub(crate) async fn read(
+        mut reader: KeyReader,
+        mut stream: bool,
+    ) -> Result<Reference, ClientError> {
+        let size = reader.length();
+        if !stream && size > REFERENCE_BYTES_MAX {
+            report::log(&format!(
+                "Forcing 'stream' option, as key size is too large: {size} bytes"
+            ));
+            stream = true;
+        }
+        if stream {
+            return Ok(Reference::Digest(digest(&mut reader).await?));
+        }
+        let mut pieces = Vec::new();
+        while let Some(piece) = reader.next().await? {
+            pieces.push(piece);
+        }
+        Ok(Reference::Bytes(pieces))
     }
-    Ok(Reference::Bytes(pieces))
 }
 
 async fn digest(reader: &mut KeyReader) -> Result<[u8; 16], ClientError> {
@@ -124,17 +147,12 @@ impl Load for Ockv {
             let (volume, bucket) = (&self.target.volume, &self.target.bucket);
             let mut reader = self.client.read_key(volume, bucket, &key).await?;
             step.add_bytes(reader.length());
-            match &self.reference {
-                Reference::Bytes(pieces) => equals(&mut reader, pieces).await,
-                Reference::Digest(first) => Ok(digest(&mut reader).await? == *first),
-            }
+            self.reference.matches(&mut reader).await
         };
         if step.time(0, read).await? {
             return Ok(());
         }
-        Err(FreonError::Wrong(format!(
-            "Reference (=first) message digest doesn't match with digest of {key}"
-        )))
+        Err(Reference::mismatch(&key))
     }
 }
 
