@@ -99,6 +99,11 @@ impl<'a> Repair<'a> {
         work()
     }
 
+    /// The name under which this repair keeps the old state of `path`.
+    pub fn kept_path(&self, path: &Path) -> PathBuf {
+        path.with_added_extension(&self.suffix)
+    }
+
     /// Renames a file or directory, if it exists.
     ///
     /// # Errors
@@ -107,7 +112,7 @@ impl<'a> Repair<'a> {
         if !path.try_exists()? {
             return Ok(());
         }
-        let kept = path.with_added_extension(&self.suffix);
+        let kept = self.kept_path(path);
         let what = format!("Keeping {} as {}", path.display(), kept.display());
         self.step(&what, || {
             durable::rename(path, &kept)

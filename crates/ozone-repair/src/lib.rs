@@ -1,15 +1,20 @@
-//! `ozone repair`: recovery of Ozone Managers and SCMs, quota usage (`QuotaRepair`), and datanodes for Java Ozone.
+//! `ozone repair`: the command line of all repairs (`docs/repair.md`).
+//!
+//! `quota` and `compact` ask running Ozone Managers. Everything in `offline` works on the files of a stopped daemon.
 
+mod compact;
 #[cfg(feature = "daemons")]
-mod members;
+mod offline;
+mod quota;
 
 use clap::{Args, Subcommand};
-use ozone_cli::GlobalArgs;
-use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::service::ServiceOrHost;
+use ozone_cli::{GlobalArgs, Session};
+
 #[cfg(feature = "daemons")]
-use {datanode::unpack::Unpacked, ozone_config::Configuration};
+use crate::offline::{
+    certificates, fso_tree, ldb, members, skip_transaction, transaction_info, unpack,
+};
 
 /// `ozone repair`.
 #[derive(Args, Debug)]
@@ -27,24 +32,65 @@ pub enum RepairCommand {
     #[command(flatten)]
     Member(members::MemberCommand),
     /// Ozone Managers
-    Om {
-        /// What to mend.
-        #[command(subcommand)]
-        command: OmRepairCommand,
-    },
-    /// Datanodes, which must not run
+    #[command(subcommand)]
+    Om(OmCommand),
+    /// A stopped SCM
     #[cfg(feature = "daemons")]
-    Datanode {
-        /// What to mend.
-        #[command(subcommand)]
-        command: DatanodeRepairCommand,
-    },
+    #[command(subcommand)]
+    Scm(ScmCommand),
+    /// A stopped datanode
+    #[cfg(feature = "daemons")]
+    #[command(subcommand)]
+    Datanode(DatanodeCommand),
+    /// A RocksDB database of any stopped daemon
+    #[cfg(feature = "daemons")]
+    #[command(subcommand)]
+    Ldb(LdbCommand),
 }
 
-/// What can be done with the disks of a datanode.
+/// `ozone repair om`.
+#[derive(Subcommand, Debug)]
+pub enum OmCommand {
+    /// The usage that buckets and volumes record
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
+    /// Compact a column family of a running Ozone Manager, in the background
+    Compact(compact::CompactArgs),
+    /// Delete the files and directories that no bucket reaches; the Ozone Manager must be stopped
+    #[cfg(feature = "daemons")]
+    FsoTree(fso_tree::FsoTreeArgs),
+    /// Set the last applied term and index; the Ozone Manager must be stopped
+    #[cfg(feature = "daemons")]
+    UpdateTransaction(transaction_info::UpdateArgs),
+    /// Replace an entry of the Raft log by one without effect; the Ozone Manager must be stopped
+    #[cfg(feature = "daemons")]
+    #[command(visible_alias = "srt")]
+    SkipRatisTransaction(skip_transaction::SkipArgs),
+}
+
+/// `ozone repair scm`.
 #[cfg(feature = "daemons")]
 #[derive(Subcommand, Debug)]
-pub enum DatanodeRepairCommand {
+pub enum ScmCommand {
+    /// The certificates of this SCM
+    #[command(subcommand)]
+    Cert(CertCommand),
+    /// Set the last applied term and index
+    UpdateTransaction(transaction_info::UpdateArgs),
+}
+
+/// `ozone repair scm cert`.
+#[cfg(feature = "daemons")]
+#[derive(Subcommand, Debug)]
+pub enum CertCommand {
+    /// Restore lost certificate files from scm.db
+    Recover(certificates::RecoverArgs),
+}
+
+/// `ozone repair datanode`.
+#[cfg(feature = "daemons")]
+#[derive(Subcommand, Debug)]
+pub enum DatanodeCommand {
     /// Give small blocks a file each, as Java Ozone needs them, before its datanode takes over
     Unpack {
         /// Only say which containers have them in packs
@@ -53,39 +99,22 @@ pub enum DatanodeRepairCommand {
     },
 }
 
-/// What can be mended at an Ozone Manager.
+/// `ozone repair ldb`.
+#[cfg(feature = "daemons")]
 #[derive(Subcommand, Debug)]
-pub enum OmRepairCommand {
-    /// What buckets and volumes say they use
-    Quota {
-        /// What to do.
-        #[command(subcommand)]
-        command: QuotaCommand,
-    },
+pub enum LdbCommand {
+    /// Compact a column family
+    Compact(ldb::CompactArgs),
 }
 
-/// Verbs of `ozone repair om quota`.
-#[derive(Subcommand, Debug)]
-pub enum QuotaCommand {
-    /// Count anew, in the background
-    Start(QuotaArgs),
-    /// How the last count went
-    Status(ServiceOrHost),
-}
-
-/// Options of `ozone repair om quota start`.
-#[derive(Args, Debug)]
-pub struct QuotaArgs {
-    #[command(flatten)]
-    om: ServiceOrHost,
-    /// Only these: /volume/bucket,/volume/bucket…
-    #[arg(long, value_delimiter = ',', value_name = "buckets")]
-    buckets: Vec<String>,
-    /// Only say what would be done
-    #[arg(long = "dry-run")]
+/// The options that every tool has (`RepairTool`).
+#[derive(Args, Clone, Copy, Debug, Default)]
+struct Mode {
+    /// Only print what would be changed
+    #[arg(long)]
     dry_run: bool,
-    /// Accepted as by the Java tool; there is nothing to force
-    #[arg(long, hide = true)]
+    /// Accepted as by the Java tool; the files of a running daemon are never changed
+    #[arg(long)]
     force: bool,
 }
 
@@ -94,56 +123,39 @@ pub struct QuotaArgs {
 /// # Errors
 /// What to print, and the exit code.
 pub fn run(global: &GlobalArgs, command: RepairCommand) -> Result<(), Failure> {
-    let session = Session::new(global.configuration()?, global.verbose);
-    let command = match command {
-        RepairCommand::Om { command: OmRepairCommand::Quota { command } } => command,
-        #[cfg(feature = "daemons")]
-        RepairCommand::Member(command) => return members::run(&session, &command),
-        #[cfg(feature = "daemons")]
-        RepairCommand::Datanode { command: DatanodeRepairCommand::Unpack { dry_run } } => {
-            return unpack(&session, &global.configuration()?, dry_run);
-        }
-    };
+    let session = &Session::new(global.configuration()?, global.verbose);
     match command {
-        QuotaCommand::Start(args) => start(&session, &args),
-        QuotaCommand::Status(om) => {
-            let client = session.client_of(&om.address(&session)?)?;
-            let status = session.block_on(async { Ok(client.quota_repair_status().await?) })?;
-            session.print(&status)
+        RepairCommand::Om(command) => run_om(session, &command),
+        #[cfg(feature = "daemons")]
+        RepairCommand::Member(command) => members::run(session, &command),
+        #[cfg(feature = "daemons")]
+        RepairCommand::Scm(ScmCommand::Cert(CertCommand::Recover(args))) => {
+            certificates::run(session, &args)
         }
+        #[cfg(feature = "daemons")]
+        RepairCommand::Scm(ScmCommand::UpdateTransaction(args)) => {
+            transaction_info::run(session, &transaction_info::SCM, &args)
+        }
+        #[cfg(feature = "daemons")]
+        RepairCommand::Datanode(DatanodeCommand::Unpack { dry_run }) => {
+            unpack::run(session, dry_run)
+        }
+        #[cfg(feature = "daemons")]
+        RepairCommand::Ldb(LdbCommand::Compact(args)) => ldb::run(session, &args),
     }
 }
 
-#[cfg(feature = "daemons")]
-fn unpack(session: &Session, conf: &Configuration, dry_run: bool) -> Result<(), Failure> {
-    let (mut containers, mut printed) = (0_u64, Ok(()));
-    let verb = if dry_run { "[dry run] has" } else { "unpacked:" };
-    let done = datanode::unpack::unpack(conf, dry_run, |Unpacked { id, blocks }| {
-        containers += 1;
-        let line = format!("container {id} {verb} {blocks} blocks");
-        if printed.is_ok() {
-            printed = session.print(&line);
+fn run_om(session: &Session, command: &OmCommand) -> Result<(), Failure> {
+    match command {
+        OmCommand::Quota(command) => quota::run(session, command),
+        OmCommand::Compact(args) => compact::run(session, args),
+        #[cfg(feature = "daemons")]
+        OmCommand::FsoTree(args) => fso_tree::run(session, args),
+        #[cfg(feature = "daemons")]
+        OmCommand::UpdateTransaction(args) => {
+            transaction_info::run(session, &transaction_info::OM, args)
         }
-    });
-    done?;
-    printed?;
-    session.print(&format!("{containers} containers had packs"))
-}
-
-fn start(session: &Session, args: &QuotaArgs) -> Result<(), Failure> {
-    let client = session.client_of(&args.om.address(session)?)?;
-    let which = match args.buckets.as_slice() {
-        [] => "all buckets".to_owned(),
-        buckets => format!("buckets {}", buckets.join(",")),
-    };
-    let dry = if args.dry_run { "[dry run] " } else { "" };
-    session.print(&format!("{dry}Triggering quota repair for {which}"))?;
-    if args.dry_run {
-        return Ok(());
+        #[cfg(feature = "daemons")]
+        OmCommand::SkipRatisTransaction(args) => skip_transaction::run(session, args),
     }
-    let status = session.block_on(async {
-        client.start_quota_repair(&args.buckets).await?;
-        Ok(client.quota_repair_status().await?)
-    })?;
-    session.print(&status)
 }

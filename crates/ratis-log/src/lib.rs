@@ -57,3 +57,4 @@ pub use meta::Metadata;
 pub use metrics::Workload;
 pub use reader::LogReader;
 pub use recovery::Recovered;
+pub use segment::parse_name as parse_segment_name;

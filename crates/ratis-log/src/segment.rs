@@ -68,7 +68,7 @@ impl Segment {
 }
 
 /// `(first, last if closed)` of a segment's file name.
-pub(crate) fn parse_name(name: &str) -> Option<(u64, Option<u64>)> {
+pub fn parse_name(name: &str) -> Option<(u64, Option<u64>)> {
     let rest = name.strip_prefix("log_")?;
     if let Some(first) = rest.strip_prefix("inprogress_") {
         return Some((first.parse().ok()?, None));

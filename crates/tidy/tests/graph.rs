@@ -226,6 +226,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "freon",
         &[
+            "s3-import",
             "ozone-client",
             "om-proto",
             "hdds-client",
@@ -316,7 +317,26 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "ozone-repair",
-        &["backup", "datanode", "om", "ozone-cli", "ozone-config", "ozone-daemon", "scm"],
+        &[
+            "backup",
+            "datanode",
+            "hdds-client",
+            "hdds-security",
+            "om",
+            "om-core",
+            "om-proto",
+            "ozone-cli",
+            "ozone-client",
+            "ozone-config",
+            "ozone-daemon",
+            "ozone-db",
+            "ozone-db-rocks",
+            "ozone-transport",
+            "ratis-log",
+            "ratis-proto",
+            "scm",
+            "scm-core",
+        ],
     ),
     (
         "ozone",

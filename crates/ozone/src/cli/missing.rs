@@ -7,7 +7,6 @@ use clap::CommandFactory;
 use super::Cli;
 
 const JAVA: &str = "The tool of Apache Ozone 2.2.0 works with Ozonide";
-const RECOVERY: &str = "Use `ozone repair reset`, `recover` or `restore`";
 
 /// A command that exists, the words below it that do not, and the advice.
 const MISSING: &[(&str, &str, &str)] = &[
@@ -23,14 +22,11 @@ const MISSING: &[(&str, &str, &str)] = &[
     ("tenant", "--interactive --execute", "Use `ozone interactive`"),
     ("admin om", "snapshot updateranger", "Ozonide creates no snapshots and does not use Ranger"),
     ("admin container", "upgrade", "Use that of Apache Ozone 2.2.0 on the stopped datanode"),
-    ("repair", "ldb scm", RECOVERY),
-    ("repair om", "compact fso-tree snapshot update-transaction skip-ratis-transaction", RECOVERY),
+    ("repair om", "snapshot", "Use that of Apache Ozone 2.2.0 on the stopped Ozone Manager"),
     (
-        "freon",
-        "ddsg dfs-directory-generator dfsg dfs-file-generator dfsv dfs-file-validator dtsg dfs-tree-generator fr follower-reader \
-         hg hsync-generator obrwf om-bucket-read-write-file-ops obrwk om-bucket-read-write-key-ops occ ozone-client-creator ork \
-         s3bg s3-bucket-generator s3kg s3-key-generator",
-        JAVA,
+        "repair datanode",
+        "upgrade-container-schema",
+        "Datanodes serve containers of every schema as they are",
     ),
 ];
 

@@ -40,7 +40,7 @@ pub struct Target {
     dry_run: bool,
 }
 
-pub(super) fn run(session: &Session, command: &MemberCommand) -> Result<(), Failure> {
+pub(crate) fn run(session: &Session, command: &MemberCommand) -> Result<(), Failure> {
     use MemberCommand::{Recover, Reset, Restore};
     let (Restore { target, .. } | Recover(target) | Reset(target)) = command;
     // A repair goes on if the reader of its output has gone.
