@@ -90,7 +90,7 @@ pub use destroy::ReplicaDeletion;
 pub use disk::DiskThreads;
 pub use error::{Code, StoreError, is_shared};
 pub use inventory::InventoryBlock;
-pub use pack::PACKED_BYTES_MAX;
+pub use pack::{PACKED_BYTES_MAX, Place as PackPlace, path as pack_path};
 pub use schema::Schema;
 pub use settings::{OpenDatabase, StoreSettings, VolumeSettings};
 pub use state::{ReplicaEvent, ReplicaState};

@@ -33,7 +33,7 @@ const EXTENSION: &str = "pack";
 
 /// Where the data of a packed block are, as its row has it.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(crate) struct Place {
+pub struct Place {
     /// Bytes of the block: a field of `BlockData`.
     #[prost(int64, tag = "5")]
     pub size: i64,
@@ -235,7 +235,7 @@ fn put_record(out: &mut Vec<u8>, local_id: i64, data: &[u8]) {
 }
 
 /// The file of a pack.
-pub(crate) fn path(chunks: &Path, number: u32) -> PathBuf {
+pub fn path(chunks: &Path, number: u32) -> PathBuf {
     chunks.join(format!("{number}.{EXTENSION}"))
 }
 

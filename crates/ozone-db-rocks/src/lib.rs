@@ -431,6 +431,14 @@ pub fn write_rows(
     }
 }
 
+/// The column families of the database at `path`, in the order of their creation. Changes nothing there.
+///
+/// # Errors
+/// There is no database, or its manifest is corrupt.
+pub fn column_families(path: &Path) -> Result<Vec<String>, DbError> {
+    DB::list_cf(&Options::default(), path).map_err(|e| error(path, e.to_string()))
+}
+
 /// Opens a database for reading and writing, with `tables` and all others that it has.
 fn open(path: &Path, tables: &[&'static str], settings: &RocksSettings) -> Result<DB, DbError> {
     let engine = |e: rust_rocksdb::Error| error(path, e.to_string());

@@ -81,6 +81,7 @@ fn execute(cli: Cli) -> ExitCode {
             None => interactive::run(&global, Tool::Admin, &many.execute),
         },
         Command::Repair(args) => leave(ozone_repair::run(&global, args.command), global.verbose),
+        Command::Debug(args) => leave(ozone_debug::run(&global, args.command), global.verbose),
         Command::Keys(args) => leave(keys::run(&global, &args.command), global.verbose),
         Command::Version => leave(version::run(), global.verbose),
         Command::Completion(args) => leave(completion::run(&args), global.verbose),

@@ -316,6 +316,24 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "ozone-debug",
+        &[
+            "chunk-checksum",
+            "container-store",
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "om-core",
+            "om-proto",
+            "ozone-cli",
+            "ozone-client",
+            "ozone-daemon",
+            "ozone-db",
+            "ozone-db-rocks",
+            "ratis-log",
+        ],
+    ),
+    (
         "ozone-repair",
         &[
             "backup",
@@ -343,6 +361,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "ozone-admin",
             "ozone-cli",
+            "ozone-debug",
             "ozone-fs",
             "ozone-repair",
             "ozone-http",

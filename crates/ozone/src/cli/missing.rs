@@ -6,15 +6,15 @@ use clap::CommandFactory;
 
 use super::Cli;
 
-const JAVA: &str = "The tool of Apache Ozone 2.2.0 works with Ozonide";
-
 /// A command that exists, the words below it that do not, and the advice.
 const MISSING: &[(&str, &str, &str)] = &[
+    ("debug", "auditparser log checknative kerberos", "Use that of Apache Ozone 2.2.0"),
     (
-        "",
-        "debug",
-        "Use `ozone admin status`, `fsck` and `container info --explain`, or the tool of Apache Ozone 2.2.0",
+        "debug ldb",
+        "checkpoint",
+        "Use `ozone admin backup`, or copy the directory of a stopped daemon",
     ),
+    ("debug om", "generate-compaction-dag gcd", "Ozonide keeps no compaction log"),
     ("", "recon httpfs csi ratis insight vapor dtutil", "Use that of Apache Ozone 2.2.0"),
     ("sh", "snapshot", "Existing snapshots can be read below BUCKET/.snapshot"),
     ("admin cert", "clean", "Expired certificates stay in scm.db, where they have no effect"),

@@ -13,6 +13,7 @@ use ozone_admin::AdminArgs;
 use ozone_cli::GlobalArgs;
 use ozone_cli::failure::EXIT_USAGE;
 use ozone_cli::output::tell;
+use ozone_debug::DebugArgs;
 use ozone_fs::FsArgs;
 use ozone_repair::RepairArgs;
 
@@ -78,6 +79,8 @@ pub enum Command {
     Keys(KeysArgs),
     /// Restore or recover an Ozone Manager or SCM; repair quota usage
     Repair(RepairArgs),
+    /// Inspect databases, Raft logs, containers and replicas
+    Debug(DebugArgs),
     /// A whole cluster in this process
     #[cfg(feature = "daemons")]
     Local(LocalArgs),
@@ -238,7 +241,8 @@ fn unmatched(words: &[String], arguments: &[OsString]) -> String {
     let Some(first) = words.first().filter(|first| !first.starts_with('-')) else {
         return format!("Unknown option{plural}: {quoted}");
     };
-    const TOOLS: [&str; 8] = ["sh", "shell", "s3", "tenant", "freon", "getconf", "admin", "repair"];
+    const TOOLS: [&str; 9] =
+        ["sh", "shell", "s3", "tenant", "freon", "getconf", "admin", "repair", "debug"];
     let is_tool = |argument: &OsString| argument.to_str().is_some_and(|a| TOOLS.contains(&a));
     let tool = arguments.iter().position(is_tool);
     let begin = tool.map_or(1, |index| index + 1);
