@@ -336,7 +336,7 @@ impl ContainerStore {
 
     /// Before a block is committed: its file must hold all its chunks. A crash can leave a Raft entry
     /// on disk whose chunk was not written; committing such a block would hide the loss. A block that
-    /// goes on (no `eof`) may have no file yet, as in Ozone. With `eof` the open file is let go (`FilePerBlockStrategy.finishWriteChunks`).
+    /// goes on (no `eof`) may have no file yet, as in Ozone, and an empty one needs none. With `eof` the open file is let go (`FilePerBlockStrategy.finishWriteChunks`).
     pub(crate) fn finish_block(
         &self,
         container: &Container,
@@ -355,7 +355,8 @@ impl ContainerStore {
             Some(file) => file.len(),
             None => container.host().metadata(&path).map(|metadata| metadata.len),
         };
-        if !eof && length.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
+        if (!eof || end == 0) && length.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
+        {
             return Ok(());
         }
         let length = length.map_err(|error| {

@@ -104,6 +104,16 @@ async fn a_small_file_is_one_command_each_way() {
 }
 
 #[tokio::test]
+async fn an_empty_small_file_leaves_its_container_healthy() {
+    let disks = Disks::new();
+    let dn = disks.start();
+    ok(&dn.serve(put_small_file(5, b"")).await);
+    ok(&dn.serve(close()).await);
+    let container = dn.store.get(ContainerId(CONTAINER.cast_unsigned())).unwrap();
+    assert_eq!(container.state(), ReplicaState::Closed);
+}
+
+#[tokio::test]
 async fn a_failed_read_makes_the_datanode_look_and_only_damage_makes_a_container_unhealthy() {
     for damage in [false, true] {
         let disks = Disks::new();
