@@ -61,8 +61,7 @@ impl Run<'_> {
         // A file system client can set the modification time back.
         let committed =
             header(&latest.headers, "x-ozonide-commit-time").and_then(|it| it.parse().ok());
-        let target =
-            target.max(committed.and_then(DateTime::from_timestamp_millis).map(Into::into));
+        let target = target.max(committed.and_then(DateTime::from_timestamp_millis));
         Ok(source.time().zip(target).is_some_and(|(source, target)| {
             // Some stores, Ozonide among them, list whole seconds.
             let precision =

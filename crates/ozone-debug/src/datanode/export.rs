@@ -52,7 +52,7 @@ pub(super) fn export(replica: &Replica, destination: &Path) -> Result<PathBuf, F
     }
     archive.add_directory("chunks", &replica.chunks_dir())?;
     add_packed_blocks(replica, &mut archive)?;
-    archive.0.into_inner()?.flush()?;
+    archive.finish()?;
     file.finish().map_err(|error| Failure::file(&path, &error))?;
     Ok(path)
 }
@@ -99,6 +99,10 @@ fn add_packed_blocks(replica: &Replica, archive: &mut Archive<impl Write>) -> Re
 struct Archive<W: Write>(Builder<W>);
 
 impl<W: Write> Archive<W> {
+    fn finish(self) -> std::io::Result<()> {
+        self.0.into_inner()?.flush()
+    }
+
     fn add_bytes(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let mut header = Header::new_gnu();
         header.set_entry_type(EntryType::Regular);

@@ -11,7 +11,8 @@ use om_proto::Status;
 use ozone_cli::address::Address;
 use ozone_cli::output::tell;
 use ozone_cli::{Failure, Session, json};
-use ozone_client::{ClientError, VolumeScope, replication};
+use ozone_client::volume::VolumeScope;
+use ozone_client::{ClientError, replication};
 use serde_json::{Value, json};
 
 use super::checks::{Check, Checker};
