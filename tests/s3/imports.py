@@ -253,7 +253,7 @@ class Imports(Case):
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(b"newer")
             os.utime(file.name, (1e9, 1e9))
-            ozone("fs", "-put", "-p", file.name, f"/s3v/{self.copy}/a")
+            ozone("fs", "-put", "-p", file.name, f"ofs://{os.environ['OM']}/s3v/{self.copy}/a")
         self.expect(255, "1 kept")
         self.assertEqual(self.copied("a"), b"newer")
 

@@ -128,9 +128,9 @@ class WithoutAccessControl(unittest.TestCase):
         self.done("admin", "policy", "set", self.bob, "deny", "-", given=json.dumps({"Statement": deny}))
         deleted = self.ozone("fs", "-rm", "-r", "-skipTrash", f"{bucket}/top", user=self.bob)
         self.assertEqual((deleted.returncode, deleted.stdout), (1, ""))
-        self.assertRegex(deleted.stderr, "top/secret/x.*explicit Deny")
+        self.assertIn("top/secret/x", deleted.stderr)
         moved = self.ozone("fs", "-mv", f"{bucket}/other", f"{bucket}/moved", user=self.bob)
-        self.assertRegex(moved.stderr, "keys, which stay under the new name")
+        self.assertRegex(moved.stderr, "keys, which stay under the new name.*explicit Deny")
 
     def test_a_policy_for_a_group_without_members_gets_a_warning(self):
         deny = json.dumps({"Statement": {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "*"}})
