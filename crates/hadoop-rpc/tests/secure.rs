@@ -19,6 +19,8 @@ use ozone_config::Configuration;
 const OM: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
 /// A second protocol on the port, for somebody else.
 const KEYS: &str = "org.apache.hadoop.ozone.om.Keys";
+const FOR_ALL: Rule =
+    Rule { protocol: OM, list: "ozone.om.security.client.protocol.acl", caller: None };
 const RULE: Rule = Rule {
     protocol: KEYS,
     list: "ozone.keys.protocol.acl",
@@ -85,7 +87,7 @@ async fn serve(protection: &str) -> RpcServer {
         protections: Protection::read(&conf).unwrap(),
         names: Arc::new(NameRules::in_realm(&conf, Some("OZONE.TEST".into())).unwrap()),
         tokens: Some(Arc::new(Tokens)),
-        policy: Policy::read(&conf, &[RULE]).unwrap(),
+        policy: Policy::read(&conf, &[FOR_ALL, RULE]).unwrap(),
     };
     let settings = ServerSettings {
         security: Some(Arc::new(security)),

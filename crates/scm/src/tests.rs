@@ -489,7 +489,8 @@ async fn the_replication_manager_and_block_deletion_follow_a_reconfiguration() {
     admin.close_container(ContainerId(id.container_id.cast_unsigned())).await.unwrap();
     // By default the command is repeated after five minutes.
     for _ in 0..3 {
-        nodes.iter_mut().for_each(|node| node.seen.clear());
+        let close = i32::from(CommandType::CloseContainerCommand);
+        nodes.iter_mut().for_each(|node| node.seen.retain(|it| it.command_type != close));
         until_commanded(&mut nodes, CommandType::CloseContainerCommand).await;
     }
     nodes.iter_mut().for_each(|node| node.replicas = vec![replica(State::Closed)]);
