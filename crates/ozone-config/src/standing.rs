@@ -159,6 +159,10 @@ const POLICY_FILE: &str = "hadoop-policy.xml";
 pub fn refuse_unguarded(conf: &Configuration, name: &str) -> Result<(), ConfigError> {
     let mut found = Vec::new();
     for (key, _) in conf.written() {
+        // These configure a supported mapping; they are not the guarded key with the suffix of a node.
+        if key.strip_prefix(GROUPS).is_some_and(|rest| rest.starts_with(".ldap.")) {
+            continue;
+        }
         let guard = GUARDS.iter().find(|guard| guard.key == known(key).unwrap_or(key));
         let Some(guard) = guard.filter(|guard| ["all", name].contains(&guard.daemons)) else {
             continue;

@@ -238,6 +238,7 @@ fn only_the_daemon_that_a_guard_is_for_refuses_and_only_values_that_close_someth
     }
     assert!(!refuses("ozone.om.group.rights", "NONE", Daemon::Datanode));
     assert!(refuses("ozone.om.user.rights.service.om1", "READ", om));
+    assert!(!refuses("hadoop.security.group.mapping.ldap.bind.password.file", "/secret", om));
 }
 
 #[test]
