@@ -212,7 +212,7 @@ impl ReadWrite {
         };
         let num_entries = self.count_for_read.into();
         let list =
-            ListStatusRequest { key_args, recursive: true, num_entries, ..Default::default() };
+            ListStatusRequest { key_args, recursive: false, num_entries, ..Default::default() };
         let request = OmRequest {
             cmd_type: Type::ListStatus.into(),
             list_status_request: Some(Box::new(list)),
