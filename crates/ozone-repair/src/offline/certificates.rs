@@ -63,6 +63,10 @@ fn recover(
 ) -> anyhow::Result<()> {
     let _lock = args.mode.lock(&args.db.join("LOCK"), "SCM")?;
     let all = read_all(&args.db)?;
+    anyhow::ensure!(
+        !all.is_empty(),
+        "scm.db has no certificates: this SCM has never run with security enabled"
+    );
     let serials: Vec<&str> = all.iter().map(|it| it.about.serial.as_str()).collect();
     repair.note(&format!("All Certs in DB : [{}]", serials.join(", ")));
 
