@@ -14,7 +14,7 @@ import clients  # noqa: E402
 
 READY_SECONDS_MAX = 300
 # In the log of an Ozone Manager that was healed: how long that took, and how many bytes came.
-INSTALLED = re.compile(r"the state of the leader is installed .*took=(\S+) received=(\d+)")
+INSTALLED = re.compile(r"installed a Raft snapshot from the leader .*took=(\S+) received=(\d+)")
 TICKS = os.sysconf("SC_CLK_TCK")
 
 

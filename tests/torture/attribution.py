@@ -41,7 +41,7 @@ RULES = (
     Rule(r"operation timed out", ("dn", "scm", "om"), (UNAVAILABLE, DISK)),
 )
 # The exception to NEVER: an Ozone Manager without peers has no leader to send its clients to.
-ONLY_OM = Rule(r"^METADATA_ERROR The Ozone Manager takes no writes while its database cannot be written", ("om",), (DISK,))
+ONLY_OM = Rule(r"^METADATA_ERROR The Ozone Manager rejects writes because its database cannot be written", ("om",), (DISK,))
 # The blocks of a key may be deleted while it is read, without any fault.
 DELETED_UNDER_READER = re.compile(r"NO_SUCH_BLOCK|CONTAINER_NOT_FOUND|UNABLE_TO_FIND_CHUNK")
 

@@ -73,7 +73,11 @@ impl Manifest {
         };
         let corrupt = || format!("{} is corrupt", path.display());
         let value: serde_json::Value = serde_json::from_slice(&text).with_context(corrupt)?;
-        ensure!(value["format"] == FORMAT, "{} is of another release or program", path.display());
+        ensure!(
+            value["format"] == FORMAT,
+            "{} has an unsupported format; it was written by another release or program",
+            path.display()
+        );
         let manifest: Self = serde_json::from_value(value).with_context(corrupt)?;
         let is_below = |it: &Path| it.components().all(|part| matches!(part, Component::Normal(_)));
         let mut files = manifest.om.iter().chain(&manifest.scm);

@@ -76,7 +76,7 @@ pub async fn take(
         let pairs = properties::read(&directory.join(&file.path))?.unwrap_or_default();
         ensure!(
             pairs.get("clusterID").is_some_and(|id| id == cluster_id),
-            "the downloaded {place} is of another cluster; check the HTTP addresses in the configuration"
+            "the downloaded {place} belongs to another cluster; check the HTTP addresses in the configuration"
         );
     }
     let manifest = Manifest {

@@ -30,7 +30,7 @@ impl Acceptor {
         let keytab = load(path)?;
         if !keytab.keys().iter().any(|key| is_of(key, principal)) {
             return Err(AuthError::new(format!(
-                "the keytab {} has no key of {principal}; it has: {}",
+                "the keytab {} has no key for {principal}; it contains: {}",
                 path.display(),
                 principals(&keytab)
             )));
@@ -72,7 +72,9 @@ impl Acceptor {
         if now.is_some() && now != known.0 {
             match load(&self.path) {
                 Ok(keytab) => *known = (now, Arc::new(keytab)),
-                Err(error) => tracing::warn!(%error, "the old keys stay in use"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to reload keys; the previous keys remain in use")
+                }
             }
         }
         known.1.clone()
@@ -109,6 +111,7 @@ fn modified(path: &Path) -> Option<SystemTime> {
 }
 
 pub(crate) fn load(path: &Path) -> Result<Keytab, AuthError> {
-    Keytab::load(path)
-        .map_err(|error| AuthError::new(format!("the keytab {}: {error}", path.display())))
+    Keytab::load(path).map_err(|error| {
+        AuthError::new(format!("failed to read keytab {}: {error}", path.display()))
+    })
 }

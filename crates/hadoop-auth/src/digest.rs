@@ -135,10 +135,10 @@ impl DigestServer {
         let protection =
             protection.ok_or_else(|| malformed(&format!("qop {qop} was not offered")))?;
         if given.need("nonce")? != self.nonce || given.need("nc")? != "00000001" {
-            return Err(malformed("it answers another challenge"));
+            return Err(malformed("Mismatched nonce."));
         }
         if given.get("realm").unwrap_or_default() != REALM || given.need("digest-uri")? != URI {
-            return Err(malformed("it is for another service"));
+            return Err(malformed("Mismatched URI."));
         }
         let exchange = Exchange {
             user: given.need("username")?.to_owned(),
@@ -204,7 +204,7 @@ impl DigestClient {
         let offered: Vec<&str> = given.get("qop").unwrap_or("auth").split(',').collect();
         let chosen = wanted.iter().find(|wanted| offered.iter().any(|o| o.trim() == wanted.qop()));
         let protection = *chosen.ok_or_else(|| {
-            AuthError::new("the server offers no protection that hadoop.rpc.protection here names")
+            AuthError::new("the server offers no quality of protection that this client's hadoop.rpc.protection allows")
         })?;
         let cipher = match protection {
             Protection::Privacy => Some(Cipher::best_of(given.need("cipher")?)?),
@@ -246,7 +246,9 @@ impl DigestClient {
         let given = Directives::parse(answer)?;
         let expected = self.exchange.proof(&self.secret, "");
         if !is_same(expected.as_bytes(), given.need("rspauth")?.as_bytes()) {
-            return Err(AuthError::new("the server does not know the password of the token"));
+            return Err(AuthError::new(
+                "server authentication failed: its response does not match the token's password",
+            ));
         }
         let protection = self.exchange.protection;
         Ok(DigestSeal::between(&self.secret, protection, self.cipher, Side::Client))

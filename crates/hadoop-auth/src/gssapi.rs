@@ -48,7 +48,7 @@ impl GssSeal {
         };
         if seq != self.next_received {
             return Err(AuthError::new(format!(
-                "token {seq} came where {} was due",
+                "token out of sequence: got {seq}, expected {}",
                 self.next_received
             )));
         }
@@ -120,7 +120,7 @@ impl GssapiServer {
                 Ok(Step::Challenge(answer))
             }
             State::Accepted(name, seal) if token.is_empty() => self.offer(name, seal),
-            State::Accepted(..) => Err(AuthError::new("an empty answer was due")),
+            State::Accepted(..) => Err(AuthError::new("expected an empty response")),
             State::Offered(name, mut seal) => {
                 let choice = seal.unwrap(token)?;
                 let [chosen, _max @ ..] = choice.first_chunk::<4>().copied().unwrap_or_default();
@@ -132,7 +132,7 @@ impl GssapiServer {
                 })?;
                 Ok(Step::Proven { name, seal: seal.finish() })
             }
-            State::Ended => Err(AuthError::new("the negotiation has ended")),
+            State::Ended => Err(AuthError::new("the negotiation is already complete")),
         }
     }
 
@@ -196,13 +196,13 @@ impl GssapiClient {
             return Ok(Vec::new());
         };
         if self.is_decided {
-            return Err(AuthError::new("the server asks once more after the end"));
+            return Err(AuthError::new("unexpected challenge after the negotiation completed"));
         }
         let offer = seal.unwrap(challenge)?;
         let mask = offer.first().copied().unwrap_or_default();
         let chosen = self.wanted.iter().find(|wanted| wanted.bit() & mask != 0).copied();
         let chosen = chosen.ok_or_else(|| {
-            AuthError::new("the server offers no protection that hadoop.rpc.protection here names")
+            AuthError::new("the server offers no quality of protection that this client's hadoop.rpc.protection allows")
         })?;
         let [high, middle, low] = match chosen {
             Protection::Authentication => [0; 3],
@@ -221,7 +221,9 @@ impl GssapiClient {
     pub fn finish(self) -> Result<Option<Seal>, AuthError> {
         match self.seal {
             Some(seal) if self.is_decided => Ok(seal.finish()),
-            _ => Err(AuthError::new("the server did not prove who it is")),
+            _ => Err(AuthError::new(
+                "mutual authentication failed: the server did not authenticate itself",
+            )),
         }
     }
 }

@@ -25,12 +25,14 @@ impl Acceptor {
     /// It proves nobody.
     pub fn negotiate(&self, token: &str) -> Result<Negotiated, AuthError> {
         let token = STANDARD.decode(token.trim());
-        let token = token.map_err(|_| AuthError::new("Negotiate: the token is no Base64"))?;
+        let token =
+            token.map_err(|_| AuthError::new("Negotiate: the token is not valid Base64"))?;
         let keytab = self.keytab();
         let mut acceptor = SpnegoAcceptor::new(&keytab);
         let answer = acceptor.step(&token)?;
         let context = acceptor.context().filter(|_| acceptor.is_established());
-        let context = context.ok_or_else(|| AuthError::new("Negotiate: no ticket came"))?;
+        let context = context
+            .ok_or_else(|| AuthError::new("Negotiate: the token contains no Kerberos ticket"))?;
         self.check_http_service(&context.service_principal)?;
         Ok(Negotiated {
             principal: context.client_principal.clone(),

@@ -113,7 +113,9 @@ impl Keys {
             let found = line.split_once(char::is_whitespace);
             let found = found.and_then(|(name, key)| Some((name, Key::parse(key.trim())?)));
             let Some((name, key)) = found else {
-                return Err(AuthError::new(format!("line {number} is no name with a key")));
+                return Err(AuthError::new(format!(
+                    "line {number} is malformed: expected a name and a key"
+                )));
             };
             match name {
                 CLUSTER => keys.cluster.push(key),
@@ -133,7 +135,7 @@ impl Keys {
         let about = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;
         if about.permissions().mode() & 0o077 != 0 {
             return Err(failed(
-                "others than its owner may read it; run chmod 600 on it".to_owned(),
+                "it is accessible to group or others; run chmod 600 on it".to_owned(),
             ));
         }
         let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
@@ -181,7 +183,7 @@ impl Keys {
         let name = first(principal);
         let own = self.names.get(name).cloned();
         let key = own.or_else(|| self.cluster.first().map(|key| key.of(name)));
-        let key = key.ok_or_else(|| AuthError::new(format!("{KEY_FILE} has no key of {name}")))?;
+        let key = key.ok_or_else(|| AuthError::new(format!("{KEY_FILE} has no key for {name}")))?;
         let identifier = format!("{MARK}{} {} {principal}", key.id, now()).into_bytes();
         let password = sign(&key.bytes, &identifier);
         Ok((identifier, password))

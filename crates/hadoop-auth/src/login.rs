@@ -84,10 +84,14 @@ impl Login {
             }
             (None, None) => Source::Cache(None),
             (Some(principal), None) => {
-                return Err(conf.malformed(LOGIN_PRINCIPAL, &principal, "a keytab beside it"));
+                return Err(conf.malformed(
+                    LOGIN_PRINCIPAL,
+                    &principal,
+                    "a keytab to be set as well",
+                ));
             }
             (None, Some(path)) => {
-                return Err(conf.malformed(LOGIN_KEYTAB, &path, "a principal beside it"));
+                return Err(conf.malformed(LOGIN_KEYTAB, &path, "a principal to be set as well"));
             }
         };
         let mut known = KNOWN.get_or_init(Mutex::default).lock();
@@ -178,7 +182,10 @@ impl Login {
         let conf = krb5_conf()?;
         let center = center(&conf, &granting.client.realm)?;
         let ticket = center.service_ticket(&granting, &principal).map_err(|error| {
-            AuthError::new(format!("no ticket for {service} as {}: {error}", granting.client))
+            AuthError::new(format!(
+                "failed to get a Kerberos ticket for {service} as {}: {error}",
+                granting.client
+            ))
         })?;
         tickets.services.insert(service.to_owned(), ticket.clone());
         Ok(ticket)
@@ -192,7 +199,9 @@ impl Login {
         let fresh = match &self.source {
             Source::Keytab { principal, path } => from_keytab(principal, path),
             Source::Cache(path) => from_cache(path.as_deref()),
-            Source::Key { .. } => Err(AuthError::new("this cluster has keys and no tickets")),
+            Source::Key { .. } => {
+                Err(AuthError::new("this cluster authenticates with a key file, not with Kerberos"))
+            }
         };
         match (fresh, &tickets.granting) {
             (Ok(ticket), _) => {
@@ -202,7 +211,7 @@ impl Login {
             }
             // The old one is still good for a while.
             (Err(error), Some(old)) if !old.is_expired_at(now()) => {
-                tracing::warn!(%error, "the Kerberos ticket could not be renewed yet");
+                tracing::warn!(%error, "failed to renew the Kerberos ticket; will retry");
                 Ok(old.clone())
             }
             (Err(error), _) => Err(error),
@@ -248,7 +257,7 @@ fn in_default_realm(principal: String) -> String {
 
 fn center(conf: &Krb5Conf, realm: &str) -> Result<KdcClient, AuthError> {
     KdcClient::from_config(conf, realm)
-        .map_err(|error| AuthError::new(format!("no key distribution center of {realm}: {error}")))
+        .map_err(|error| AuthError::new(format!("failed to find a KDC for realm {realm}: {error}")))
 }
 
 fn from_keytab(principal: &str, path: &Path) -> Result<Credentials, AuthError> {
@@ -256,7 +265,10 @@ fn from_keytab(principal: &str, path: &Path) -> Result<Credentials, AuthError> {
     let client = Principal::parse(principal)?;
     let ticket = center(&krb5_conf()?, &client.realm)?.login_with_keytab(&client, &keytab);
     ticket.map_err(|error| {
-        AuthError::new(format!("login of {principal} with {}: {error}", path.display()))
+        AuthError::new(format!(
+            "Kerberos login of {principal} with {} failed: {error}",
+            path.display()
+        ))
     })
 }
 
@@ -278,5 +290,5 @@ fn read_cache(path: Option<&Path>) -> Result<CCache, AuthError> {
 
 fn from_cache(path: Option<&Path>) -> Result<Credentials, AuthError> {
     let cache = read_cache(path)?;
-    cache.tgt(now()).ok_or_else(|| absent(format!("that of {} has expired", cache.principal)))
+    cache.tgt(now()).ok_or_else(|| absent(format!("the ticket of {} has expired", cache.principal)))
 }

@@ -143,7 +143,7 @@ impl Groups {
                 if shared.finished.wait_while_until(&mut state, is_pending, overdue).timed_out() {
                     tracing::warn!(
                         user,
-                        "the lookup of groups in LDAP is slow; not waiting for it"
+                        "LDAP group lookup timed out; it continues in the background"
                     );
                 }
             }
@@ -172,7 +172,7 @@ impl Groups {
         };
         match std::thread::Builder::new().name("ldap-groups".to_owned()).spawn(look_up) {
             Ok(_) => drop(state.pending.insert(user.into(), begun + self.0.wait_max)),
-            Err(error) => tracing::warn!(%error, "failed to start a lookup of groups"),
+            Err(error) => tracing::warn!(%error, "failed to start an LDAP group lookup"),
         }
     }
 }

@@ -57,7 +57,7 @@ fn config_of(credentials: &Credentials) -> anyhow::Result<ClientConfig> {
 fn system_roots() -> Vec<CertificateDer<'static>> {
     let found = rustls_native_certs::load_native_certs();
     if let Some(error) = found.errors.first() {
-        tracing::debug!(%error, "failed to read some certificates of this machine");
+        tracing::debug!(%error, "failed to load some certificates of the system trust store");
     }
     found.certs
 }

@@ -61,7 +61,7 @@ fn unseal(sealed: &Value<'_>, password: &str) -> anyhow::Result<Vec<u8>> {
     let plain = cipher
         .map_err(|error| anyhow!("{error}"))?
         .decrypt_padded_vec::<Pkcs7>(sealed.field("encryptedContent")?)
-        .map_err(|_| anyhow!("an entry has another password than the store"))?;
+        .map_err(|_| anyhow!("the password of an entry differs from the store's password"))?;
     Ok(serialized::read(&mut Rest(&plain))?.field("key")?.to_vec())
 }
 

@@ -53,12 +53,12 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> anyhow::Result<
 /// # Errors
 /// The store is corrupt, or the password is wrong.
 pub fn verified<'a>(bytes: &'a [u8], password: &str) -> anyhow::Result<&'a [u8]> {
-    let end = bytes.len().checked_sub(DIGEST_BYTES).context("it ends too early")?;
+    let end = bytes.len().checked_sub(DIGEST_BYTES).context("the file is truncated")?;
     let (body, digest) = bytes.split_at(end);
     let expected = Sha1::new().chain_update(letters(password)).chain_update(WHITENER);
     ensure!(
         password.is_empty() || expected.chain_update(body).finalize()[..] == *digest,
-        "it is damaged, or has another password"
+        "the file is corrupt, or the password is incorrect"
     );
     Ok(body)
 }
@@ -77,11 +77,11 @@ pub fn certificate(rest: &mut Rest<'_>, version: u32) -> anyhow::Result<Certific
 
 /// A key is mixed with sums over the password, each made of the one before.
 fn reveal(hidden: &[u8], password: &str) -> anyhow::Result<Vec<u8>> {
-    let (_, whole) = Sequence::from_der(hidden).context("it is damaged")?;
-    let (rest, _) = Any::from_der(&whole.content).context("it is damaged")?;
-    let (_, data) = OctetString::from_der(rest).context("it is damaged")?;
+    let (_, whole) = Sequence::from_der(hidden).context("the file is corrupt")?;
+    let (rest, _) = Any::from_der(&whole.content).context("the file is corrupt")?;
+    let (_, data) = OctetString::from_der(rest).context("the file is corrupt")?;
     let data = data.as_ref();
-    ensure!(data.len() >= 2 * DIGEST_BYTES, "it is damaged");
+    ensure!(data.len() >= 2 * DIGEST_BYTES, "the file is corrupt");
     let (salt, data) = data.split_at(DIGEST_BYTES);
     let (data, sum) = data.split_at(data.len() - DIGEST_BYTES);
     let password = letters(password);
@@ -91,7 +91,10 @@ fn reveal(hidden: &[u8], password: &str) -> anyhow::Result<Vec<u8>> {
         key.extend(part.iter().zip(&last).map(|(byte, mask)| byte ^ mask));
     }
     let expected = Sha1::new().chain_update(&password).chain_update(&key).finalize();
-    ensure!(expected[..] == *sum, "it has another password: …keystore.keypassword");
+    ensure!(
+        expected[..] == *sum,
+        "the key password is incorrect; check ssl.server.keystore.keypassword or ssl.client.keystore.keypassword"
+    );
     Ok(key)
 }
 
@@ -100,7 +103,7 @@ pub struct Rest<'a>(pub &'a [u8]);
 
 impl<'a> Rest<'a> {
     pub fn take(&mut self, count: usize) -> anyhow::Result<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count).context("it ends too early")?;
+        let (taken, rest) = self.0.split_at_checked(count).context("the file is truncated")?;
         self.0 = rest;
         Ok(taken)
     }

@@ -100,7 +100,7 @@ impl Store {
                 };
                 let read = self.binary(&bytes);
                 let mut found =
-                    read.with_context(|| format!("{} cannot be opened{hint}", path.display()))?;
+                    read.with_context(|| format!("failed to open {}{hint}", path.display()))?;
                 found.own = found.own.map(|(chain, key)| {
                     let key = elliptic::completed(key, &chain);
                     (chain, key)
@@ -110,7 +110,7 @@ impl Store {
             whole.extend(bytes);
             whole.push(b'\n');
         }
-        pem(&whole).with_context(|| format!("{} cannot be read", self.name()))
+        pem(&whole).with_context(|| format!("failed to read {}", self.name()))
     }
 
     /// Whom it trusts. A store of nothing but an own certificate trusts that one's signer.
@@ -120,7 +120,7 @@ impl Store {
     pub fn certificates(&self) -> anyhow::Result<Vec<CertificateDer<'static>>> {
         let mut found = self.open()?;
         found.trusted.extend(found.own.into_iter().flat_map(|(chain, _)| chain));
-        ensure!(!found.trusted.is_empty(), "{} holds no certificate to trust", self.name());
+        ensure!(!found.trusted.is_empty(), "{} contains no trusted certificate", self.name());
         Ok(found.trusted)
     }
 
@@ -134,7 +134,8 @@ impl Store {
             );
         }
         let store = KeyStore::from_pkcs12(bytes, &self.password, Pkcs12ImportPolicy::Strict);
-        let store = store.context("it is no PEM, PKCS 12 or JKS file, or has another password")?;
+        let store =
+            store.context("it is not a PEM, PKCS 12 or JKS file, or the password is incorrect")?;
         let mut found = Contents::default();
         for (_, entry) in store.entries() {
             match entry {
@@ -167,15 +168,15 @@ fn is_pem(bytes: &[u8]) -> bool {
 
 fn pem(bytes: &[u8]) -> anyhow::Result<Contents> {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
-    let certificates = certificates.context("a certificate is damaged")?;
+    let certificates = certificates.context("a certificate is corrupt")?;
     let text = String::from_utf8_lossy(bytes);
     if text.contains("ENCRYPTED") {
-        bail!("its private key has a password; write it without one: openssl pkey -in … -out …");
+        bail!("its private key is encrypted; decrypt it: openssl pkey -in … -out …");
     }
     if !text.contains("PRIVATE KEY-----") {
         return Ok(Contents { own: None, trusted: certificates });
     }
-    let key = PrivateKeyDer::from_pem_slice(bytes).context("its private key is damaged")?;
+    let key = PrivateKeyDer::from_pem_slice(bytes).context("its private key is corrupt")?;
     ensure!(
         !certificates.is_empty(),
         "it has a key and no certificate; name both files, with a comma between them"

@@ -26,10 +26,10 @@ impl KmsAddress {
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         let refuse = |reason| AddressError { address: text.to_owned(), reason };
         let rest = text.strip_prefix("kms://").ok_or_else(|| {
-            refuse("write kms://http@HOST:PORT/kms; key stores are not supported")
+            refuse("expected kms://http@HOST:PORT/kms; key stores are not supported")
         })?;
         let (protocol, rest) =
-            rest.split_once('@').ok_or_else(|| refuse("write kms://http@HOST:PORT/kms"))?;
+            rest.split_once('@').ok_or_else(|| refuse("expected kms://http@HOST:PORT/kms"))?;
         if !matches!(protocol, "http" | "https") {
             return Err(refuse("the part before @ must be http or https"));
         }

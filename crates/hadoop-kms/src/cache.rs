@@ -111,7 +111,9 @@ impl KeyCache {
                 inner.client.settings().ready_max.saturating_sub(shelf.ready.lock().len());
             match inner.client.generate(&key_name, missing.max(1)).await {
                 Ok(keys) => shelf.ready.lock().extend(keys),
-                Err(error) => tracing::warn!(key = key_name, %error, "no new data keys"),
+                Err(error) => {
+                    tracing::warn!(key = key_name, %error, "failed to refill the cache of encrypted data keys")
+                }
             }
             shelf.refilling.store(false, Ordering::Release);
         });

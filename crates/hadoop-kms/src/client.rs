@@ -147,7 +147,7 @@ impl KmsClient {
         let call = Call::get(format!("key/{}/_eek", escape(key_name)), query);
         self.call(&call, |found: Vec<WireEncryptedKey>| {
             if found.is_empty() {
-                return Err(format!("{count} data keys were asked for, none came"));
+                return Err(format!("requested {count} data keys, received none"));
             }
             let keys = found.into_iter().take(count).map(|key| key.into_key(key_name));
             keys.collect::<Result<Vec<_>, _>>().map_err(str::to_owned)
@@ -195,7 +195,7 @@ impl KmsClient {
                 }
                 Err(error) => error,
             };
-            tracing::debug!(%error, failures, "the key management server did not help");
+            tracing::debug!(%error, failures, "KMS request failed");
             failures += 1;
             let again = match &error {
                 KmsError::Unreachable { .. } => failures < count || failures <= retries_max,
@@ -227,7 +227,7 @@ impl KmsClient {
         let limit = self.inner.settings.timeout;
         let exchange = timeout(limit, self.authenticated(server, call)).await;
         let response = exchange
-            .map_err(|_| unreachable(format!("no answer within {limit:?}")))?
+            .map_err(|_| unreachable(format!("timed out after {limit:?}")))?
             .map_err(unreachable)?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),

@@ -4,7 +4,7 @@ use thiserror::Error;
 
 /// A key provider that cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[error("{address} is no key provider that can be used here: {reason}")]
+#[error("invalid key provider URI {address}: {reason}")]
 pub struct AddressError {
     /// As written.
     pub address: String,
@@ -17,7 +17,7 @@ pub struct AddressError {
 pub enum KmsError {
     /// No connection, no answer in time, or a broken answer: another server, or a later try may do
     /// better.
-    #[error("the key management server at {server} cannot be reached: {reason}")]
+    #[error("the KMS at {server} is unreachable: {reason}")]
     Unreachable {
         /// Its URL.
         server: String,
@@ -31,7 +31,7 @@ pub enum KmsError {
         message: String,
     },
     /// The server says no for another reason.
-    #[error("the key management server at {server} refuses with status {status}: {message}")]
+    #[error("the KMS at {server} rejected the request with status {status}: {message}")]
     Refused {
         /// Its URL.
         server: String,
@@ -41,7 +41,7 @@ pub enum KmsError {
         message: String,
     },
     /// An answer without sense.
-    #[error("the key management server at {server} answers what cannot be understood: {reason}")]
+    #[error("the KMS at {server} returned a malformed response: {reason}")]
     Malformed {
         /// Its URL.
         server: String,

@@ -58,7 +58,7 @@ impl KmsSettings {
         let low_watermark = conf.typed(
             &watermark,
             usual.low_watermark,
-            "a part of the cache: more than 0, at most 1",
+            "a fraction greater than 0 and at most 1",
             // Java's own default is written 0.3f.
             |text| {
                 let part: f64 = text.trim_end_matches(['f', 'F']).parse().ok()?;

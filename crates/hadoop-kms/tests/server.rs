@@ -80,7 +80,7 @@ async fn a_server_that_never_answers_is_given_up() {
     let client = connect(kms.address(), "me", settings);
     kms.expect(Manner::Hangs);
     let error = client.metadata("key1").await.unwrap_err();
-    assert!(error.to_string().contains("no answer within"), "{error}");
+    assert!(error.to_string().contains("timed out after"), "{error}");
 }
 
 #[tokio::test]

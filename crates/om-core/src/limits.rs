@@ -101,8 +101,7 @@ fn check_new_key(args: &KeyArgs) -> Result<(), OmError> {
         // The name is that of the upload, which is there.
         let number = args.multipart_number.unwrap_or(0);
         if number > PART_NUMBER_MAX {
-            let message =
-                format!("Part number {number} is too high: the last is {PART_NUMBER_MAX}");
+            let message = format!("Part number must be at most {PART_NUMBER_MAX}, got {number}");
             return Err(OmError::new(Status::InvalidRequest, message));
         }
     } else {
@@ -128,7 +127,7 @@ fn check_text(status: Status, kind: &str, text: &str, max: usize) -> Result<(), 
     }
     let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
     let length = text.len();
-    let message = format!("A {kind} of {length} bytes is too long, {max} are allowed: {shown}...");
+    let message = format!("A {kind} of {length} bytes is too long, the limit is {max}: {shown}...");
     Err(OmError::new(status, message))
 }
 
@@ -145,7 +144,7 @@ pub(crate) fn check_acl_count(count: usize) -> Result<(), OmError> {
     if count <= ACL_ENTRIES_MAX {
         return Ok(());
     }
-    let message = format!("{count} ACL entries are too many, {ACL_ENTRIES_MAX} are allowed");
+    let message = format!("Too many ACL entries: {count}, the limit is {ACL_ENTRIES_MAX}");
     Err(OmError::new(Status::InvalidRequest, message))
 }
 
@@ -182,7 +181,7 @@ fn check_pairs<'a>(
     if bytes <= max {
         return Ok(());
     }
-    let message = format!("The {kind} have {bytes} bytes, {max} are allowed");
+    let message = format!("The {kind} are too large: {bytes} bytes, the limit is {max}");
     Err(OmError::new(Status::InvalidRequest, message))
 }
 

@@ -152,7 +152,7 @@ pub fn confine_to_tenant(
     }
     Err(Failure::new(
         Status::PermissionDenied,
-        format!("This access id counts only for the buckets of volume {home}"),
+        format!("This access id is valid only for the buckets of volume {home}"),
     ))
 }
 

@@ -59,8 +59,8 @@ impl Rules {
         let Some(sealed) = stored.strip_prefix(SEALED) else { return Ok(stored) };
         self.vault.as_ref().and_then(|vault| vault.open(access_id, sealed)).ok_or_else(|| {
             let message = format!(
-                "The secret of '{access_id}' is encrypted with a key that is not in \
-                 ozonide.om.s3.secret.keys.file: put it back, or renew the secret"
+                "Failed to decrypt the secret of '{access_id}': its key is not in ozonide.om.s3.secret.keys.file. Restore the \
+                 key, or set a new secret"
             );
             OmError::new(Status::InternalError, message)
         })

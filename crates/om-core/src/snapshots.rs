@@ -117,7 +117,7 @@ pub(crate) fn check_newest(
 /// Clients may not purge inside of a snapshot, which this Ozone Manager does not open for writing.
 pub(crate) fn refuse_inside(snapshot: Option<&str>) -> Result<(), Failure> {
     let Some(snapshot) = snapshot else { return Ok(()) };
-    let message = format!("This Ozone Manager changes nothing in the snapshot {snapshot}");
+    let message = format!("Modifying snapshot {snapshot} is not supported by this Ozone Manager");
     Err(Failure::new(Status::NotSupportedOperation, message))
 }
 

@@ -105,7 +105,7 @@ pub fn check_name(bucket: &Bucket, name: &str) -> Result<(), OmError> {
     if bucket.versioning == Versioning::Off || !name.contains('\0') {
         return Ok(());
     }
-    let message = "a key of a bucket that keeps versions has no NUL in its name";
+    let message = "A key name in a versioned bucket must not contain NUL";
     Err(OmError::new(Status::InvalidKeyName, message))
 }
 
@@ -499,23 +499,25 @@ pub fn check_bucket(
         return Ok(());
     }
     if versioning == Versioning::Off && Versioning::of(before) != Versioning::Off {
-        let message = "a bucket that has kept versions can only suspend that";
+        let message =
+            "Versioning cannot be disabled once it has been enabled; it can only be suspended";
         return Err(OmError::new(Status::InvalidRequest, message));
     }
     if versioning != Versioning::Off && Layout::of(after, agreed).is_tree() {
-        let message = "a bucket of the layout FILE_SYSTEM_OPTIMIZED keeps no versions; make one of the layout OBJECT_STORE";
+        let message = "Versioning is not supported on FILE_SYSTEM_OPTIMIZED buckets; create a bucket with layout OBJECT_STORE";
         return Err(OmError::new(Status::NotSupportedOperation, message));
     }
     if versioning != Versioning::Off && after.is_version_enabled {
-        let message = "the bucket keeps older blocks of its keys in Ozone's own way (versioning of `ozone sh bucket`), which excludes versions of S3";
+        let message = "S3 versioning cannot be enabled on a bucket that has Ozone's block versioning (the versioning flag of `ozone sh \
+         bucket`)";
         return Err(OmError::new(Status::NotSupportedOperation, message));
     }
     if property(after, OBJECT_LOCK).is_some() && versioning != Versioning::On {
-        let message = "a bucket whose objects can be locked keeps versions";
+        let message = "Object Lock requires versioning to be enabled on the bucket";
         return Err(OmError::new(Status::InvalidRequest, message));
     }
     if property(after, OBJECT_LOCK).is_none() && property(before, OBJECT_LOCK).is_some() {
-        let message = "objects that can be locked stay so";
+        let message = "Object Lock cannot be disabled once it has been enabled";
         return Err(OmError::new(Status::InvalidRequest, message));
     }
     Ok(())

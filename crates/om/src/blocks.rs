@@ -188,7 +188,7 @@ impl BlockPool {
             if let Ok(_asking) = pool.asking.try_lock()
                 && let Err(error) = this.fetch(replication, pool.ahead(), &pool).await
             {
-                tracing::debug!(%error, %replication, "no blocks ahead");
+                tracing::debug!(%error, %replication, "failed to preallocate blocks");
             }
             pool.is_refilled.store(false, Ordering::Release);
         });
@@ -219,7 +219,9 @@ impl BlockPool {
                     return Ok(());
                 }
                 Ok(_) => {}
-                Err(error) => tracing::debug!(%error, %replication, "no other pipeline"),
+                Err(error) => {
+                    tracing::debug!(%error, %replication, "failed to allocate blocks on another pipeline")
+                }
             }
             pool.shelf.lock().no_other_since = Some(now);
         }

@@ -43,7 +43,8 @@ impl Compactions {
         let _running = self.running.lock();
         self.queued.lock().remove(table);
         let begun = Instant::now();
-        let tables = self.tables.open().context("the state of the leader is being installed");
+        let tables =
+            self.tables.open().context("a Raft snapshot from the leader is being installed");
         match tables.and_then(|tables| Ok(tables.store().compact(table)?)) {
             Ok(()) => tracing::info!(table, elapsed = ?begun.elapsed(), "compaction completed"),
             Err(error) => tracing::error!(table, %error, "compaction failed"),

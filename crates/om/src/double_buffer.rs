@@ -131,8 +131,8 @@ impl DoubleBuffer {
         let refusal = self.shared.refusal.lock();
         refusal.as_ref().map_or(Ok(()), |reason| {
             Err(format!(
-                "The Ozone Manager takes no writes while its database cannot be written: {reason}. It goes \
-                 on by itself when the disk does"
+                "The Ozone Manager rejects writes because its database cannot be written: {reason}. Writes resume automatically \
+                 when the disk recovers"
             ))
         })
     }
@@ -211,11 +211,11 @@ impl Shared {
             }
             if let Err(error) = self.flush() {
                 // The rows stay in memory and are tried again; the Raft log still has them.
-                tracing::error!(%error, "applied rows cannot be written; check the disk of om.db");
+                tracing::error!(%error, "failed to flush transactions to om.db; check its disk");
                 if error.is_lasting() {
                     tracing::error!(
-                        "this Ozone Manager ends, since trying again cannot help. Started again, it takes from \
-                         its Raft log what om.db lacks; if it ends again, restore om.db from a copy"
+                        "unrecoverable write error in om.db; this Ozone Manager stops. A restart replays the Raft log; if it fails again, \
+                         replace this member or restore a backup (docs/recovery.md)"
                     );
                     std::process::abort();
                 }

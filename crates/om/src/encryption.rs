@@ -57,7 +57,7 @@ impl Settings {
         let address = match path.as_deref().map(KmsAddress::parse) {
             Some(Ok(address)) => Some(address),
             Some(Err(error)) => {
-                tracing::error!(%error, "buckets cannot be encrypted");
+                tracing::error!(%error, "failed to set up the KMS client; bucket encryption is unavailable");
                 None
             }
             None => None,
@@ -90,7 +90,7 @@ impl KeyProvider {
     pub fn new(conf: &Configuration, settings: &Settings) -> Option<Self> {
         let address = settings.address.clone()?;
         let client = KmsClient::new(conf, address, &users::process_user(), settings.kms.clone())
-            .inspect_err(|error| tracing::error!(%error, "buckets cannot be encrypted"))
+            .inspect_err(|error| tracing::error!(%error, "failed to set up the KMS client; bucket encryption is unavailable"))
             .ok()?;
         Some(Self {
             ready: KeyCache::new(client.clone()),
@@ -199,7 +199,7 @@ pub(crate) async fn warm_up(
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };
-        tracing::info!(error, "no data keys could be made ready for encrypted buckets");
+        tracing::info!(error, "failed to prefetch data keys for encrypted buckets from the KMS");
     }
 }
 

@@ -99,7 +99,7 @@ impl GrpcServer {
             }
             Err(error) => {
                 return Err(error).with_context(|| {
-                    format!("{PORT_KEY}: cannot listen on {wanted}; set a free port, or {ENABLED_KEY} to false")
+                    format!("{PORT_KEY}: failed to listen on {wanted}; set a free port, or {ENABLED_KEY} to false")
                 });
             }
         };
@@ -119,7 +119,7 @@ impl GrpcServer {
             );
         let task = tokio::spawn(async move {
             if let Err(error) = served.await {
-                tracing::error!(%error, "the port for S3 gateways is closed");
+                tracing::error!(%error, "the gRPC server for S3 gateways failed");
             }
         });
         Ok(Some(Self { address, task }))

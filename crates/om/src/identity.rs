@@ -45,7 +45,7 @@ pub fn find(
         let found = every
             .into_iter()
             .find_map(|(service, nodes)| nodes.into_iter().next().map(|(node, _)| (service, node)));
-        return found.context("a node that was there is gone");
+        return found.context("this node is missing from the service's configuration");
     }
     local(every, known.as_deref(), is_local)
 }

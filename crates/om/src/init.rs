@@ -56,7 +56,7 @@ async fn prepare(conf: &Configuration) -> anyhow::Result<Initialized> {
     let settings = Settings::read(conf)?;
     let conf = &SecuritySettings::logged_in(conf, Service::OzoneManager, &settings.rpc.host)?;
     let scm = ScmBlockClient::from_conf(conf, &users::process_user())?;
-    let info = scm.get_scm_info().await.context("asking SCM for the cluster id")?;
+    let info = scm.get_scm_info().await.context("failed to get the cluster id from SCM")?;
     let path = version_path(&settings.directory);
     if is_torn(&settings)? {
         complete(&settings, info.cluster_id.clone())?;
@@ -64,7 +64,7 @@ async fn prepare(conf: &Configuration) -> anyhow::Result<Initialized> {
     if let Some(version) = read_version(&settings)? {
         if version.cluster_id != info.cluster_id {
             bail!(
-                "{} belongs to the cluster {}, but SCM is of {}; use another ozone.om.db.dirs",
+                "cluster id mismatch: {} belongs to the cluster {}, but SCM to {}; check the SCM address and ozone.om.db.dirs",
                 path.display(),
                 version.cluster_id,
                 info.cluster_id
@@ -140,8 +140,8 @@ fn complete(settings: &Settings, cluster_id: String) -> anyhow::Result<()> {
     tracing::warn!(
         path = %path.display(),
         layout,
-        "VERSION was damaged and is written anew from what SCM and the database say; the layout is that of this \
-         software unless one of them named another"
+        "rebuilt the corrupt VERSION file from SCM and om.db; if no layout version was recorded, that of this release is \
+         used"
     );
     Ok(())
 }
@@ -177,7 +177,7 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
         value.with_context(|| format!("{} has no {key}", path.display()))
     };
     if field("nodeType")? != "OM" {
-        bail!("{} is not of an Ozone Manager", path.display());
+        bail!("{} does not belong to an Ozone Manager", path.display());
     }
     let layout: u32 = match pairs.get("layoutVersion") {
         Some(text) => text.parse().with_context(|| format!("layoutVersion {text:?}"))?,
@@ -185,14 +185,14 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
     };
     if layout > LAYOUT_VERSION {
         bail!(
-            "{} has layout version {layout}, this program knows up to {LAYOUT_VERSION}; use the \
-             newer program that wrote it",
+            "{} has layout version {layout}, but this release supports up to {LAYOUT_VERSION}; use the newer release that \
+             wrote it",
             path.display()
         );
     }
     if let Some(node) = pairs.get("nodeId").filter(|node| **node != settings.node) {
         bail!(
-            "{} is of the node {node}, but the configuration says {}",
+            "node id mismatch: {} belongs to node {node}, but the configured id is {}",
             path.display(),
             settings.node
         );
@@ -207,7 +207,7 @@ pub fn read_version(settings: &Settings) -> anyhow::Result<Option<Version>> {
 pub(crate) fn set_layout_version(directory: &Path, layout: u32) -> anyhow::Result<()> {
     let path = version_path(directory);
     let mut pairs = properties::read(&path)?
-        .with_context(|| format!("{} is gone; run `ozone om --init`", path.display()))?;
+        .with_context(|| format!("{} is missing; run `ozone om --init`", path.display()))?;
     pairs.insert("layoutVersion".to_owned(), layout.to_string());
     properties::write(&path, &pairs).with_context(|| format!("writing {}", path.display()))
 }

@@ -120,7 +120,7 @@ impl KeptReplies {
             let decoded = STANDARD.decode(&row).ok().and_then(|row| Row::decode(&row[..]).ok());
             match decoded {
                 Some(row) => rows.push(row),
-                None => tracing::warn!(slot, "replies that were kept in metaTable do not decode"),
+                None => tracing::warn!(slot, "failed to decode retry cache entries in metaTable"),
             }
         }
         rows.sort_unstable_by_key(|row| row.number);

@@ -242,7 +242,7 @@ impl Context {
         let scanned =
             self.tables.look(|ns| ns.scan_prefix(tables::BUCKET.slot, b"", None, &mut visit));
         if let Err(error) = scanned {
-            tracing::debug!(%error, "buckets were not read for metrics");
+            tracing::debug!(%error, "failed to read buckets for metrics");
         }
     }
 

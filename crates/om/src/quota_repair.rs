@@ -93,10 +93,7 @@ impl QuotaRepair {
             state.ended = Utc::now().format(DATE).to_string();
             match outcome {
                 Ok(plan) => {
-                    tracing::info!(
-                        buckets = plan.bucket_count.len(),
-                        "quota accounts are repaired"
-                    );
+                    tracing::info!(buckets = plan.bucket_count.len(), "quota repair completed");
                     let rows = plan.bucket_count.into_iter().map(|count| {
                         let bucket = format!("/{}/{}", count.vol_name, count.bucket_name);
                         (bucket, (count.diff_used_bytes, count.diff_used_namespace))
@@ -104,7 +101,7 @@ impl QuotaRepair {
                     state.differences = rows.collect();
                 }
                 Err(error) => {
-                    tracing::error!(%error, "quota accounts cannot be repaired");
+                    tracing::error!(%error, "quota repair failed");
                     state.error = error.to_string();
                 }
             }

@@ -148,7 +148,10 @@ impl RaftHandle {
         stamp_layout_version(&mut request);
         let bytes = self.propose(self.own_call(), Box::new(request)).await?;
         OmResponse::decode(bytes).map_err(|error| {
-            RpcError::new("java.io.IOException", format!("own reply does not decode: {error}"))
+            RpcError::new(
+                "java.io.IOException",
+                format!("failed to decode the response to an internal request: {error}"),
+            )
         })
     }
 

@@ -45,7 +45,7 @@ pub fn restore(
     let layout = backup.layout_version("om/current/VERSION")?;
     ensure!(
         layout.is_none_or(|layout| layout <= init::LAYOUT_VERSION),
-        "the backup is of a newer release. Nothing was changed"
+        "the backup was written by a newer release. Nothing was changed"
     );
     repair.atomically(directory, "om", |repair| {
         state(settings).iter().chain([&version]).try_for_each(|path| repair.set_aside(path))?;
@@ -125,7 +125,7 @@ fn voter(settings: &Settings) -> anyhow::Result<&Member> {
     let own = own(settings)?;
     ensure!(
         !own.is_listener,
-        "{} is a listener; take it out of ozone.om.listener.nodes first",
+        "{} is a listener; remove it from ozone.om.listener.nodes first",
         own.node
     );
     Ok(own)

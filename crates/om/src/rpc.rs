@@ -342,7 +342,7 @@ fn encode_stored(
         let Some(client) = client else { return Some(pipeline) };
         Some(locations::encoded_nearest_first(pipeline, client, random_bytes()))
     })
-    .map_err(|error| RpcError::io(format!("a stored row: {error}")))
+    .map_err(|error| RpcError::io(format!("failed to decode a stored row: {error}")))
 }
 
 /// What concerns the server and not the namespace.
@@ -415,7 +415,7 @@ impl Service {
                     .map(|updates| reply.db_updates_response = Some(Box::new(updates)))
             }
             other => {
-                let message = format!("{} is not about the server", other.as_str_name());
+                let message = format!("{} is not a server request", other.as_str_name());
                 Err(OmError::new(Status::InvalidRequest, message))
             }
         };
@@ -427,7 +427,7 @@ impl Service {
 
     async fn refetch_secret_key(&self) -> Result<Uuid, OmError> {
         let secured = self.access.secured.as_ref().ok_or_else(|| {
-            let message = "an open cluster has no secret keys (ozone.security.enabled)";
+            let message = "Secret keys are not available: ozone.security.enabled is false";
             OmError::new(Status::NotSupportedOperation, message)
         })?;
         let fetched = secured.security.secrets.refetch().await;

@@ -94,7 +94,7 @@ impl Security {
             match &serial {
                 // Asked only for a new one.
                 Some(_) => String::new(),
-                None => scm_blocks.get_scm_info().await.context("asking SCM for its id")?.scm_id,
+                None => scm_blocks.get_scm_info().await.context("failed to get the SCM id")?.scm_id,
             },
             version.cluster_id.clone(),
         );
@@ -108,7 +108,7 @@ impl Security {
             credentials: credentials.clone(),
         };
         let now = keep_certificate(&holder, serial.as_deref()).await;
-        let now = now.context("a certificate for this Ozone Manager")?;
+        let now = now.context("failed to get a certificate for this Ozone Manager")?;
         if serial.as_ref() != Some(&now) {
             pairs.insert(SERIAL.to_owned(), now.clone());
             properties::write(&path, &pairs)?;
@@ -146,7 +146,7 @@ impl Security {
                     properties::write(&path, &pairs)
                 });
             if let Err(error) = written {
-                tracing::warn!(%error, "the number of the new certificate was not written down");
+                tracing::warn!(%error, "failed to save the serial number of the new certificate");
             }
         };
         [

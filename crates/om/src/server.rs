@@ -228,7 +228,7 @@ async fn serve_rpc(
     let settings = ServerSettings { security, ..ServerSettings::read(conf)? };
     let rpc = RpcServer::start(address, settings, protocols(conf, service))
         .await
-        .with_context(|| format!("listening on {address}"))?;
+        .with_context(|| format!("failed to listen on {address}"))?;
     let port = *service.service_list.rpc_port.get_or_init(|| rpc.address().port());
     if let Some(tokens) = tokens {
         tokens.listens_on(format!("{host}:{port}"));

@@ -305,8 +305,9 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
     let kind = conf.string("ozone.server.default.replication.type", "RATIS")?;
     let key = "ozone.server.default.replication";
     let text = conf.string(key, "THREE")?;
-    let default_replication = ReplicationConfig::parse(&kind, &text)
-        .map_err(|error| conf.malformed(key, &text, &format!("a replication ({error})")))?;
+    let default_replication = ReplicationConfig::parse(&kind, &text).map_err(|error| {
+        conf.malformed(key, &text, &format!("a valid replication config ({error})"))
+    })?;
     let agreed = Agreed {
         block_bytes: conf.size("ozone.scm.block.size", default.agreed.block_bytes)?,
         default_replication,

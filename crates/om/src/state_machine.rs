@@ -127,7 +127,7 @@ impl StateMachine for OmStateMachine {
         if context.is_none() {
             takeover::served(&message).map_err(|what| StateMachineError {
                 class: "java.io.IOException".to_owned(),
-                message: format!("not taken into the log: {what}"),
+                message: format!("rejected an unsupported Raft log entry: {what}"),
             })?;
         }
         Ok(Transaction { log: message, bulk: None, context })
@@ -140,7 +140,7 @@ impl StateMachine for OmStateMachine {
 
     fn known_replies(&self) -> Vec<KnownReply> {
         self.buffer.replies().load(&**self.tables.get().store()).unwrap_or_else(|error| {
-            tracing::warn!(%error, "replies of before the start are not known");
+            tracing::warn!(%error, "failed to load the retry cache; a write that is retried across this restart may be applied twice");
             Vec::new()
         })
     }
@@ -178,12 +178,12 @@ impl StateMachine for OmStateMachine {
     }
 
     fn failed(&self, reason: &str) {
-        tracing::error!(reason, "the Raft group of this Ozone Manager failed; the process ends");
+        tracing::error!(reason, "the Raft group failed; this Ozone Manager stops");
         std::process::abort();
     }
 
     fn left(&self) {
-        tracing::info!("this Ozone Manager is no member of its service any more");
+        tracing::info!("this Ozone Manager was removed from its Raft group");
         self.left.send_replace(true);
     }
 
@@ -219,7 +219,8 @@ impl StateMachine for OmStateMachine {
 
 /// A replica that cannot apply must not go on: better down than different from the others.
 fn stop(at: TermIndex, error: &DbError) -> ! {
-    tracing::error!(%at, %error, "cannot apply; this Ozone Manager stops, mend om.db and start it again");
+    tracing::error!(%at, %error, "failed to apply a Raft log entry; this Ozone Manager stops. Check the disk of om.db; if om.db is corrupt, see \
+     docs/recovery.md");
     std::process::abort();
 }
 

@@ -118,7 +118,7 @@ fn keep_log(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
     if old.exists() && !new.exists() {
         tracing::info!(
             service = settings.service,
-            "the log of this Ozone Manager goes on in its service"
+            "moving the Raft log to the group of the configured service id"
         );
         durable::rename(&old, &new).with_context(|| format!("renaming {}", old.display()))?;
     }

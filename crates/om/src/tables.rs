@@ -48,7 +48,8 @@ impl Tables {
     /// A checkpoint of `om.db` with every write that was acknowledged before the call. Blocks on the disk.
     pub fn checkpoint(&self) -> anyhow::Result<Copy> {
         self.buffer.flush_all()?;
-        let tables = self.current.open().context("the state of the leader is being installed")?;
+        let tables =
+            self.current.open().context("a Raft snapshot from the leader is being installed")?;
         Copy::make(&database::path(&self.directory), |path| Ok(tables.store().checkpoint(path)?))
     }
 }

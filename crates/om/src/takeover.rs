@@ -30,7 +30,9 @@ pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
         unserved = served(&entry.log_data).err().map(|what| refusal(at, &what));
         if unserved.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
-    .with_context(|| format!("reading the log in {}", settings.ratis_directory.display()))?;
+    .with_context(|| {
+        format!("failed to read the Raft log in {}", settings.ratis_directory.display())
+    })?;
     match unserved {
         Some(refusal) => bail!("{refusal}. Nothing was changed. {WAY_OUT}"),
         None => Ok(()),
@@ -43,11 +45,9 @@ pub(crate) fn served(log_data: &[u8]) -> Result<(Box<OmRequest>, Option<Agreed>)
     let mut request = Box::<OmRequest>::default();
     request
         .merge(log_data)
-        .map_err(|error| format!("no request that this version knows ({error})"))?;
+        .map_err(|error| format!("an unknown or malformed request ({error})"))?;
     let agreed = match &request.agreed {
-        Some(stamp) => {
-            Some(Agreed::from_stamp(stamp).ok_or("a request under settings of a later version")?)
-        }
+        Some(stamp) => Some(Agreed::from_stamp(stamp).ok_or("a request of a newer feature level")?),
         None => None,
     };
     command::unserved(&request).map_or_else(|| Ok((request, agreed)), Err)
@@ -56,7 +56,7 @@ pub(crate) fn served(log_data: &[u8]) -> Result<(Box<OmRequest>, Option<Agreed>)
 /// Names an entry that stops this Ozone Manager.
 pub(crate) fn refusal(at: TermIndex, what: &str) -> String {
     format!(
-        "entry {} (term {}) of the Raft log is {what}, which is not served here",
+        "entry {} (term {}) of the Raft log is {what}, which this release does not support",
         at.index, at.term
     )
 }
@@ -79,7 +79,7 @@ mod tests {
         assert!(served(b"\xff\xff").is_err());
         let later = OmRequest { agreed: Some(b"\xff".as_slice().into()), ..OmRequest::default() };
         let refusal = served(&later.encode_to_vec()).err();
-        assert_eq!(refusal.as_deref(), Some("a request under settings of a later version"));
+        assert_eq!(refusal.as_deref(), Some("a request of a newer feature level"));
         for kind in [Type::CreateKey, Type::RecoverTrash, Type::GetDelegationToken] {
             assert_eq!(of(kind.into()), None, "{kind:?}");
         }

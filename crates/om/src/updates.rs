@@ -59,7 +59,7 @@ fn answer(result: Result<Updates, UpdatesError>) -> Result<DbUpdatesResponse, Om
             ),
         )),
         Err(UpdatesError::Engine(error)) => {
-            tracing::warn!(%error, "updates of om.db could not be read");
+            tracing::warn!(%error, "failed to read updates from om.db");
             Ok(DbUpdatesResponse {
                 sequence_number: NO_SEQUENCE,
                 data: Vec::new(),

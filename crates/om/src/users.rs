@@ -17,7 +17,7 @@ impl Groups {
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         match hadoop_groups::Groups::read(conf) {
             Err(error) if !conf.boolean("ozone.acl.enabled", false)? => {
-                tracing::warn!(%error, "using the groups of the system's accounts");
+                tracing::warn!(%error, "failed to set up the group mapping; using the operating system's groups");
                 hadoop_groups::Groups::of_system(conf).map(Self)
             }
             read => read.map(Self),

@@ -91,7 +91,7 @@ pub(crate) fn seal(rules: &Rules, request: &mut OmRequest) -> Result<(), OmError
         }
         if let Some(vault) = &rules.vault {
             let sealed = vault.seal(access_id, secret).ok_or_else(|| {
-                OmError::new(Status::InternalError, "The secret cannot be encrypted")
+                OmError::new(Status::InternalError, "Failed to encrypt the secret")
             })?;
             *secret = format!("{SEALED}{sealed}");
         }

@@ -38,7 +38,8 @@ impl Copy {
         make: impl FnOnce(&Path) -> anyhow::Result<()>,
     ) -> anyhow::Result<Self> {
         let folder = database.with_file_name(FOLDER);
-        fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+        fs::create_dir_all(&folder)
+            .with_context(|| format!("failed to create {}", folder.display()))?;
         let number = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let number = number.map_or(0, |time| time.as_nanos());
         let path = folder.join(format!("{PREFIX}{number}"));
@@ -113,7 +114,7 @@ pub struct Sender(mpsc::Sender<io::Result<Bytes>>);
 impl Write for Sender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = Bytes::copy_from_slice(bytes);
-        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the reader has gone");
+        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected");
         self.0.blocking_send(Ok(piece)).map_err(gone)?;
         Ok(bytes.len())
     }
@@ -157,7 +158,7 @@ impl Read for Pieces {
 pub fn file_name(entry: &Entry<'_, impl Read>) -> anyhow::Result<String> {
     let name = String::from_utf8(entry.path_bytes().into_owned())
         .context("a file of the archive has no name")?;
-    ensure!(is_file_name(&name), "the archive has a file {name:?}, which is no plain name");
+    ensure!(is_file_name(&name), "the archive contains an invalid file name: {name:?}");
     Ok(name)
 }
 
@@ -176,7 +177,8 @@ const BYTES_PER_SYNC: u64 = 4 << 20;
 /// # Errors
 /// It ends too early, or the disk refuses.
 pub fn save(entry: &mut Entry<'_, impl Read>, path: &Path) -> anyhow::Result<()> {
-    let mut file = File::create(path).with_context(|| format!("writing {}", path.display()))?;
+    let mut file =
+        File::create(path).with_context(|| format!("failed to create {}", path.display()))?;
     let mut bytes = 0;
     loop {
         let piece = io::copy(&mut entry.take(BYTES_PER_SYNC), &mut file)?;
@@ -186,6 +188,6 @@ pub fn save(entry: &mut Entry<'_, impl Read>, path: &Path) -> anyhow::Result<()>
         bytes += piece;
         file.sync_data()?;
     }
-    ensure!(bytes == entry.size(), "{} ends after {bytes} bytes", path.display());
+    ensure!(bytes == entry.size(), "{} is truncated after {bytes} bytes", path.display());
     Ok(file.sync_all()?)
 }

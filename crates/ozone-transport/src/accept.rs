@@ -37,7 +37,7 @@ pub fn connections(listener: TcpListener) -> impl Stream<Item = io::Result<TcpSt
                 Err(error) => {
                     failures += 1;
                     if failures.is_power_of_two() {
-                        tracing::warn!(%error, failures, "cannot accept a connection; trying again");
+                        tracing::warn!(%error, failures, "failed to accept a connection; retrying");
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -92,7 +92,7 @@ where
                     Ok(connection) => {
                         return Some((Ok(connection), (incoming, Some(tls), handshakes)));
                     }
-                    Err(error) => tracing::info!(%error, "a client and this port found no TLS in common"),
+                    Err(error) => tracing::info!(%error, "TLS handshake failed"),
                 },
             }
         }

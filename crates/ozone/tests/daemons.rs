@@ -340,7 +340,7 @@ fn om_deletion_follows_its_new_settings(host: &mut Host) {
     host.ok("admin", &format!("fs -mkdir -p {root}/a/b"));
     host.ok("admin", &format!("fs -put ozone-site.xml ozone-env.sh {root}/a/b"));
     host.ok("admin", &format!("fs -rm -r -skipTrash {root}/a"));
-    let (directories, keys) = ("deleted trees were taken apart", "were handed to SCM");
+    let (directories, keys) = ("purged deleted directories", "to SCM for deletion");
     assert!(!host.log("om").contains(directories));
     host.reconfigure("OM", &[("ozone.directory.deleting.service.interval", "100ms")]);
     wait_until("directory deletion", || host.log("om").contains(directories));

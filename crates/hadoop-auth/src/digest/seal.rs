@@ -48,7 +48,11 @@ impl Cipher {
         let is_offered =
             |cipher: &Self| offered.split(',').any(|name| name.trim() == cipher.name());
         let found = Self::ALL.into_iter().find(is_offered);
-        found.ok_or_else(|| AuthError::new(format!("DIGEST-MD5: none of the ciphers {offered}")))
+        found.ok_or_else(|| {
+            AuthError::new(format!(
+                "DIGEST-MD5: none of the offered ciphers is supported: {offered}"
+            ))
+        })
     }
 }
 
@@ -210,32 +214,33 @@ impl DigestSeal {
     pub(crate) fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, AuthError> {
         let bad = |what: &str| AuthError::new(format!("DIGEST-MD5: {what}"));
         let received = &mut self.received;
-        let (body, tail) =
-            token.split_last_chunk::<TAIL_BYTES>().ok_or_else(|| bad("a token is too short"))?;
+        let (body, tail) = token
+            .split_last_chunk::<TAIL_BYTES>()
+            .ok_or_else(|| bad("the SASL token is too short"))?;
         if tail[..2] != VERSION || tail[2..] != received.number.to_be_bytes() {
-            return Err(bad("a token came out of order"));
+            return Err(bad("the SASL token is out of sequence"));
         }
         let mut plain = body.to_vec();
         let mut padding = 0;
         if let Some(cipher) = &mut received.cipher {
             if plain.len() % cipher.block_bytes() != 0 {
-                return Err(bad("a token ends in the middle of a block"));
+                return Err(bad("the SASL token is not a multiple of the cipher's block size"));
             }
             cipher.decrypt(&mut plain);
             if cipher.block_bytes() > 1 {
                 let last = plain.len().checked_sub(CODE_BYTES + 1).and_then(|at| plain.get(at));
                 padding = last.copied().unwrap_or_default().into();
                 if !(1..=BLOCK_BYTES).contains(&padding) {
-                    return Err(bad("a token was changed"));
+                    return Err(bad("the SASL token failed its integrity check"));
                 }
             }
         }
         let length = plain.len().checked_sub(CODE_BYTES + padding);
-        let length = length.ok_or_else(|| bad("a token is too short"))?;
+        let length = length.ok_or_else(|| bad("the SASL token is too short"))?;
         let code = plain[plain.len() - CODE_BYTES..].to_vec();
         plain.truncate(length);
         if !is_same(&received.code(&plain), &code) {
-            return Err(bad("a token was changed"));
+            return Err(bad("the SASL token failed its integrity check"));
         }
         received.number = received.number.wrapping_add(1);
         Ok(plain)

@@ -39,9 +39,7 @@ fn who_knows_the_password_gets_in_and_nobody_else() {
     assert!(client.finish(b"rspauth=00").is_err());
 
     let other = DigestServer::new(vec![Protection::Authentication]);
-    assert!(
-        other.accept(&response, "wrong").unwrap_err().to_string().contains("another challenge")
-    );
+    assert!(other.accept(&response, "wrong").unwrap_err().to_string().contains("Mismatched nonce"));
     let private = [Protection::Privacy];
     let server = DigestServer::new(vec![Protection::Authentication]);
     assert!(DigestClient::new(&server.challenge(), "u", "p", &private).is_err());

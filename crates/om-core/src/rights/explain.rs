@@ -140,17 +140,20 @@ fn judge(
 ) -> Result<(bool, String), Failure> {
     let rules = caller.rules;
     if !rules.acls_enforced {
-        return Ok((true, "nobody is asked: ozone.acl.enabled is false".to_owned()));
+        return Ok((true, "ACLs are not checked: ozone.acl.enabled is false".to_owned()));
     }
     if !rules.native_authorizer {
-        return Ok((true, "nobody is asked: ozone.acl.authorizer.class lets all in".to_owned()));
+        return Ok((
+            true,
+            "ACLs are not checked: ozone.acl.authorizer.class allows every request".to_owned(),
+        ));
     }
     let administers = "administrator (ozone.administrators)";
     let Some(gate) = Gate::new(ns, caller) else { return Ok((true, administers.to_owned())) };
     if let Some(allowed) = gate.standing(need.right) {
         let reason = match allowed {
             true if rules.is_admin(caller) => administers,
-            true => "administrator who only reads (ozone.readonly.administrators)",
+            true => "read-only administrator (ozone.readonly.administrators)",
             false if rules.blacklist.name(caller) => "on the list ozone.blacklist.users or groups",
             false => UNREAD,
         };

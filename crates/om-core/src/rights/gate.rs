@@ -250,7 +250,7 @@ impl<'a> Gate<'a> {
         let volume = format!("volume /{}", object.volume);
         if object.kind == ObjectType::Volume {
             if *right == Right::Create {
-                return Ok(vec!["volumes are made by administrators".to_owned()]);
+                return Ok(vec!["only administrators may create volumes".to_owned()]);
             }
             look(self.volume_grants(object.volume, *right)?, volume, *right);
             return Ok(lacking);

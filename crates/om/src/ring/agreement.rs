@@ -80,7 +80,8 @@ pub(crate) async fn check_members(
         return Ok(());
     }
     let message = format!(
-        "versions, ACLs of objects, lifecycle rules, encrypted secrets and policies of users can be kept once all Ozone Managers run and know how to; {} does not answer, or is of Java Ozone",
+        "Versioning, object ACLs, lifecycle rules, encrypted secrets and user policies require all Ozone Managers to be \
+         running Ozonide; {} is unreachable or runs Java Ozone",
         silent.join(", ")
     );
     Err(OmError::new(Status::NotSupportedOperation, message))

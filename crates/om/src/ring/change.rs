@@ -82,7 +82,7 @@ impl Membership {
         voters.retain(|peer| peer.id != new.id);
         listeners.retain(|peer| peer.id != new.id);
         if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
-        tracing::info!(node = request.node_id, ?role, "taking an Ozone Manager into the ring");
+        tracing::info!(node = request.node_id, ?role, "adding an Ozone Manager to the Raft group");
         let joining = self.raft.levels.joining(&request.node_id);
         let done = self.raft.server.set_configuration(self.raft.group, voters, listeners).await;
         drop(joining);
@@ -91,7 +91,10 @@ impl Membership {
             Err(error) => BootstrapOmResponse {
                 success: false,
                 error_code: Some(ErrorCode::RatisBootstrapError.into()),
-                error_msg: Some(format!("{} was not taken in: {error}", request.node_id)),
+                error_msg: Some(format!(
+                    "Failed to add {} to the Raft group: {error}",
+                    request.node_id
+                )),
             },
         })
     }
@@ -118,10 +121,10 @@ impl Membership {
         }
         if node == self.settings.node {
             return Ok(refused(format!(
-                "{node} leads: hand leadership over first, with `ozone admin om transfer`"
+                "{node} is the leader: transfer leadership first, with `ozone admin om transfer`"
             )));
         }
-        tracing::info!(node, "letting an Ozone Manager go");
+        tracing::info!(node, "decommissioning an Ozone Manager");
         Ok(match self.raft.server.set_configuration(self.raft.group, voters, listeners).await {
             Ok(()) => DecommissionOmResponse { success: true, error_msg: None },
             Err(error) => refused(error.to_string()),
@@ -298,6 +301,7 @@ async fn call(
     let address: SocketAddr = member.rpc.resolve().await?;
     let answer = rpc.call(address, protocol, method, rpc.next_call(), Bytes::from(body)).await;
     answer.map_err(|error: CallError| {
-        anyhow::Error::from(error).context(format!("asking {} at {}", member.node, member.rpc))
+        anyhow::Error::from(error)
+            .context(format!("request to {} at {} failed", member.node, member.rpc))
     })
 }

@@ -65,7 +65,7 @@ impl Installer {
         let source =
             self.members.iter().find(|member| member.node == leader).with_context(|| {
                 format!(
-                    "no node of the service is called {leader}; add it to ozone.om.nodes.<service>"
+                    "the leader {leader} is not in this node's configuration; add it to ozone.om.nodes.<service>"
                 )
             })?;
         let begun = Instant::now();
@@ -77,7 +77,7 @@ impl Installer {
             checkpoint::fetch(&self.pages, &source, &folder, false).await?;
         let at = tokio::task::spawn_blocking(move || self.exchange(&places, &source)).await??;
         let took = begun.elapsed();
-        tracing::info!(leader, %at, ?took, received, "the state of the leader is installed");
+        tracing::info!(leader, %at, ?took, received, "installed a Raft snapshot from the leader");
         Ok(at)
     }
 
@@ -92,7 +92,7 @@ impl Installer {
         if let Some(own) = *place
             && own >= at
         {
-            tracing::info!(%own, leader = %at, "the state of the leader is not newer");
+            tracing::info!(%own, leader = %at, "the leader's checkpoint is not newer than om.db");
             discard_download(&folder)?;
             return Ok(own);
         }
@@ -110,7 +110,7 @@ impl Installer {
             Exchanged::New(tables) => self.tables.put(Arc::new(tables)),
             Exchanged::Old(tables, error) => {
                 self.tables.put(Arc::new(tables));
-                return Err(error).context("the state of the leader cannot be opened");
+                return Err(error).context("failed to open the leader's checkpoint");
             }
         }
         *place = Some(at);
@@ -155,7 +155,7 @@ fn inspect_or_discard(directory: &Path) -> anyhow::Result<TermIndex> {
         durable::remove(&directory.join(ORIGIN))?;
         discard_download(&folder)?;
     }
-    inspected.context("the state of the leader cannot be used here")
+    inspected.context("failed to load the leader's checkpoint")
 }
 
 /// Makes the database of the files that arrived, by hard links.
@@ -163,8 +163,11 @@ fn assemble(places: &Places, folder: &Path, new: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(new)?;
     for (place, file) in places {
         match place.strip_prefix("om.db/") {
-            Some(name) if !name.contains('/') => fs::hard_link(file, new.join(name))
-                .with_context(|| format!("{place} did not arrive as {}", file.display()))?,
+            Some(name) if !name.contains('/') => {
+                fs::hard_link(file, new.join(name)).with_context(|| {
+                    format!("{place} is missing from the download: expected {}", file.display())
+                })?;
+            }
             _ if place.starts_with("db.snapshots/checkpointState/") => bail!(
                 "the leader has Ozone snapshots, which this version does not replicate: run the Java Ozone \
                  Manager on this node, or delete the snapshots"
@@ -182,8 +185,8 @@ fn assemble(places: &Places, folder: &Path, new: &Path) -> anyhow::Result<()> {
 fn inspect(path: &Path) -> anyhow::Result<TermIndex> {
     let store = database::look(path)?;
     store.verify()?;
-    let at = Applied::in_store(&store)?.context("it does not say how far it has come")?;
-    tracing::debug!(?at, "the state of the leader is whole");
+    let at = Applied::in_store(&store)?.context("the checkpoint has no transaction info")?;
+    tracing::debug!(?at, "verified the leader's checkpoint");
     Ok(TermIndex::new(at.term, at.index))
 }
 

@@ -26,7 +26,9 @@ impl Security {
             return;
         }
         let Some(key) = self.secrets.known().current() else {
-            tracing::warn!("no secret key yet: clients get no tokens and will ask again");
+            tracing::warn!(
+                "failed to issue block tokens: no secret key from SCM yet; clients will retry"
+            );
             return;
         };
         let expires = now_ms() + self.settings.token_life.as_millis() as u64;

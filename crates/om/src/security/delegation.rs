@@ -116,7 +116,7 @@ impl Tokens {
                     std::ops::ControlFlow::Continue(())
                 });
             if let Err(error) = found {
-                tracing::warn!(%error, "the delegation tokens could not be counted");
+                tracing::warn!(%error, "failed to count delegation tokens");
             }
             self.last.fetch_max(highest, Ordering::AcqRel);
         }
@@ -127,7 +127,7 @@ impl Tokens {
 impl TokenPasswords for Tokens {
     fn find(&self, identifier: &[u8]) -> Result<TokenOwner, InvalidToken> {
         let token = OmTokenProto::decode(identifier);
-        let token = token.map_err(|_| InvalidToken("the identifier is no token".to_owned()))?;
+        let token = token.map_err(|_| InvalidToken("malformed token identifier".to_owned()))?;
         let password = self.check(&token).map_err(InvalidToken)?;
         let real_user = Some(token.real_user().to_owned()).filter(|real| !real.is_empty());
         Ok(TokenOwner { password, user: token.owner().to_owned(), real_user })
@@ -142,8 +142,9 @@ impl Security {
         context: &CallContext,
         request: &mut OmRequest,
     ) -> Result<(), OmError> {
-        let invalid =
-            |what: &str| OmError::new(Status::InvalidRequest, format!("{what} lacks its body"));
+        let invalid = |what: &str| {
+            OmError::new(Status::InvalidRequest, format!("The {what} request has no body"))
+        };
         let needs_ticket = |what: &str| {
             let message =
                 format!("Delegation Token can be {what} only with kerberos or web authentication");
@@ -250,7 +251,7 @@ impl Security {
 }
 
 fn read(identifier: &Bytes) -> Result<OmTokenProto, String> {
-    OmTokenProto::decode(identifier.clone()).map_err(|_| "the identifier is no token".to_owned())
+    OmTokenProto::decode(identifier.clone()).map_err(|_| "malformed token identifier".to_owned())
 }
 
 /// The owner may, and the renewer.

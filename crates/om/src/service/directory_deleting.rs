@@ -26,9 +26,9 @@ pub async fn run(context: Context, stop: CancellationToken) {
         context.metrics.deleting.directories_begin();
         match round(&context, &mut walk, &stop).await {
             Ok(0) => {}
-            Ok(rows) => tracing::info!(rows, "deleted trees were taken apart"),
+            Ok(rows) => tracing::info!(rows, "purged deleted directories"),
             Err(error) => {
-                tracing::warn!(%error, "deleted trees stay for the next round");
+                tracing::warn!(%error, "failed to purge deleted directories; will retry");
                 walk = TreeWalk::default();
             }
         }

@@ -45,9 +45,9 @@ pub async fn run(context: Context, scm: ScmBlockClient, stop: CancellationToken)
         context.metrics.deleting.keys_begin();
         match round(&context, &scm, &mut start, &stop).await {
             Ok(0) => {}
-            Ok(keys) => tracing::info!(keys, "blocks of deleted keys were handed to SCM"),
+            Ok(keys) => tracing::info!(keys, "sent the blocks of deleted keys to SCM for deletion"),
             Err(error) if matches!(&error, Stopped::Scm(scm) if scm.is_safe_mode()) => {}
-            Err(error) => tracing::warn!(%error, "deleted keys stay for the next round"),
+            Err(error) => tracing::warn!(%error, "failed to purge deleted keys; will retry"),
         }
     }
 }
@@ -190,7 +190,7 @@ pub(super) async fn delete_blocks(
 /// Leaves in `asked` the keys that SCM did not take with all their blocks: nobody would ever free them if
 /// they were forgotten.
 fn refused(asked: &mut HashSet<String>, results: &[DeleteKeyBlocksResultProto]) -> Option<Stopped> {
-    let mut reason = "no answer";
+    let mut reason = "no response";
     for key in results {
         let failed = key.block_results.iter().find(|block| block.result() != BlockResult::Success);
         match failed {

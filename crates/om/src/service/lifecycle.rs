@@ -30,11 +30,11 @@ pub async fn run(context: Context, stop: CancellationToken) {
         let buckets = match found {
             Ok(Ok(buckets)) => buckets,
             Ok(Err(failure)) => {
-                tracing::warn!(error = %failure.into_error(), "lifecycle rules wait");
+                tracing::warn!(error = %failure.into_error(), "failed to apply lifecycle rules; will retry");
                 continue;
             }
             Err(error) => {
-                tracing::warn!(%error, "lifecycle rules wait");
+                tracing::warn!(%error, "failed to apply lifecycle rules; will retry");
                 continue;
             }
         };
@@ -55,10 +55,10 @@ pub async fn run(context: Context, stop: CancellationToken) {
             match round(&context, &bucket, day).await {
                 Ok(0) => {}
                 Ok(count) => {
-                    tracing::info!(bucket = %bucket.bucket, count, "lifecycle rules ended objects");
+                    tracing::info!(bucket = %bucket.bucket, count, "lifecycle rules expired objects");
                 }
                 Err(error) => {
-                    tracing::warn!(bucket = %bucket.bucket, %error, "lifecycle rules wait");
+                    tracing::warn!(bucket = %bucket.bucket, %error, "failed to apply lifecycle rules; will retry");
                     continue;
                 }
             }
@@ -68,8 +68,9 @@ pub async fn run(context: Context, stop: CancellationToken) {
 }
 
 async fn round(context: &Context, governed: &Governed, day: u64) -> Result<usize, Stopped> {
-    let rules = Rules::read(&governed.rules, day)
-        .map_err(|error| Stopped::Refused(format!("the rules cannot be read: {error}")))?;
+    let rules = Rules::read(&governed.rules, day).map_err(|error| {
+        Stopped::Refused(format!("failed to parse the lifecycle configuration: {error}"))
+    })?;
     let rules = Arc::new(rules);
     let condition = governed.condition();
     let (mut count, mut next) = (0, None);

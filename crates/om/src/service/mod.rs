@@ -32,11 +32,11 @@ pub(crate) enum Stopped {
     Scm(#[from] hdds_client::scm::ScmError),
     #[error(transparent)]
     Raft(#[from] RpcError),
-    #[error("the namespace refused: {0}")]
+    #[error("the request was rejected: {0}")]
     Refused(String),
-    #[error("SCM did not take the blocks of {keys} keys: {reason}")]
+    #[error("SCM failed to delete the blocks of {keys} keys: {reason}")]
     NotTaken { keys: usize, reason: &'static str },
-    #[error("a step of it did not end: {0}")]
+    #[error("a background task failed: {0}")]
     Task(#[from] tokio::task::JoinError),
 }
 

@@ -19,8 +19,8 @@ pub async fn run(context: Context, leases: LeaseRecovery, stop: CancellationToke
         };
         match outcome {
             Ok(0) => {}
-            Ok(keys) => tracing::info!(keys, "open keys expired"),
-            Err(error) => tracing::warn!(%error, "expired open keys stay for the next round"),
+            Ok(keys) => tracing::info!(keys, "deleted expired open keys"),
+            Err(error) => tracing::warn!(%error, "failed to delete expired open keys; will retry"),
         }
     }
 }

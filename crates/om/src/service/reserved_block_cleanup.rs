@@ -70,7 +70,7 @@ async fn delete_some(
         let blocks = vec![key_blocks(&unused)];
         let rejected = key_deleting::delete_blocks(scm, blocks, Unwanted::Unused).await?;
         rejected.error.map_or(Ok(()), Err)?;
-        tracing::info!(blocks = unused.len(), "unused reserved blocks were handed to SCM");
+        tracing::info!(blocks = unused.len(), "sent unused reserved blocks to SCM for deletion");
     }
     let count = local_ids.len();
     context.raft.must_write(releasing(local_ids)).await?;

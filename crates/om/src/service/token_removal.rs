@@ -21,8 +21,10 @@ pub async fn run(context: Context, interval: Duration, stop: CancellationToken) 
     while context.next_round(interval, &stop).await {
         match round(&context).await {
             Ok(0) => {}
-            Ok(tokens) => tracing::info!(tokens, "delegation tokens expired"),
-            Err(error) => tracing::warn!(%error, "expired tokens stay for the next round"),
+            Ok(tokens) => tracing::info!(tokens, "removed expired delegation tokens"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to remove expired delegation tokens; will retry")
+            }
         }
     }
 }

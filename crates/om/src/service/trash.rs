@@ -75,7 +75,7 @@ pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationTo
     tracing::info!(
         deletion_minutes = schedule.deletion_ms as f64 / MINUTE_MS,
         turn_minutes = schedule.turn_ms as f64 / MINUTE_MS,
-        "the trash is emptied"
+        "trash emptier started"
     );
     loop {
         let wait = Duration::from_millis(schedule.wait_ms(now_ms()));
@@ -89,7 +89,7 @@ pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationTo
         context.metrics.trash.active_cycles.add(1);
         if let Err(error) = turn(&context, &preparer, schedule, &stop).await {
             context.metrics.trash.fails.add(1);
-            tracing::warn!(%error, "the trash waits for the next turn");
+            tracing::warn!(%error, "trash emptier failed; will retry");
         }
     }
 }
@@ -118,7 +118,7 @@ async fn turn(
                     }
                 }
                 // The bucket may have gone meanwhile.
-                Err(error) => tracing::warn!(volume, bucket, %error, "the trash was not listed"),
+                Err(error) => tracing::warn!(volume, bucket, %error, "failed to list trash roots"),
             }
         }
         tokio::task::yield_now().await;
@@ -143,7 +143,7 @@ async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root:
         Ok(planned) => planned,
         Err(error) => {
             metrics.fails.add(1);
-            tracing::warn!(?root, %error, "a trash was not listed");
+            tracing::warn!(?root, %error, "failed to list a trash directory");
             return;
         }
     };
@@ -158,10 +158,10 @@ async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root:
         };
         all.add(1);
         match carry_out(context, preparer, root, &step).await {
-            Ok(()) => tracing::info!(?root, ?step, "the trash was emptied"),
+            Ok(()) => tracing::info!(?root, ?step, "trash emptier completed"),
             Err(error) => {
                 metrics.fails.add(1);
-                tracing::warn!(?root, ?step, %error, "the trash was not emptied");
+                tracing::warn!(?root, ?step, %error, "failed to empty the trash");
             }
         }
     }

@@ -13,8 +13,10 @@ pub async fn run(context: Context, stop: CancellationToken) {
     while context.next_round(context.settings.upload_cleanup_interval, &stop).await {
         match round(&context).await {
             Ok(0) => {}
-            Ok(uploads) => tracing::info!(uploads, "multipart uploads expired"),
-            Err(error) => tracing::warn!(%error, "expired uploads stay for the next round"),
+            Ok(uploads) => tracing::info!(uploads, "aborted expired multipart uploads"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to abort expired multipart uploads; will retry")
+            }
         }
     }
 }

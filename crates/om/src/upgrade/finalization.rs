@@ -62,7 +62,7 @@ impl Finalization {
             tracing::warn!(
                 layout_version,
                 newest = LAYOUT_VERSION,
-                "the upgrade is not finalized; `ozone admin om finalizeupgrade` does that"
+                "the upgrade is not finalized; run `ozone admin om finalizeupgrade` to finalize it"
             );
         }
         let progress = Progress { stage, layout_version, client: None, messages: Vec::new() };

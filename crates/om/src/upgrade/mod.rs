@@ -98,7 +98,7 @@ impl Upgrade {
             }),
         };
         let Err(error) = done else { return };
-        tracing::error!(index = at.index, %error, "this node cannot take a step of an upgrade");
+        tracing::error!(index = at.index, %error, "failed to apply a prepare or finalize request");
         let status = match effect {
             Effect::Prepare | Effect::CancelPrepare => Status::PrepareFailed,
             Effect::Finalize(_) => Status::InternalError,
@@ -112,7 +112,7 @@ impl Upgrade {
     fn prepare(&self, at: Applied, buffer: &DoubleBuffer) -> anyhow::Result<()> {
         let write_out = || -> anyhow::Result<()> {
             let flushed = buffer.flush_all()?;
-            ensure!(flushed >= Some(at), "the database stands at {flushed:?}, before {at:?}");
+            ensure!(flushed >= Some(at), "om.db is flushed up to {flushed:?}, expected {at:?}");
             Ok(self.prepared.finish(at.index)?)
         };
         let prepared = write_out();

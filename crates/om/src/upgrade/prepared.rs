@@ -73,8 +73,7 @@ impl Prepared {
             // Nothing was ever written: there was nothing to prepare.
             (_, _, None) | (None, None, _) => State::Open,
             (Some(file), _, Some(now)) if file > now.index => bail!(
-                "{} says that index {file} was prepared, but om.db stands at {}; bring the om.db \
-                 that belongs to it, or start with --upgrade",
+                "{} has prepare index {file}, but om.db is at index {}; restore the matching om.db, or start with --upgrade",
                 marker.display(),
                 now.index
             ),
@@ -84,13 +83,13 @@ impl Prepared {
             ),
             (Some(file), Some(index), _) => {
                 if file != index {
-                    tracing::warn!(file, index, "the prepare marker is corrected after om.db");
+                    tracing::warn!(file, index, "updated the prepare marker to match om.db");
                     write_marker(&marker, index)?;
                 }
                 State::Prepared { index }
             }
             (None, Some(index), _) => {
-                tracing::info!(index, "the marker of the prepared state is gone: it was cancelled");
+                tracing::info!(index, "the prepare marker is missing; prepare mode is cancelled");
                 let mut batch = Batch::default();
                 batch.delete(tables::TRANSACTION_INFO, tables::PREPARED_KEY);
                 store.write(batch, Durability::Synced)?;
@@ -100,7 +99,7 @@ impl Prepared {
         if let State::Prepared { index } = state {
             tracing::info!(
                 index,
-                "prepared for a change of version: no writes until it is cancelled"
+                "in prepare mode; writes are rejected until `ozone admin om cancelprepare`"
             );
         }
         Ok(Self { marker, state: RwLock::new(state) })
@@ -160,7 +159,7 @@ impl Prepared {
     pub fn finish(&self, index: u64) -> io::Result<()> {
         write_marker(&self.marker, index)?;
         *self.state.write() = State::Prepared { index };
-        tracing::info!(index, "prepared for a change of version");
+        tracing::info!(index, "entered prepare mode");
         Ok(())
     }
 
@@ -171,7 +170,7 @@ impl Prepared {
     pub fn cancel(&self) -> io::Result<()> {
         let removed = durable::remove(&self.marker);
         *self.state.write() = State::Open;
-        tracing::info!("not prepared for a change of version any more");
+        tracing::info!("left prepare mode");
         removed
     }
 
@@ -210,7 +209,10 @@ fn place(store: &dyn Store, key: &'static [u8]) -> anyhow::Result<Option<Applied
 fn read_marker(path: &Path) -> anyhow::Result<Option<u64>> {
     match fs::read_to_string(path) {
         Ok(text) => text.parse().map(Some).with_context(|| {
-            format!("{} holds no index; remove it, or start with --upgrade", path.display())
+            format!(
+                "{} is corrupt: it contains no index; remove it, or start with --upgrade",
+                path.display()
+            )
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| format!("reading {}", path.display())),
@@ -316,8 +318,8 @@ mod tests {
             Prepared::restore(directory.path(), &store).unwrap_err().to_string()
         };
         assert!(refused("7", database(Some(9), None)).contains("never prepared"));
-        assert!(refused("10", database(Some(9), Some(7))).contains("om.db stands at 9"));
-        assert!(refused("seven", database(Some(9), Some(7))).contains("holds no index"));
+        assert!(refused("10", database(Some(9), Some(7))).contains("om.db is at index 9"));
+        assert!(refused("seven", database(Some(9), Some(7))).contains("contains no index"));
         // As in Java, nobody asks for a marker before anything was written.
         let directory = with_marker("7");
         let fresh = Prepared::restore(directory.path(), &database(None, None)).unwrap();

@@ -85,7 +85,7 @@ async fn a_key_server_that_is_down_is_told_and_nothing_else_suffers() {
     client.ok(create_volume("vol")).await;
     let (status, message) = client.refused(encrypted("key1")).await;
     assert_eq!(status, Status::InternalError);
-    assert!(message.contains("cannot be reached"), "{message}");
+    assert!(message.contains("is unreachable"), "{message}");
     client.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
     client.put("plain", 10).await;
     om.shutdown().await.unwrap();

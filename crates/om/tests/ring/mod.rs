@@ -291,7 +291,7 @@ async fn requests_that_only_we_know_stay_out_of_the_log_until_every_member_was_s
     for request in &own {
         let refused = ring.ask(leader, request).await.unwrap();
         assert_eq!(refused.status(), Status::NotSupportedOperation);
-        assert!(refused.message().contains("om3 does not answer"), "{}", refused.message());
+        assert!(refused.message().contains("om3 is unreachable"), "{}", refused.message());
     }
 
     ring.start(2).await;

@@ -249,7 +249,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for name in ["../out", "/tmp/out", "a/b", ".."] {
             let error = unpacked(folder.path(), archive(&[(name, "x")])).unwrap_err().to_string();
-            assert!(error.contains("no plain name"), "{error}");
+            assert!(error.contains("invalid file name"), "{error}");
         }
         for line in ["../om.db/1\ta", "om.db/1\t../a"] {
             let error = unpacked(folder.path(), archive(&[(PLACES, line), (COMPLETE, "")]));

@@ -96,12 +96,12 @@ fn what_is_wrong_with_a_store_is_said() {
     let cut = fs::read(given("own.jks")).unwrap();
     let hidden = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
     for (location, passwords, reason) in [
-        (path("own.jks"), ["storepas", "keypass1"], "has another password"),
-        (path("own.jks"), ["storepass", "storepass"], "another password: …keystore.keypassword"),
-        (path("own.p12"), ["wrong", "wrong"], "has another password"),
+        (path("own.jks"), ["storepas", "keypass1"], "password is incorrect"),
+        (path("own.jks"), ["storepass", "storepass"], "the key password is incorrect"),
+        (path("own.p12"), ["wrong", "wrong"], "password is incorrect"),
         (path("trusted.jks"), ["storepass", ""], "holds no private key"),
-        (file("cut.jks", &cut[..300]), ["storepass", ""], "damaged"),
-        (file("empty", b""), ["", ""], "no PEM, PKCS 12 or JKS file"),
+        (file("cut.jks", &cut[..300]), ["storepass", ""], "corrupt"),
+        (file("empty", b""), ["", ""], "not a PEM, PKCS 12 or JKS file"),
         (file("old", &[0xCE; 40]), ["", ""], "convert it"),
         (file("key.pem", key.as_bytes()), ["", ""], "no certificate; name both files"),
         (file("cert.pem", certificate.as_bytes()), ["", ""], "holds no private key"),

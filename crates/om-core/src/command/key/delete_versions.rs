@@ -32,7 +32,7 @@ impl Write for DeleteVersionsRequest {
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
         if self.versions.len() > VERSIONS_MAX {
-            let message = format!("{VERSIONS_MAX} versions can be deleted at once");
+            let message = format!("At most {VERSIONS_MAX} versions can be deleted in one request");
             return Err(Failure::new(Status::InvalidRequest, message));
         }
         self.denied = rights::denied_versions(self, ns, caller)?;

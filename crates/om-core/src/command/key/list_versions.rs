@@ -50,7 +50,7 @@ pub(crate) fn read(
 ) -> Result<Read, Failure> {
     let bucket = ns.resolve(&request.volume_name, &request.bucket_name)?;
     if bucket.layout.is_tree() {
-        let message = "a bucket of the layout FILE_SYSTEM_OPTIMIZED keeps no versions";
+        let message = "Versioning is not supported on FILE_SYSTEM_OPTIMIZED buckets";
         return Err(Failure::new(Status::NotSupportedOperation, message));
     }
     let count = request.count.unwrap_or(u32::MAX) as usize;

@@ -65,7 +65,7 @@ pub(super) fn renew(
         ))
     };
     if ns.agreed.level < FeatureLevel::OBJECT_MODEL {
-        return failed(Status::NotSupportedOperation, "an Ozone Manager is of an earlier version");
+        return failed(Status::NotSupportedOperation, "an Ozone Manager runs an older version");
     }
     if bucket.versioning != Versioning::Off {
         return failed(Status::NotSupportedOperation, "the bucket has versioning");

@@ -24,7 +24,7 @@ impl Write for SetKeyPropertiesRequest {
         self.bypass_governance = Some(may_bypass(self.bypass_governance, &bucket, caller));
         let is_replacement = replacement::take_mark(self)?;
         if let Some(pair) = self.properties.iter().find(|pair| versions::is_reserved(&pair.key)) {
-            let message = format!("{} is set by the Ozone Manager alone", pair.key);
+            let message = format!("{} can only be set by the Ozone Manager", pair.key);
             return Err(Failure::new(Status::InvalidRequest, message));
         }
         // Apply checks the first value of a property, and stores the last.
@@ -100,7 +100,7 @@ impl Changes for SetKeyPropertiesRequest {
             return Ok(());
         }
         if !bucket.info.metadata.iter().any(|pair| pair.key == OBJECT_LOCK) {
-            let message = "the bucket was not made for objects that can be locked";
+            let message = "Object Lock is not enabled on the bucket";
             return Err(OmError::new(Status::InvalidRequest, message));
         }
         let new = Lock::read(|name| self.given(name).unwrap_or_else(|| key::metadata(key, name)));

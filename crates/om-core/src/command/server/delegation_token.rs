@@ -41,8 +41,11 @@ pub(crate) fn apply(
 }
 
 fn incomplete(what: &str) -> Failure {
-    OmError::new(Status::InvalidRequest, format!("The {what} request lacks what its leader adds"))
-        .into()
+    OmError::new(
+        Status::InvalidRequest,
+        format!("The {what} request lacks the fields that the leader sets"),
+    )
+    .into()
 }
 
 fn get(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {

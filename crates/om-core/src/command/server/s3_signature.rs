@@ -59,7 +59,10 @@ pub(crate) fn read(
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     if !caller.rules.is_s3_admin(caller) {
-        let message = format!("Only administrators may check signatures; {} is none", caller.user);
+        let message = format!(
+            "Only administrators may check signatures; {} is not an administrator",
+            caller.user
+        );
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     let id = &request.access_id;
@@ -68,7 +71,8 @@ pub(crate) fn read(
         return Err(Failure::new(Status::AccessIdNotFound, message));
     };
     let Some(signature) = sign(&secret, request) else {
-        let message = "A signature is for a text, or for a day, a region and a service";
+        let message =
+            "The request must contain either a string to sign, or a date, a region and a service";
         return Err(Failure::new(Status::InvalidRequest, message));
     };
     let policies = ns.get(&tables::USER_POLICY, id.as_bytes())?;

@@ -19,7 +19,8 @@ pub(crate) fn read(
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     if !caller.rules.is_s3_admin(caller) {
-        let message = format!("Only administrators may list users; {} is none", caller.user);
+        let message =
+            format!("Only administrators may list users; {} is not an administrator", caller.user);
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     let count = request.count.unwrap_or(USERS_MAX).min(USERS_MAX) as usize;

@@ -38,8 +38,9 @@ fn check_group(name: &str) -> Result<(), Failure> {
     if (1..=GROUP_CHARS_MAX).contains(&name.chars().count()) && name.chars().all(is_allowed) {
         return Ok(());
     }
-    let message =
-        format!("The name of a group has 1 to {GROUP_CHARS_MAX} letters, digits and +=.@_-");
+    let message = format!(
+        "A group name must have 1 to {GROUP_CHARS_MAX} characters: letters, digits and +=.@_-"
+    );
     Err(Failure::new(Status::InvalidRequest, message))
 }
 
@@ -50,7 +51,10 @@ impl Write for SetUserPolicyRequest {
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
         if !caller.rules.is_admin(caller) {
-            let message = format!("Only administrators may set policies; {} is none", caller.user);
+            let message = format!(
+                "Only administrators may set policies; {} is not an administrator",
+                caller.user
+            );
             return Err(Failure::new(Status::PermissionDenied, message));
         }
         if self.of_group() {
@@ -96,7 +100,7 @@ fn set_group(groups: &mut Vec<String>, name: String, joins: bool) -> Result<(), 
         (Err(_), true) => {
             return Err(Failure::new(
                 Status::InvalidRequest,
-                format!("A user is in up to {GROUPS_MAX} groups"),
+                format!("A user can be in at most {GROUPS_MAX} groups"),
             ));
         }
         (Err(_), false) => {
@@ -119,10 +123,10 @@ fn set_policy(
     if document.is_some() {
         policies.push(KeyValue { key: name, value: document });
     } else if before == policies.len() {
-        return Err(Failure::new(Status::KeyNotFound, format!("There is no policy {name}")));
+        return Err(Failure::new(Status::KeyNotFound, format!("Policy {name} not found")));
     }
     if policies.iter().map(|pair| pair.key.len() + pair.value().len()).sum::<usize>() > BYTES_MAX {
-        let message = format!("The policies of a user or group have up to {BYTES_MAX} bytes");
+        let message = format!("The policies of a user or group must not exceed {BYTES_MAX} bytes");
         return Err(Failure::new(Status::InvalidRequest, message));
     }
     Ok(())

@@ -52,7 +52,7 @@ pub(crate) fn read(
         _ => {
             return Err(Failure::new(
                 Status::NotSupportedOperation,
-                "This Ozone Manager grants the rights of tenants itself, without Ranger",
+                "Ranger sync is not supported: this Ozone Manager authorizes tenants itself",
             ));
         }
     }

@@ -44,7 +44,7 @@ fn a_key_name_may_have_64_kb_and_no_byte_more() {
         ] {
             let (status, message) = om.refused(request);
             assert_eq!(status, Status::InvalidKeyName);
-            assert!(message.contains("65537 bytes") && message.contains("65536 are allowed"));
+            assert!(message.contains("65537 bytes") && message.contains("limit is 65536"));
             assert!(message.len() < 400, "{message}");
         }
         om.ok(rename_key(&longest, "short"));
@@ -67,7 +67,7 @@ fn lists_and_other_names_have_their_limits_too() {
     ] {
         let (status, message) = om.refused(with(key_args));
         assert_eq!(status, Status::InvalidRequest);
-        assert!(message.contains("are allowed") && message.len() < 400, "{message}");
+        assert!(message.contains("the limit is") && message.len() < 400, "{message}");
     }
     om.ok(with(KeyArgs {
         metadata: pairs(METADATA_BYTES_MAX),

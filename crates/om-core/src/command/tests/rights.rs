@@ -247,7 +247,7 @@ fn it_is_said_what_lets_a_user_do_something_and_what_is_missing() {
         let bob = of(&om, "bob");
         assert!(bob.iter().all(|line| line.contains(": on the list ozone.read.blacklist.users")));
         om.rules.acls_enforced = false;
-        assert!(of(&om, "eve").iter().all(|line| line.contains("nobody is asked")));
+        assert!(of(&om, "eve").iter().all(|line| line.contains("ACLs are not checked")));
     }
 }
 
