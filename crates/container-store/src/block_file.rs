@@ -182,7 +182,7 @@ impl BlockIo {
     fn is_refusal(&self, error: &io::Error, path: &Path) -> bool {
         let refusal = matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP));
         if refusal && !self.refused.swap(true, Ordering::Relaxed) {
-            tracing::info!(path = %path.display(), %error, "this disk is used through the page cache");
+            tracing::info!(path = %path.display(), %error, "direct I/O is not available on this volume; using the page cache");
         }
         refusal
     }

@@ -209,7 +209,10 @@ impl ContainerStore {
         let file = opened.map_err(fail)?;
         let before = volume.persist(|| file.len()).map_err(fail)?;
         let end = info.offset.checked_add(info.len).ok_or_else(|| {
-            StoreError::new(Code::InvalidWriteSize, format!("chunk {} has no end", info.chunk_name))
+            StoreError::new(
+                Code::InvalidWriteSize,
+                format!("offset plus length of chunk {} overflows", info.chunk_name),
+            )
         })?;
         if info.offset > before {
             return Err(StoreError::new(
@@ -232,7 +235,7 @@ impl ContainerStore {
         path: &Path,
         error: &io::Error,
     ) -> StoreError {
-        let failure = StoreError::io(format!("cannot write {}", path.display()), error);
+        let failure = StoreError::io(format!("failed to write {}", path.display()), error);
         if failure.code != Code::DiskOutOfSpace {
             container.volume().check();
         }
@@ -255,7 +258,7 @@ impl ContainerStore {
                 Code::UnableToFindChunk,
                 format!("Chunk file cannot be read at {offset}+{len}: {}: {error}", path.display()),
             ),
-            _ => StoreError::io(format!("cannot read {}", path.display()), error),
+            _ => StoreError::io(format!("failed to read {}", path.display()), error),
         }
     }
 

@@ -61,7 +61,7 @@ impl Container {
     /// The file of a chunk in a container that has one for each.
     pub(crate) fn chunk_path(&self, name: &str) -> Result<PathBuf, StoreError> {
         if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {
-            return Err(StoreError::malformed(format!("{name:?} is no name of a chunk")));
+            return Err(StoreError::malformed(format!("invalid chunk name {name:?}")));
         }
         Ok(self.chunks_dir().join(name))
     }
@@ -230,7 +230,7 @@ impl ContainerStore {
                 {
                     tracing::warn!(
                         path = %path.display(), length, chunk = info.len,
-                        "the file of a removed chunk has another length and is left"
+                        "the file of a deleted chunk has an unexpected length and is kept"
                     );
                 }
                 _ => remove(&path)?,

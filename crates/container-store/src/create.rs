@@ -170,7 +170,7 @@ impl ContainerStore {
                 container.set_presence(Presence::Gone(error.clone()));
                 drop(descriptor);
                 self.forget_reservation(container);
-                tracing::warn!(container = %container.id(), %error, "container not created");
+                tracing::warn!(container = %container.id(), %error, "failed to create container");
                 Err(error)
             }
         }
@@ -180,7 +180,7 @@ impl ContainerStore {
         self.containers.write().remove(&container.id());
         container.volume().space.add_committed(-container.promise(container.bytes_used()));
         if let Err(error) = self.witness.removed(container.id()) {
-            tracing::warn!(container = %container.id(), %error, "witness not taken back");
+            tracing::warn!(container = %container.id(), %error, "failed to remove the container from witnessed_container.db");
         }
     }
 
@@ -211,7 +211,7 @@ impl ContainerStore {
     ) -> Result<(), StoreError> {
         let dir = container.dir();
         let fail = |error: io::Error| {
-            let mut failure = StoreError::io(format!("cannot create {}", dir.display()), &error);
+            let mut failure = StoreError::io(format!("failed to create {}", dir.display()), &error);
             match (error.kind(), failure.code) {
                 (io::ErrorKind::AlreadyExists, _) => failure.code = Code::ContainerAlreadyExists,
                 (_, Code::DiskOutOfSpace) => {}

@@ -177,7 +177,7 @@ impl ContainerStore {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(container = %container.id(), %error, "blocks not removed");
+                    tracing::warn!(container = %container.id(), %error, "failed to delete blocks");
                 }
             }
         }

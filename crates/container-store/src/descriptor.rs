@@ -81,7 +81,7 @@ pub struct Descriptor {
 #[derive(Debug, Error)]
 pub enum DescriptorError {
     /// Not readable.
-    #[error("cannot read {path}: {source}")]
+    #[error("failed to read {path}: {source}")]
     Io {
         /// The file.
         path: PathBuf,
@@ -97,7 +97,7 @@ pub enum DescriptorError {
         message: String,
     },
     /// Changed after it was written.
-    #[error("{path} fails its checksum: it says {stored}, its text gives {computed}")]
+    #[error("{path} is corrupt: checksum mismatch, stored {stored}, computed {computed}")]
     Checksum {
         /// The file.
         path: PathBuf,
@@ -196,12 +196,12 @@ impl Descriptor {
         let need =
             |key: &str| yaml.get(key).ok_or_else(|| malformed(path, &format!("{key} is missing")));
         let number = |key: &str| {
-            need(key)?.parse().map_err(|_| malformed(path, &format!("{key} is no number")))
+            need(key)?.parse().map_err(|_| malformed(path, &format!("{key} is not a number")))
         };
         let state = need("state")?;
         for (key, known) in [("containerDBType", DB_TYPE), ("containerType", CONTAINER_TYPE)] {
             if let Some(other) = yaml.get(key).filter(|value| *value != known) {
-                return Err(malformed(path, &format!("{key} {other} is not known")));
+                return Err(malformed(path, &format!("unknown {key} {other}")));
             }
         }
         Ok(Self {
@@ -217,7 +217,7 @@ impl Descriptor {
             origin_pipeline: yaml.values.get("originPipelineId").cloned().unwrap_or_default(),
             replica_index: match yaml.values.get("replicaIndex") {
                 Some(index) => {
-                    index.parse().map_err(|_| malformed(path, "replicaIndex is no number"))?
+                    index.parse().map_err(|_| malformed(path, "replicaIndex is not a number"))?
                 }
                 None => 0,
             },
@@ -407,7 +407,7 @@ mod tests {
         for (from, to) in [("RocksDB", "LevelDB"), (": KeyValueContainer\n", ": Other\n")] {
             let text = sample().to_text().replace(from, to);
             let error = Descriptor::parse(Path::new("x"), &text, false).unwrap_err();
-            assert!(error.to_string().contains("is not known"), "{error}");
+            assert!(error.to_string().contains("unknown "), "{error}");
         }
     }
 

@@ -106,7 +106,7 @@ impl ContainerStore {
             ReplicaDeletion::Redundant { kept_bcsid } => {
                 if let Some(objection) = objection(container, kept_bcsid) {
                     tracing::error!(container = %id, objection, "rejected the deletion of a replica");
-                    return non_empty(format!("container {id} is not deleted: {objection}"));
+                    return non_empty(format!("cannot delete container {id}: {objection}"));
                 }
             }
         }
@@ -149,7 +149,7 @@ impl ContainerStore {
         shadowed.remove(at);
         drop(shadowed);
         second.set_presence(gone(format!("container {id} is on another volume")));
-        tracing::info!(container = %id, dir = %second.dir().display(), "removed a second replica whose blocks were deleted");
+        tracing::info!(container = %id, dir = %second.dir().display(), "removed a duplicate replica whose blocks were deleted");
         empty_trash_of(second, &trash)
     }
 
@@ -177,9 +177,12 @@ impl ContainerStore {
         schema: Schema,
     ) -> Result<(), StoreError> {
         let id = descriptor.id;
-        ensure(descriptor.is_leftover(), id, "its descriptor does not mark it as a leftover")?;
+        ensure(descriptor.is_leftover(), id, "its descriptor does not mark it for removal")?;
         if let Some(path) = foreign_file(&volume.host, dir, id) {
-            let message = format!("its deletion waits for {}: move it away", path.display());
+            let message = format!(
+                "its deletion is blocked by the unexpected file {}: move it away",
+                path.display()
+            );
             return Err(StoreError::new(Code::ContainerInternalError, message));
         }
         let trash = rename_to_trash(volume, id, dir)?;
@@ -200,7 +203,7 @@ fn check_no_foreign_file(container: &Container) -> Result<(), StoreError> {
     let id = container.id();
     let Some(path) = foreign_file(container.host(), container.dir(), id) else { return Ok(()) };
     let message = format!(
-        "container {id} is not deleted because of {}, which is none of its files: move it away",
+        "cannot delete container {id} because of the unexpected file {}: move it away",
         path.display()
     );
     Err(StoreError::new(Code::ContainerInternalError, message))
@@ -218,7 +221,7 @@ fn objection(container: &Container, kept_bcsid: Option<u64>) -> Option<String> {
         }
         None => container
             .tail_bcsid()
-            .map(|tail| format!("it holds blocks up to BCSID {tail} of which SCM knows nothing")),
+            .map(|tail| format!("it holds blocks up to BCSID {tail} that are unknown to SCM")),
     }
 }
 
@@ -232,7 +235,9 @@ pub(crate) fn block_file(
     match reason {
         // Schema 1 keeps no transactions, and removes what has no row when the transaction arrives.
         BlockFileRemoval::Deleted if container.schema() == Schema::One => {}
-        BlockFileRemoval::Deleted => ensure(!container.accepts_writes(), id, "it takes writes")?,
+        BlockFileRemoval::Deleted => {
+            ensure(!container.accepts_writes(), id, "it is open for writes")?
+        }
         BlockFileRemoval::Packed(rows, local_id) => {
             let is_packed =
                 planted!(PackOffsetsTravel) || verify_record(container, rows, local_id)?;
@@ -273,7 +278,7 @@ pub(crate) fn bare_directory(host: &Host, dir: &Path) -> io::Result<()> {
 /// Removes a file or directory below the `tmp` of a volume. It need not exist.
 pub(crate) fn scratch(volume: &Volume, path: &Path) -> io::Result<()> {
     if !path.starts_with(volume.scratch_dir()) {
-        return Err(io::Error::other(format!("{} is no scratch file", path.display())));
+        return Err(io::Error::other(format!("{} is not a temporary file", path.display())));
     }
     let host = &volume.host;
     let removed =
@@ -284,7 +289,7 @@ pub(crate) fn scratch(volume: &Volume, path: &Path) -> io::Result<()> {
 /// At the start: finishes deletions, and removes archives that were in transit.
 pub(crate) fn leftovers(volume: &Volume) {
     let warn = |path: &Path, error: &dyn std::fmt::Display| {
-        tracing::warn!(path = %path.display(), %error, "failed to remove a leftover");
+        tracing::warn!(path = %path.display(), %error, "failed to remove temporary files");
     };
     for entry in volume.host.entries(&volume.trash_dir()) {
         let Ok(id) = entry.name().parse().map(ContainerId) else { continue };
@@ -392,7 +397,7 @@ fn ensure(holds: bool, id: ContainerId, otherwise: &str) -> Result<(), StoreErro
         return Ok(());
     }
     tracing::error!(container = %id, reason = otherwise, "a removal failed its safety check; the data are kept");
-    let message = format!("nothing of container {id} is removed: {otherwise}");
+    let message = format!("rejected a removal in container {id}: {otherwise}");
     Err(StoreError::new(Code::ContainerInternalError, message))
 }
 

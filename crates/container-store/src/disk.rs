@@ -64,7 +64,7 @@ impl Queue {
                     job();
                 }
             })
-            .map_err(|e| StoreError::io("cannot start a disk thread", &e))?;
+            .map_err(|e| StoreError::io("failed to start a disk I/O thread", &e))?;
         threads.push(handle);
         self.started.store(started + 1, Ordering::Release);
         Ok(())
@@ -195,7 +195,7 @@ impl<T> Pending<T> {
 fn stopped() -> StoreError {
     StoreError::new(
         Code::IoException,
-        "the threads of the disk have ended; the datanode is stopping",
+        "the volume's I/O threads have stopped; the datanode is stopping",
     )
 }
 

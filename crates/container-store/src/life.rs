@@ -86,7 +86,7 @@ impl ContainerStore {
                 return Ok(());
             }
             descriptor.state = container.state();
-            return Err(StoreError::io(format!("cannot write {}", path.display()), &error));
+            return Err(StoreError::io(format!("failed to write {}", path.display()), &error));
         }
         if !is_unconditional {
             self.enter_state(container, from, to);
@@ -181,9 +181,9 @@ impl ContainerStore {
         let mut changed = descriptor.clone();
         changed.metadata.extend(metadata);
         let path = container.descriptor_path();
-        changed
-            .write(container.host(), &path)
-            .map_err(|error| StoreError::io(format!("cannot write {}", path.display()), &error))?;
+        changed.write(container.host(), &path).map_err(|error| {
+            StoreError::io(format!("failed to write {}", path.display()), &error)
+        })?;
         *descriptor = changed;
         Ok(())
     }

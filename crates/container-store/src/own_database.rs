@@ -125,7 +125,7 @@ impl OwnDatabases {
             Some(open) if Arc::strong_count(open) > 1 => return false,
             Some(open) => {
                 if let Err(error) = database.sync(open.as_ref()) {
-                    tracing::warn!(path = %database.path.display(), %error, "not closed: it cannot be flushed");
+                    tracing::warn!(path = %database.path.display(), %error, "failed to flush a container database; it stays open");
                     return false;
                 }
             }

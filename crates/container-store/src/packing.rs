@@ -193,7 +193,7 @@ impl ContainerStore {
         container.counters.packed_bytes.store(left, Ordering::Release);
         container.volume().open_packs.forget(container.id());
         destroy::packs(container, rows, &old)?;
-        tracing::debug!(container = %container.id(), live, dead, "packs written anew");
+        tracing::debug!(container = %container.id(), live, dead, "pack files compacted");
         Ok(())
     }
 
@@ -273,7 +273,7 @@ impl ContainerStore {
                     data => show(local_id, &data?),
                 });
             shown.map_err(|error| {
-                let told = StoreError::io("cannot read packed blocks".to_owned(), &error);
+                let told = StoreError::io("failed to read packed blocks".to_owned(), &error);
                 failure = Some(error);
                 told
             })

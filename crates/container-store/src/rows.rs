@@ -307,5 +307,5 @@ pub(crate) fn decode(table: &'static str, value: &[u8]) -> Result<BlockData, Sto
 }
 
 fn malformed(table: &str, error: &prost::DecodeError) -> StoreError {
-    StoreError::new(Code::ContainerMetadataError, format!("a row of {table}: {error}"))
+    StoreError::new(Code::ContainerMetadataError, format!("invalid record in {table}: {error}"))
 }

@@ -36,8 +36,10 @@ pub(crate) fn load(store: &ContainerStore, listed: &Listed) -> Vec<ContainerId> 
         let loaded = load_volume(store, volume, listed, &unusable);
         let volume = volume.root().display();
         match loaded {
-            Ok(containers) => tracing::info!(%volume, containers, "disk loaded"),
-            Err(error) => tracing::error!(%volume, %error, "disk not fully loaded"),
+            Ok(containers) => tracing::info!(%volume, containers, "volume loaded"),
+            Err(error) => {
+                tracing::error!(%volume, %error, "failed to load all containers of a volume")
+            }
         }
     };
     if store.host().scheduler().is_some() {
@@ -72,7 +74,7 @@ fn load_volume(
             Ok(None) => {}
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::error!(dir = %dir.display(), error, "container not loaded; its files stay");
+                tracing::error!(dir = %dir.display(), error, "failed to load container; its files are kept");
                 unusable.lock().push(id);
             }
         }
@@ -97,13 +99,13 @@ fn load_container(
     let (host, path) = (&volume.host, descriptor_path(dir, id));
     let has_descriptor = host.exists(&path);
     if !has_descriptor && is_bare(host, dir) {
-        tracing::info!(container = %id, "its creation was interrupted; there is nothing in it");
+        tracing::info!(container = %id, "its creation was interrupted; it is empty");
         return Ok(None);
     }
-    anyhow::ensure!(has_descriptor, "{} is missing; restore it from a copy", path.display());
+    anyhow::ensure!(has_descriptor, "{} is missing; restore it from a backup", path.display());
     let mut descriptor = Descriptor::read(host, &path, store.settings.verify_descriptors)?;
-    anyhow::ensure!(descriptor.id == id, "the descriptor names container {}", descriptor.id);
-    let newer = "of a newer version; start that version, or let SCM replicate the container";
+    anyhow::ensure!(descriptor.id == id, "the descriptor belongs to container {}", descriptor.id);
+    let newer = "from a newer version; start that version, or let SCM replicate the container";
     let layout = ChunkLayout::from_version(descriptor.layout_version)
         .with_context(|| format!("layOutVersion {} is {newer}", descriptor.layout_version))?;
     let schema = Schema::from_version(&descriptor.schema_version)
@@ -111,7 +113,7 @@ fn load_container(
     schema.version().clone_into(&mut descriptor.schema_version);
     let is_copy = descriptor.state == ReplicaState::Recovering;
     if descriptor.is_leftover() {
-        tracing::info!(container = %id, state = %descriptor.state, "removing a leftover");
+        tracing::info!(container = %id, state = %descriptor.state, "removing an incomplete or deleted replica");
         store.remove_interrupted(volume, dir, &descriptor, schema)?;
         return Ok(None);
     }
@@ -131,7 +133,7 @@ fn load_container(
     let container =
         Container::new(volume.clone(), dir.to_owned(), descriptor, form, Presence::OnDisk);
     if let Err(error) = load_rows(&container) {
-        container.set_doubt(format!("its block table cannot be read: {error}"));
+        container.set_doubt(format!("failed to read its block table: {error}"));
     }
     if let Some(own) = container.own_database() {
         own.close();

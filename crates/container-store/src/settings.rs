@@ -196,7 +196,7 @@ fn taken_by_letters(entry: &str) -> Option<PathBuf> {
     let literal = std::path::absolute(path).ok().filter(|_| !path.starts_with('/'))?;
     let holds_data = path.contains(':') && literal.join("hdds/VERSION").exists();
     holds_data.then(|| {
-        tracing::warn!(path = %literal.display(), "data of an earlier version is served from here as well");
+        tracing::warn!(path = %literal.display(), "also serving the data directory of an earlier version");
         literal
     })
 }

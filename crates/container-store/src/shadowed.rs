@@ -44,7 +44,7 @@ impl ContainerStore {
             let (kept, left) = if first_stays { (other, &container) } else { (&container, other) };
             tracing::error!(
                 container = %container.id(), kept = %kept.dir().display(), left = %left.dir().display(),
-                "a container is on two disks"
+                "found duplicate replicas of a container on two volumes"
             );
             self.shadowed.lock().push(left.clone());
             if first_stays {
@@ -81,7 +81,7 @@ impl ContainerStore {
             }
             if is_obsolete(second, &first) && may_delete(second) {
                 if let Err(error) = self.remove_shadowed(second, &first) {
-                    tracing::warn!(container = %second.id(), %error, "failed to remove a second replica");
+                    tracing::warn!(container = %second.id(), %error, "failed to remove a duplicate replica");
                 }
             } else if !is_empty(second) {
                 self.serve_instead(second, &first);
@@ -101,7 +101,7 @@ impl ContainerStore {
         shadowed.push(first.clone());
         drop((shadowed, containers));
         reserve_space(second, 1);
-        tracing::warn!(container = %second.id(), dir = %second.dir().display(), "serving the second replica: the first is empty");
+        tracing::warn!(container = %second.id(), dir = %second.dir().display(), "serving the duplicate replica: the first is empty");
         self.changed(second);
     }
 }

@@ -46,7 +46,7 @@ pub enum ReplicaEvent {
 
 /// A step that the life cycle does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("a replica in state {from} cannot take {event:?}")]
+#[error("invalid event {event:?} for a replica in state {from}")]
 pub struct InvalidStep {
     /// The state it is in.
     pub from: ReplicaState,

@@ -108,7 +108,7 @@ impl ContainerStore {
             match Volume::open(volume, settings, cluster_id, datanode, open_database, buffers) {
                 Ok(opened) => store.volumes.push(Arc::new(opened)),
                 Err(error) => {
-                    tracing::error!(volume = %volume.root.display(), %error, "disk left out");
+                    tracing::error!(volume = %volume.root.display(), %error, "failed to open volume; it is not used");
                     store.unusable.push(volume.clone());
                     last_error = Some(error);
                 }
@@ -178,14 +178,17 @@ impl ContainerStore {
             if let Err(error) =
                 self.witness.created(id, state, container.replica_index(), Durability::Logged)
             {
-                tracing::warn!(container = %id, %error, "container not listed");
+                tracing::warn!(container = %id, %error, "failed to record the container in witnessed_container.db");
             }
         }
         let gone = listed.into_keys().chain(unusable).filter(|id| !containers.contains_key(id));
         self.witness.add_missing(gone);
         let missing = self.witness.missing_count();
         if missing > 0 {
-            tracing::warn!(missing, "containers that were created here are on no disk");
+            tracing::warn!(
+                missing,
+                "missing containers: they were created on this datanode but are on no volume"
+            );
         }
     }
 

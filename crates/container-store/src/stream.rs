@@ -18,13 +18,13 @@ impl ContainerStore {
         let refused = |why: String| Err(StoreError::new(Code::UnsupportedRequest, why));
         if container.layout() == ChunkLayout::FilePerChunk {
             return refused(format!(
-                "container {} has a file for each chunk, and takes no streams",
+                "container {} has the FILE_PER_CHUNK layout, which does not support streaming writes",
                 container.id()
             ));
         }
         self.ensure_on_disk(container)?;
         match stored_block(&container.rows()?, local_id)? {
-            Some(_) => refused(format!("block {local_id} is written already: ask for another")),
+            Some(_) => refused(format!("block {local_id} is already written: allocate another")),
             None => Ok(()),
         }
     }

@@ -35,7 +35,7 @@ impl ContainerStore {
         let swept = containers.iter().take(ROUND_CONTAINERS_MAX).map(|container| {
             container.swept.store(true, Ordering::Relaxed);
             self.sweep_container(container, goes_on).unwrap_or_else(|error| {
-                tracing::warn!(container = %container.id(), %error, "small blocks keep their files");
+                tracing::warn!(container = %container.id(), %error, "failed to pack small blocks; they stay in separate files");
                 0
             })
         });
@@ -56,7 +56,7 @@ impl ContainerStore {
         goes_on: &dyn Fn() -> bool,
     ) -> Result<usize, StoreError> {
         let small = small_files(container)
-            .map_err(|error| StoreError::io("cannot list its blocks", &error))?;
+            .map_err(|error| StoreError::io("failed to list its blocks", &error))?;
         if small.len() < self.settings.sweep_files_min && container.layout() != ChunkLayout::Packed
         {
             return Ok(0);

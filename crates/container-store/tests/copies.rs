@@ -109,7 +109,7 @@ fn a_move_that_is_stopped_or_overtaken_changes_nothing() {
     };
     let delete = |_| store.accept_deletion(&deletion).is_ok();
     let error = store.relocate(&container, other, &delete).unwrap_err();
-    assert!(error.message.contains("has changed while it moved"), "{error}");
+    assert!(error.message.contains("was modified during the move"), "{error}");
     assert_eq!((places(&node), folder(&node, "tmp/container-copy")), (1, 0));
     assert!(Arc::ptr_eq(&store.get(ID).unwrap(), &container));
     assert_eq!(store.delete_blocks(&|_| true).blocks, 2);
@@ -161,7 +161,7 @@ fn an_archive_cannot_write_elsewhere() {
     for name in ["../evil", "/evil", "chunks/../../evil", "chunks/a/b", "db/..", "evil", "a/1.tree"]
     {
         let error = store.import(ID, 1, hostile(name).as_slice()).unwrap_err();
-        assert!(error.message.contains("has a file"), "{name}: {error}");
+        assert!(error.message.contains("has an unexpected file"), "{name}: {error}");
     }
     let found = std::process::Command::new("find").arg(node.dir.path()).output().unwrap();
     assert!(!String::from_utf8_lossy(&found.stdout).contains("evil"));

@@ -109,10 +109,10 @@ fn tell_loss(node: &Node, services: &Services, lost: &[Arc<Container>]) {
     tracing::error!(
         containers = lost.len(),
         pipelines = pipelines.len(),
-        "containers of a lost disk dropped"
+        "containers on a failed volume are reported as lost"
     );
     for id in pipelines.iter().filter_map(|id| id.parse().ok()) {
-        let detail = "a disk with its containers was given up".to_owned();
+        let detail = "a volume with containers of the pipeline failed".to_owned();
         node.outbox.close_pipeline(PipelineId(id), Reason::PipelineFailed, detail);
     }
     if services.store.volumes().iter().all(|volume| volume.is_failed()) {

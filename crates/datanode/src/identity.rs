@@ -63,9 +63,9 @@ impl Identity {
             Ok(meta) if meta.len() > FILE_BYTES_MAX => {
                 anyhow::bail!("{shown} is too large to be a datanode.id")
             }
-            Ok(_) => Some(fs::read(path).with_context(|| format!("cannot read {shown}"))?),
+            Ok(_) => Some(fs::read(path).with_context(|| format!("failed to read {shown}"))?),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error).with_context(|| format!("cannot read {shown}")),
+            Err(error) => return Err(error).with_context(|| format!("failed to read {shown}")),
         };
         let read = bytes.as_deref().map(Self::read);
         let mut identity = match read {
@@ -78,12 +78,12 @@ impl Identity {
             }
             Some(Err(error)) => {
                 let is_empty = bytes.iter().flatten().all(|byte| *byte == 0);
-                match known_to(disks).with_context(|| format!("{shown} is damaged ({error:#})"))? {
+                match known_to(disks).with_context(|| format!("{shown} is corrupt ({error:#})"))? {
                     Some(id) => Self::new(id),
                     None if is_empty => Self::new(DatanodeId::random()),
                     None => {
                         return Err(error.context(format!(
-                            "{shown} is damaged, and no disk of hdds.datanode.dir knows the id; restore it from a copy"
+                            "{shown} is corrupt, and no volume of hdds.datanode.dir has the datanode id; restore the file from a backup"
                         )));
                     }
                 }
@@ -143,7 +143,7 @@ impl Identity {
     /// The disk refuses.
     pub fn write(&self, path: &Path) -> anyhow::Result<()> {
         durable::replace(path, self.to_text().as_bytes())
-            .with_context(|| format!("cannot write {}", path.display()))
+            .with_context(|| format!("failed to write {}", path.display()))
     }
 
     /// As the file says it.
@@ -223,7 +223,7 @@ fn known_to(disks: &[PathBuf]) -> anyhow::Result<Option<DatanodeId>> {
     }
     anyhow::ensure!(
         ids.len() < 2,
-        "the disks of hdds.datanode.dir belong to several datanodes ({ids:?}); name only those of one"
+        "the volumes of hdds.datanode.dir belong to several datanodes ({ids:?}); list only those of one"
     );
     Ok(ids.pop_first().and_then(|id| id.parse().ok()))
 }

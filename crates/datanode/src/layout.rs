@@ -42,7 +42,7 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> any
     let text = match fs::read(&path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-        Err(error) => return Err(error).with_context(|| format!("cannot read {shown}")),
+        Err(error) => return Err(error).with_context(|| format!("failed to read {shown}")),
     };
     let mut stored = properties::parse(&text);
     // The last line may have been cut anywhere.
@@ -66,7 +66,7 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> any
     );
     if layout.is_none() || !is_known {
         if layout.is_none() && !text.is_empty() {
-            tracing::warn!(path = %shown, layout = found, "damaged file written anew");
+            tracing::warn!(path = %shown, layout = found, "rebuilt a corrupt VERSION file");
         }
         stored.retain(|key, _| key == "cTime");
         write(&path, stored, cluster_id, found)?;
@@ -80,7 +80,8 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> any
 /// The disk refuses.
 fn store(metadata: &Path, cluster_id: &str, layout: u32) -> anyhow::Result<()> {
     let path = file(metadata);
-    let stored = properties::read(&path).with_context(|| format!("cannot read {}", path.display()));
+    let stored =
+        properties::read(&path).with_context(|| format!("failed to read {}", path.display()));
     write(&path, stored?.unwrap_or_default(), cluster_id, layout)
 }
 
@@ -99,7 +100,7 @@ fn write(
     pairs.insert("nodeType".to_owned(), "DATANODE".to_owned());
     pairs.insert("clusterID".to_owned(), cluster_id.to_owned());
     pairs.insert("layoutVersion".to_owned(), layout.to_string());
-    properties::write(path, &pairs).with_context(|| format!("cannot write {}", path.display()))
+    properties::write(path, &pairs).with_context(|| format!("failed to write {}", path.display()))
 }
 
 /// The layout that the disks show, rather too old than too new: SCM has an old one finalized. Nothing on them
@@ -133,7 +134,7 @@ pub async fn finalize(node: &Arc<Node>, services: &Arc<Services>) {
     let open = |state| matches!(state, ReplicaState::Open | ReplicaState::Closing);
     let containers = services.store.containers();
     if let Some(container) = containers.iter().find(|container| open(container.state())) {
-        tracing::info!(container = %container.id(), "the upgrade is finalized once all containers are closed");
+        tracing::info!(container = %container.id(), "upgrade finalization is waiting for open containers to close");
         return;
     }
     let (metadata, held) = (node.settings.metadata.clone(), services.clone());
@@ -147,7 +148,7 @@ pub async fn finalize(node: &Arc<Node>, services: &Arc<Services>) {
             services.set_layout(LAYOUT_VERSION);
             node.outbox.report_node_now();
         }
-        Ok(Err(error)) => tracing::error!("the upgrade is not finalized yet: {error:#}"),
+        Ok(Err(error)) => tracing::error!("failed to finalize the upgrade: {error:#}"),
         Err(error) => tracing::error!(%error, "finalizing the upgrade panicked"),
     }
 }

@@ -61,7 +61,7 @@ const USER: &str = "hdds";
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Why a datanode ends by itself.
 const NO_DISK_LEFT: &str =
-    "every disk of hdds.datanode.dir was given up: mend one and start the datanode again";
+    "every volume of hdds.datanode.dir has failed: repair a disk and restart the datanode";
 
 /// A running datanode.
 pub struct Datanode {
@@ -147,7 +147,7 @@ impl Datanode {
             let endpoint = Endpoint::new(node.clone(), client, mailbox.clone(), interval, passive);
             node.tasks.spawn(endpoint.run(node.stop.clone()));
         }
-        tracing::info!(datanode = %node.identity.lock().id, address = %node.address, "datanode up");
+        tracing::info!(datanode = %node.identity.lock().id, address = %node.address, "datanode started");
         let http = http::serve(http, &node, conf);
         Ok(Self { node, http })
     }
@@ -185,7 +185,7 @@ impl Datanode {
         self.http.shutdown().await;
         self.node.tasks.close();
         if tokio::time::timeout(STOP_TIMEOUT, self.node.tasks.wait()).await.is_err() {
-            tracing::warn!("stopping although calls are still under way");
+            tracing::warn!("timed out waiting for requests in progress; shutting down");
         }
         let Some(services) = self.node.services() else { return Ok(()) };
         services.raft.shutdown().await;

@@ -153,7 +153,9 @@ impl Node {
             settings: Arc::new(settings),
             identity: Mutex::new(identity),
             network: Mutex::default(),
-            address: listener.local_addr().context("port of the container service")?,
+            address: listener
+                .local_addr()
+                .context("failed to get the port of the container service")?,
             heartbeats: HeartbeatMetrics::default(),
             http_ports,
             outbox,
@@ -202,7 +204,7 @@ impl Node {
         if let Some(services) = self.services() {
             anyhow::ensure!(
                 services.cluster_id == cluster_id,
-                "this SCM is of cluster {cluster_id}, the first one was of {}",
+                "cluster id mismatch: this SCM has {cluster_id}, the first one had {}",
                 services.cluster_id
             );
             return Ok(services);
@@ -269,7 +271,7 @@ impl Node {
         background::start(self, &services);
         care::start(self, &services);
         let _ = services.operators.set(disk_balancer::start(self, &services).await?);
-        tracing::info!(cluster = cluster_id, address = %self.address, "datanode serves");
+        tracing::info!(cluster = cluster_id, address = %self.address, "datanode is serving requests");
         Ok(self.services.get_or_init(|| services).clone())
     }
 
@@ -300,7 +302,7 @@ impl Node {
                 let port = settings.port;
                 tracing::info!(
                     port,
-                    "taken by another process: copies of containers use another port"
+                    "the replication port is in use by another process; using a free port"
                 );
                 Ok(TcpListener::bind(on(0)).await?)
             }

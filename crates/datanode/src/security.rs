@@ -108,7 +108,7 @@ impl Security {
                 if identity.certificate.as_deref() != Some(serial) {
                     identity.certificate = Some(serial.to_owned());
                     if let Err(error) = identity.write(&node.id_path()) {
-                        tracing::warn!(%error, "the number of the certificate was not written down");
+                        tracing::warn!(%error, "failed to save the certificate serial id");
                     }
                 }
             };

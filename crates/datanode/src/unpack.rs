@@ -47,7 +47,7 @@ pub fn unpack(
         &rocks(settings.database_cache_bytes),
         Arc::new(|_| ()),
     )
-    .context("the disks cannot be opened; does the datanode still run?")?;
+    .context("failed to open the volumes; stop the datanode if it is running")?;
     let mut packed = store.containers();
     packed.retain(|container| container.layout() == ChunkLayout::Packed);
     packed.sort_by_key(|container| container.id());
@@ -68,8 +68,6 @@ fn owner(disks: &[PathBuf]) -> anyhow::Result<(String, String)> {
         Some((version.get("clusterID")?.clone(), version.get("datanodeUuid")?.clone()))
     };
     disks.iter().find_map(of_disk).with_context(|| {
-        format!(
-            "{disks:?} (hdds.datanode.dir) hold nothing of a datanode: is this its configuration?"
-        )
+        format!("{disks:?} (hdds.datanode.dir) contain no datanode data: check the configuration")
     })
 }

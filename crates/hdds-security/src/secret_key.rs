@@ -46,7 +46,7 @@ impl Algorithm {
     fn named(name: &str) -> Result<Self, SecretKeyError> {
         let found = Self::ALL.into_iter().find(|one| one.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| {
-            SecretKeyError(format!("secret keys of {name} are not known; HmacSHA256 is usual"))
+            SecretKeyError(format!("unsupported secret key algorithm {name}; use HmacSHA256"))
         })
     }
 }

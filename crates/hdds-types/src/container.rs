@@ -43,7 +43,7 @@ pub enum ContainerEvent {
 
 /// An event that the state does not allow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("a container in state {from} cannot take the event {event:?}")]
+#[error("invalid event {event:?} for a container in state {from}")]
 pub struct InvalidTransition {
     /// The state it is in.
     pub from: ContainerState,

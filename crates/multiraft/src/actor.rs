@@ -302,7 +302,7 @@ impl Actor {
                 }
             }
             Event::PeerGone(peer) => {
-                tracing::info!(group = %self.group.id, %peer, "the peer's process is gone");
+                tracing::info!(group = %self.group.id, %peer, "the peer's process is down");
                 self.core.leader_gone(now, &peer);
                 self.core.follower_gone(now, &peer);
                 self.serve_hopeless_watches();
@@ -379,7 +379,7 @@ impl Actor {
             PeerAnswer::StreamFailed(number, call, reason) => {
                 // Number 0 is our own: entries were not at hand.
                 if number == 0 || self.links.is_current(&peer, number) {
-                    tracing::debug!(group = %self.group.id, %peer, reason, "append stream broke");
+                    tracing::debug!(group = %self.group.id, %peer, reason, "AppendEntries stream failed");
                     let pause = self.links.broken(&peer, &reason);
                     self.core.stream_failed(now, &peer, call, now + pause);
                     if self.links.is_first_failure(&peer) {
@@ -389,7 +389,7 @@ impl Actor {
             }
             PeerAnswer::Snapshot(Some(reply)) => self.core.snapshot_reply(now, &peer, &reply),
             PeerAnswer::Snapshot(None) => {
-                let pause = self.links.broken(&peer, "a snapshot was not taken");
+                let pause = self.links.broken(&peer, "the InstallSnapshot request failed");
                 self.core.stream_failed(now, &peer, None, now + pause);
             }
             PeerAnswer::StartElection(reply) => self.core.start_election_reply(now, &peer, &reply),
@@ -408,7 +408,7 @@ impl Actor {
         if self.broken.is_some() {
             return;
         }
-        tracing::error!(group = %self.group.id, reason, "raft group stops on this node; repair the cause and restart");
+        tracing::error!(group = %self.group.id, reason, "raft group failed on this node. SCM replaces a failed pipeline; an OM or SCM must be restarted once the cause is fixed");
         self.stop_here(reason);
         self.group.machine.failed(self.broken.as_deref().unwrap_or_default());
         self.fail_everybody();

@@ -192,7 +192,8 @@ impl Applier {
                             }
                         }
                         Ok(_) => {
-                            return group.send(Event::Broken("the log gave no entries".into()));
+                            return group
+                                .send(Event::Broken("the Raft log returned no entries".into()));
                         }
                         Err(error) => return group.send(Event::Broken(error.to_string())),
                     }
@@ -259,7 +260,9 @@ impl Applier {
             Ok(Some(at)) => group.send(Event::SnapshotTaken(*at)),
             Ok(None) => {}
             // The log is kept, and the next batch asks again.
-            Err(error) => tracing::warn!(group = %group.id, %error, "no snapshot was taken"),
+            Err(error) => {
+                tracing::warn!(group = %group.id, %error, "failed to take a Raft snapshot")
+            }
         }
         for (gap, waiter) in self.snapshots.end(applied, &result) {
             self.push(Job::Snapshot(gap, Some(waiter)));

@@ -77,7 +77,7 @@ impl Actor {
                 let now = self.now();
                 self.report_durable(now);
             }
-            Err(error) => self.break_down(format!("bulk bytes of entry {at}: {error}")),
+            Err(error) => self.break_down(format!("state machine data of entry {at}: {error}")),
         }
     }
 

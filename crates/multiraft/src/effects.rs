@@ -71,7 +71,7 @@ impl Actor {
                 }
             }
             Effect::Slow(peer) => {
-                tracing::warn!(group = %self.group.id, peer = ?peer, "raft peer is silent");
+                tracing::warn!(group = %self.group.id, peer = ?peer, "raft peer is not responding");
                 self.group.machine.peer_is_slow(peer.as_ref());
             }
             Effect::Removed => {
@@ -112,7 +112,7 @@ impl Actor {
     }
 
     fn truncate(&mut self, index: u64) {
-        tracing::info!(group = %self.group.id, index, "conflicting entries are replaced");
+        tracing::info!(group = %self.group.id, index, "truncating conflicting Raft log entries");
         for held in &mut self.held {
             held.retain(|entry| entry.index < index);
         }
@@ -185,7 +185,7 @@ impl Actor {
                 drop(sink.send(Ok(reply)));
             }
             (Owed::ReadIndex(sink), PeerReply::ReadIndex(reply)) => drop(sink.send(Ok(reply))),
-            _ => tracing::error!(group = %self.group.id, "a reply does not fit its request"),
+            _ => tracing::error!(group = %self.group.id, "a Raft reply does not match its request"),
         }
     }
 
@@ -196,7 +196,7 @@ impl Actor {
         // A member without a quorum campaigns many times a second.
         if had_leader || new.leader.is_some() {
             let leader = new.leader.as_ref().map(|leader| &*leader.0);
-            tracing::info!(group = %new.group, term = new.term, role = ?new.role, leader, "raft leadership");
+            tracing::info!(group = %new.group, term = new.term, role = ?new.role, leader, "raft leadership changed");
             *self.group.leaderless_since.lock() = leader.is_none().then(std::time::Instant::now);
         }
         let leads = matches!(new.role, ratis_core::Role::Leader { .. });
@@ -209,14 +209,14 @@ impl Actor {
     }
 
     fn install(&mut self, leader: PeerId, first_available: TermIndex) {
-        tracing::info!(group = %self.group.id, %leader, %first_available, "install a snapshot of the leader");
+        tracing::info!(group = %self.group.id, %leader, %first_available, "installing a snapshot from the leader");
         let installing = self.group.machine.install_snapshot(leader, first_available);
         let group = self.group.clone();
         tokio::spawn(async move {
             let at = match installing.await {
                 Ok(at) => Some(at),
                 Err(error) => {
-                    tracing::warn!(group = %group.id, %error, "the leader's state was not installed");
+                    tracing::warn!(group = %group.id, %error, "failed to install the leader's snapshot");
                     None
                 }
             };

@@ -97,7 +97,7 @@ impl MultiRaft {
             let (groups, disk) = match opened {
                 Ok(opened) => opened,
                 Err(error) => {
-                    tracing::error!(%error, path = %path.display(), "raft storage directory left out");
+                    tracing::error!(%error, path = %path.display(), "failed to open a raft storage directory; it is not used");
                     failure = Some((path.clone(), error.to_string()));
                     continue;
                 }
@@ -107,7 +107,7 @@ impl MultiRaft {
                     machines.found(group, &disk.state_machine_directory(group));
                     found.push((group, disk.clone()));
                 } else {
-                    tracing::info!(%group, path = %path.display(), "left alone: a raft group of another daemon");
+                    tracing::info!(%group, path = %path.display(), "skipped a raft group of another daemon");
                 }
             }
             disks.push(disk);
@@ -408,7 +408,7 @@ impl Engine {
                 Ok(Ok(())) => self.machines.added(id),
                 Ok(Err(RaftError::AlreadyClosed(_))) => {}
                 Ok(Err(error)) => {
-                    tracing::error!(group = %id, %error, "raft group cannot be opened");
+                    tracing::error!(group = %id, %error, "failed to open raft group");
                 }
                 Err(_) => tracing::error!(group = %id, "opening the raft group panicked"),
             }
@@ -453,7 +453,7 @@ impl Engine {
                     break;
                 }
                 Err(error) => {
-                    tracing::warn!(group = %id, %error, path = %path.display(), "no raft group here");
+                    tracing::warn!(group = %id, %error, path = %path.display(), "no raft group found");
                 }
             }
         }
@@ -470,9 +470,10 @@ impl Engine {
         let log_disk = disk.clone();
         let opened =
             tokio::task::spawn_blocking(move || crate::open::open(&engine, id, &log_disk, &peers));
-        let actor = opened
-            .await
-            .map_err(|_| RaftError::Log { group: id, message: "opening panicked".to_owned() })??;
+        let actor = opened.await.map_err(|_| RaftError::Log {
+            group: id,
+            message: "opening the raft group panicked".to_owned(),
+        })??;
         let group = actor.group.clone();
         let task = if self.settings.own_thread {
             run_on_thread(id, actor)?
@@ -564,7 +565,10 @@ fn run_on_thread(id: GroupId, actor: Actor) -> Result<JoinHandle<()>, RaftError>
             let _running = running;
             runtime.block_on(actor.run());
         })
-        .map_err(|e| RaftError::Log { group: id, message: format!("no thread: {e}") })?;
+        .map_err(|e| RaftError::Log {
+            group: id,
+            message: format!("failed to start a thread: {e}"),
+        })?;
     Ok(tokio::spawn(async move {
         // Nothing is ever sent: the error is the end of the thread.
         let _ = ended.await;

@@ -35,7 +35,7 @@ pub enum RaftError {
     #[error(transparent)]
     StateMachine(#[from] StateMachineError),
     /// A watch was not reached in time.
-    #[error("index {index} did not reach level {level:?} in time")]
+    #[error("timed out waiting for index {index} to reach replication level {level:?}")]
     NotReplicated {
         /// The index that was waited for.
         index: u64,
@@ -45,7 +45,7 @@ pub enum RaftError {
         commits: Vec<CommitInfoProto>,
     },
     /// No such group here.
-    #[error("group {0} is not here")]
+    #[error("group {0} not found")]
     GroupMismatch(GroupId),
     /// The group is there already.
     #[error("group {0} exists already")]

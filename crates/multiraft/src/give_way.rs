@@ -25,7 +25,7 @@ impl MultiRaft {
             self.successor(id, 0).ok_or("Cannot find a new leader to transfer leadership.")?
         } else {
             let named = self.voters(id).into_iter().find(|voter| *voter == PeerId::from(to));
-            named.ok_or_else(|| format!("{to} is no voting member of the ring"))?
+            named.ok_or_else(|| format!("{to} is not a voting member of the Raft group"))?
         };
         let done = self.transfer_leadership(id, Some(chosen), ASKED_TIMEOUT).await;
         done.map_err(|error| error.to_string())
@@ -41,9 +41,9 @@ impl MultiRaft {
                 continue;
             }
             let Some(to) = self.successor(id, attempts) else { continue };
-            tracing::warn!(%to, "this member cannot do a leader's work, and hands over");
+            tracing::warn!(%to, "this member cannot serve as leader; transferring leadership");
             if let Err(error) = self.transfer_leadership(id, Some(to), TRANSFER_TIMEOUT).await {
-                tracing::warn!(%error, "the other member did not take over");
+                tracing::warn!(%error, "leadership transfer failed");
             }
             tokio::time::sleep(pause).await;
             (attempts, pause) = (attempts + 1, (2 * pause).min(PAUSE.1));

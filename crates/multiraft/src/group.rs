@@ -447,7 +447,8 @@ impl Group {
             CoreOutcome::LeadershipLost => Err(self.not_leader()),
             CoreOutcome::TimedOut => Err(RaftError::Log {
                 group: self.id,
-                message: "the change took too long; the old state holds".to_owned(),
+                message: "the change timed out; the previous configuration and leader remain"
+                    .to_owned(),
             }),
         }
     }

@@ -114,7 +114,7 @@ fn forward(group: &Group, server: Bytes, header: Bytes) -> Result<Submitted, Exc
 impl Engine {
     fn group_of(&self, header: Option<&RaftRpcRequestProto>) -> Result<Arc<Group>, Exception> {
         let Some(id) = ids::group_of(header) else {
-            return Err(Exception::illegal_argument("the request names no group"));
+            return Err(Exception::illegal_argument("the request has no group id"));
         };
         self.group(id).map_err(|e| to_exception(&self.server(), 0, e))
     }
@@ -138,7 +138,11 @@ impl Engine {
             && !meant.is_empty()
             && *meant != self.settings.id.0.as_bytes()
         {
-            let message = format!("this is {}, not {}", self.settings.id, meant.escape_ascii());
+            let message = format!(
+                "peer id mismatch: this is {}, not {}",
+                self.settings.id,
+                meant.escape_ascii()
+            );
             return future::ready(Err(Exception::GroupMismatch(message))).boxed();
         }
         let (sink, reply) = oneshot::channel();
@@ -193,7 +197,7 @@ impl ClientHandler for Engine {
         let call = header.call_id;
         let message = request.message.map(|m| m.content).unwrap_or_default();
         let client = <[u8; 16]>::try_from(header.requestor_id.as_ref())
-            .map_err(|_| Exception::illegal_argument("a client id has 16 bytes"))?;
+            .map_err(|_| Exception::illegal_argument("the client id must be 16 bytes"))?;
         if !header.replied_call_ids.is_empty() {
             group.retry.lock().forget(u128::from_be_bytes(client), &header.replied_call_ids);
         }
@@ -254,7 +258,8 @@ impl ClientHandler for Engine {
             }
             _ => Err(Exception::Other {
                 class: "java.lang.UnsupportedOperationException".to_owned(),
-                message: "this server takes writes, reads and watches".to_owned(),
+                message: "unsupported request type: only write, read and watch are supported"
+                    .to_owned(),
             }),
         }
     }
@@ -352,7 +357,9 @@ impl AdminHandler for Engine {
                         let same = same_ids(&now.peers, &request.current_peers)
                             && same_ids(&now.listeners, &request.current_listeners);
                         if !same {
-                            let message = "the current configuration is another".to_owned();
+                            let message =
+                                "the current configuration does not match the expected one"
+                                    .to_owned();
                             return Err(RaftError::Log { group: group.id, message });
                         }
                         (request.peers, request.listeners)

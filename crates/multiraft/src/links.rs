@@ -77,7 +77,7 @@ impl Links {
             let client = match PeerClient::new(&self.channels, &address) {
                 Ok(client) => client,
                 Err(error) => {
-                    tracing::warn!(group = %self.group.id, %peer, %error, "peer cannot be reached");
+                    tracing::warn!(group = %self.group.id, %peer, %error, "failed to connect to raft peer");
                     return None;
                 }
             };
@@ -157,8 +157,9 @@ impl Links {
                 .filter(|cold| cold.first().is_some_and(|entry| entry.index == entries.start))
                 .or_else(|| log.cache().range(entries.start, entries.end, count, usize::MAX));
             let Some(mut found) = found.filter(|f| f.len() >= count) else {
-                tracing::error!(group = %group.id, %peer, ?entries, "entries to send are not at hand");
-                let failure = PeerAnswer::StreamFailed(0, None, "entries not at hand".into());
+                tracing::error!(group = %group.id, %peer, ?entries, "failed to load log entries for a peer");
+                let failure =
+                    PeerAnswer::StreamFailed(0, None, "log entries are unavailable".into());
                 group.send(Event::Answer(peer.clone(), failure));
                 return;
             };
@@ -242,7 +243,7 @@ impl Links {
         if link.failures.is_multiple_of(FAILURES_TOLD) {
             tracing::warn!(
                 group = %self.group.id, %peer, reason, failures = link.failures,
-                "entries cannot be brought to a peer; tried again"
+                "failed to send log entries to a peer; retrying"
             );
         }
         pause
@@ -286,7 +287,7 @@ impl Links {
             let mut entries = match read.await {
                 Ok(Ok(entries)) => entries,
                 Ok(Err(error)) => {
-                    tracing::warn!(group = %group.id, %peer, first, %error, "cannot read entries for a slow peer");
+                    tracing::warn!(group = %group.id, %peer, first, %error, "failed to read log entries for a slow follower");
                     Vec::new()
                 }
                 Err(_) => Vec::new(),
@@ -314,7 +315,7 @@ async fn fill_bulk(group: &Group, entries: &mut Vec<LogEntryProto>, bytes_max: u
                     place.log_entry_proto_serialized_size = 0;
                 }
                 (Err(error), _) => {
-                    tracing::warn!(group = %group.id, %at, %error, "cannot read bulk bytes for a slow peer");
+                    tracing::warn!(group = %group.id, %at, %error, "failed to read state machine data for a slow follower");
                     break;
                 }
                 _ => {}

@@ -82,8 +82,7 @@ pub fn open_stored(
     } else if wanted < first {
         log.close();
         let message = format!(
-            "the state machine stands at {durable:?}, but the log starts at {first}; install a \
-             snapshot, or remove the group here and add it again"
+            "the state machine is at {durable:?}, but the log starts at {first}; install a snapshot, or remove the group here and add it again"
         );
         return Err(log_error(message));
     }

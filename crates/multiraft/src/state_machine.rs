@@ -111,7 +111,7 @@ pub trait StateMachine: Send + Sync + 'static {
         let _ = entry;
         Box::pin(std::future::ready(Err(StateMachineError {
             class: "java.io.IOException".to_owned(),
-            message: format!("entry {at} has no bulk bytes"),
+            message: format!("entry {at} has no state machine data"),
         })))
     }
 
@@ -124,7 +124,7 @@ pub trait StateMachine: Send + Sync + 'static {
         let _ = message;
         Box::pin(std::future::ready(Err(StateMachineError {
             class: "java.lang.UnsupportedOperationException".to_owned(),
-            message: "this group answers no reads".to_owned(),
+            message: "this group does not support reads".to_owned(),
         })))
     }
 

@@ -49,10 +49,10 @@ pub enum ProposeError {
     #[error("leader but not ready yet")]
     NotReady,
     /// Leadership is being handed over: try again shortly.
-    #[error("leadership is being handed over")]
+    #[error("a leadership transfer is in progress")]
     SteppingDown,
     /// Another change of configuration or transfer is under way.
-    #[error("another change of configuration or leadership is under way")]
+    #[error("another configuration change or leadership transfer is in progress")]
     Busy,
     /// The request makes no sense: says why.
     #[error("{0}")]

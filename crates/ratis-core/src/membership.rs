@@ -59,7 +59,7 @@ impl Core {
         let unique = wanted.others(&self.settings.id).len()
             + usize::from(wanted.is_member(&self.settings.id));
         if unique != target.peers.len() + target.listeners.len() {
-            return Err(ProposeError::Invalid("a peer is named twice"));
+            return Err(ProposeError::Invalid("a peer is listed twice"));
         }
         if self.is_changing() {
             return Err(ProposeError::Busy);

@@ -56,7 +56,9 @@ impl Core {
         let conf = self.conf();
         let priority = conf.priority(&to);
         if priority.is_none() {
-            return Err(ProposeError::Invalid("the new leader is no voter of this group"));
+            return Err(ProposeError::Invalid(
+                "the new leader is not a voting member of this group",
+            ));
         }
         if conf.voters.iter().any(|voter| conf.priority(voter) > priority) {
             return Err(ProposeError::Invalid("the new leader does not have the highest priority"));

@@ -9,7 +9,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum LogError {
     /// The file system refused.
-    #[error("cannot {action} {path}: {source}")]
+    #[error("failed to {action} {path}: {source}")]
     Io {
         /// What was tried.
         action: &'static str,
@@ -20,8 +20,7 @@ pub enum LogError {
     },
     /// The bytes are not what was written.
     #[error(
-        "{path} is damaged at byte {offset}: {reason}; restore the file, or remove this member from \
-         the group, delete its directory and add it again so that it copies the log from its peers"
+        "{path} is corrupt at byte {offset}: {reason}; restore the file, or remove this member from the group, delete its directory and add it again so that it copies the log from its peers"
     )]
     Corrupt {
         /// The file.

@@ -378,7 +378,7 @@ impl LogFiles {
             let zeros = ZEROS.get(..count as usize).unwrap_or_default();
             if let Err(error) = open.write(zeros, open.size) {
                 // The disk may be almost full. What is to be kept is tried all the same.
-                tracing::warn!(%error, path = %open.path.display(), "no zeros ahead of the raft log");
+                tracing::warn!(%error, path = %open.path.display(), "failed to preallocate the raft log segment");
                 break;
             }
             self.unsynced = true;

@@ -134,7 +134,7 @@ pub fn decode(buffer: &[u8]) -> Frame<'_> {
         Err(_) => return Frame::Bad("the length is not a varint"),
     };
     if length > ENTRY_BYTES_MAX as u64 {
-        return Frame::Bad("the length is beyond the largest entry");
+        return Frame::Bad("the length exceeds the maximum entry size");
     }
     let head = buffer.len() - rest.remaining();
     let body_end = head + length as usize;

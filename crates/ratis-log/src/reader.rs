@@ -110,7 +110,7 @@ impl LogReader {
                             corrupt(&path, offset, format!("entry {at} cannot be decoded: {e}"))
                         })?;
                         if entry.index != at {
-                            let reason = format!("entry {} is where {at} should be", entry.index);
+                            let reason = format!("found entry {}, expected {at}", entry.index);
                             return Err(corrupt(&path, offset, reason));
                         }
                         *bytes += body.len();
@@ -131,7 +131,7 @@ impl LogReader {
                     let want = needed.max(READ_BYTES) as u64;
                     let left = segment_bytes.saturating_sub(offset);
                     if left < needed as u64 || left == 0 {
-                        return Err(corrupt(&path, offset, format!("entry {at} is cut off")));
+                        return Err(corrupt(&path, offset, format!("entry {at} is truncated")));
                     }
                     buffer.resize(want.min(left) as usize, 0);
                     file.read_exact_at(&mut buffer, offset).map_err(LogError::io("read", &path))?;

@@ -107,7 +107,7 @@ pub(crate) fn recover(place: &Place, found: &mut Recovered) -> Result<Segments, 
                 return Err(corrupt(stop.offset, reason));
             }
             if segment.next != expected_next {
-                let reason = format!("it ends before entry {} already", segment.next);
+                let reason = format!("the segment is truncated before entry {}", segment.next);
                 return Err(corrupt(stop.offset, reason));
             }
         } else if let Some(reason) = &stop.damage {
@@ -152,7 +152,7 @@ fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
             Err(_) => return stop(offset, "the entry cannot be decoded"),
         };
         if index != segment.next {
-            let reason = format!("entry {index} is where {} should be", segment.next);
+            let reason = format!("found entry {index}, expected {}", segment.next);
             return Stop { offset, damage: Some(reason) };
         }
         if let Err(reason) = found.visit(index, term, kind, body) {
@@ -213,7 +213,7 @@ fn cut_tail(place: &Place, segment: &Segment, bytes: &[u8], reason: &str) -> Res
         kept_bytes = segment.bytes,
         cut_bytes = used.saturating_sub(segment.bytes),
         reason,
-        "torn tail of the raft log is cut off"
+        "truncated a partially written entry at the end of the raft log"
     );
     place.open(&name)?.cut(segment.bytes)
 }

@@ -66,7 +66,7 @@ impl GroupFiles {
         if self.failure.is_none()
             && let Err(error) = self.files.trim()
         {
-            tracing::warn!(%error, path = %self.root.display(), "raft log segment was not trimmed");
+            tracing::warn!(%error, path = %self.root.display(), "failed to trim a raft log segment");
         }
     }
 }

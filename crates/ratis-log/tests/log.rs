@@ -390,7 +390,7 @@ fn a_disk_error_fails_the_appends_of_its_group_from_then_on() {
     opened.append(&entries(1, 0..1));
     fs::rename(current(folder.path()), folder.path().join("elsewhere")).unwrap();
     let ticket = opened.log.append(&entries(1, 1..12)).unwrap();
-    assert!(opened.wait(ticket).unwrap_err().contains("cannot"));
+    assert!(opened.wait(ticket).unwrap_err().contains("failed to"));
     let ticket = opened.log.append(&entries(1, 12..13)).unwrap();
     assert!(opened.wait(ticket).is_err());
     opened.log.close();

@@ -33,7 +33,7 @@ impl<T: Message + 'static, R: Message + Default> Call<T, R> {
         let _ = requests.send(first);
         let response = gather::open(channel, path, queue).await?;
         if !response.status().is_success() {
-            return Err(Status::unknown(format!("no gRPC server: HTTP {}", response.status())));
+            return Err(Status::unknown(format!("not a gRPC server: HTTP {}", response.status())));
         }
         Ok(Self {
             requests,
@@ -51,7 +51,7 @@ impl<T: Message + 'static, R: Message + Default> Call<T, R> {
     /// # Errors
     /// The call has ended, or the reply is malformed.
     pub async fn reply(&mut self) -> Result<R, Status> {
-        let ended = || Err(Status::unavailable("the stream ended without an answer"));
+        let ended = || Err(Status::unavailable("the stream ended without a response"));
         self.replies.next().await.unwrap_or_else(ended)
     }
 }

@@ -64,7 +64,7 @@ pub enum Exception {
         message: String,
     },
     /// A watch timed out.
-    #[error("index {index} did not reach {level:?} in time")]
+    #[error("timed out waiting for index {index} to reach {level:?}")]
     NotReplicated {
         /// The request.
         call: u64,

@@ -231,8 +231,9 @@ impl AdminClient {
         let request = GroupManagementRequestProto { rpc_request: Some(rpc_request), op: Some(op) };
         let reply = self.client.clone().group_management(Request::new(request)).await;
         let reply = reply.map_err(|status| {
-            Exception::from_status(&status)
-                .unwrap_or_else(|| Exception::io(format!("admin call: {}", status.message())))
+            Exception::from_status(&status).unwrap_or_else(|| {
+                Exception::io(format!("admin request failed: {}", status.message()))
+            })
         })?;
         let reply = reply.into_inner();
         match Exception::from_reply(&reply) {

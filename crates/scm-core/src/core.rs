@@ -401,7 +401,7 @@ impl Core {
     /// end of safe mode, and an open pipeline of every replication that the cluster can hold.
     pub fn missing_for_writes(&self) -> Option<String> {
         if self.leader_term.is_none() {
-            return Some("SCM does not lead its ring yet".to_owned());
+            return Some("SCM is not the leader yet".to_owned());
         }
         if self.safe_mode.is_active() {
             let unmet = self.safe_mode_rules().into_iter().find(|rule| !rule.holds);

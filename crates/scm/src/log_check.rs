@@ -38,9 +38,7 @@ pub fn check(
     let found = first_obstacle(&directory, from, obstacle)?;
     let Some(Obstacle { index, text }) = found else { return Ok(()) };
     bail!(
-        "entry {index} of the Raft log in {} cannot be carried out by this version: {text}. Nothing was \
-         changed. Start the SCM that wrote it once more and stop it cleanly: its tables then hold the \
-         entry, and this version goes on behind it",
+        "this version cannot apply entry {index} of the Raft log in {}: {text}. Nothing was changed. Start the SCM version that wrote it and stop it cleanly, which flushes the entry to scm.db; then start this version again",
         directory.display()
     )
 }
@@ -51,13 +49,14 @@ fn first_obstacle(
     obstacle: &dyn Fn(&Call) -> Option<String>,
 ) -> anyhow::Result<Option<Obstacle>> {
     for path in segments(directory, from)? {
-        let bytes = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let bytes =
+            fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
         let mut rest = bytes.strip_prefix(format::MAGIC).unwrap_or_default();
         // A torn end is cut off when the log is opened; damage before it is refused there.
         while let Frame::Entry { body, length } = format::decode(rest) {
             rest = rest.get(length..).unwrap_or_default();
             let (_, index, kind) =
-                format::peek(body).with_context(|| format!("{} is damaged", path.display()))?;
+                format::peek(body).with_context(|| format!("{} is corrupt", path.display()))?;
             if kind != Kind::StateMachine || index < from {
                 continue;
             }
@@ -86,7 +85,7 @@ fn segments(directory: &Path, from: u64) -> anyhow::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(error).context(format!("cannot read {}", directory.display())),
+        Err(error) => return Err(error).context(format!("failed to read {}", directory.display())),
     };
     let mut found = Vec::new();
     for entry in entries {
@@ -150,7 +149,7 @@ mod tests {
         write_log(ratis.path(), &[known.clone(), rotation, known]);
         let error = check(ratis.path(), GROUP, Some(0), &|_| None).unwrap_err().to_string();
         assert!(error.contains("entry 1 of the Raft log"), "{error}");
-        assert!(error.contains("rotationPrepare is about a new root certificate"), "{error}");
+        assert!(error.contains("rotationPrepare requires root CA rotation"), "{error}");
         assert!(error.contains("stop it cleanly"), "{error}");
         // The tables have it: it does not matter any more.
         check(ratis.path(), GROUP, Some(1), &|_| None).unwrap();

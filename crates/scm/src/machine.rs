@@ -166,14 +166,14 @@ impl Machine {
         drop(old);
         let exchanged = exchange(&own, new, || Ok(database::open(&own)?)).inspect_err(|error| {
             self.stop(format!(
-                "scm.db is gone, and the tables of the leader are not in place: {error:#}"
+                "failed to install the leader's checkpoint after scm.db was moved away: {error:#}"
             ));
         })?;
         match exchanged {
             Exchanged::New(store) => *self.store.write() = store,
             Exchanged::Old(store, error) => {
                 *self.store.write() = store;
-                return Err(error.context("the tables of the leader cannot be opened"));
+                return Err(error.context("failed to open the leader's checkpoint"));
             }
         }
         self.shared.with(|core, now| {
@@ -193,7 +193,7 @@ impl Machine {
 
     /// Nothing is applied or written any more.
     pub fn stop(&self, reason: String) {
-        tracing::error!(reason, "this SCM stops");
+        tracing::error!(reason, "fatal error; SCM is shutting down");
         self.pending.lock().broken.get_or_insert_with(|| reason.clone());
         self.failure.send_replace(Some(reason));
     }
@@ -228,7 +228,7 @@ impl Machine {
                 digests.add_edit(&tables::agreed(edit));
             }
             applied.map_err(|refusal| {
-                tracing::info!(%at, %refusal, "call refused");
+                tracing::info!(%at, %refusal, "replicated request rejected");
                 failure(refusal.class, refusal.message)
             })
         })?;
@@ -238,7 +238,9 @@ impl Machine {
                 let keys = keys.iter().map(SecretKey::from_proto).collect::<Result<_, _>>();
                 let kept =
                     keys.map_err(std::io::Error::other).and_then(|keys| self.secrets.keep(keys));
-                kept.map_err(|error| self.stop_at(at, &format!("the keys of tokens: {error}")))?;
+                kept.map_err(|error| {
+                    self.stop_at(at, &format!("failed to update the secret keys: {error}"))
+                })?;
             }
             _ => {}
         }
@@ -248,7 +250,7 @@ impl Machine {
     /// Later entries build on this one: nothing is applied or written after it.
     fn stop_at(&self, at: TermIndex, reason: &str) -> StateMachineError {
         let text = format!("log entry {at}: {reason}");
-        tracing::error!(%at, reason, "cannot apply a log entry; this SCM stops");
+        tracing::error!(%at, reason, "failed to apply a Raft log entry; SCM is shutting down");
         self.pending.lock().broken.get_or_insert(text.clone());
         self.failure.send_replace(Some(text.clone()));
         failure("java.lang.IllegalArgumentException", text)
@@ -287,7 +289,7 @@ impl Machine {
             Ok(()) => {
                 pending.durable = Some(at);
                 if pending.trouble.take().is_some() {
-                    tracing::info!("the tables can be written again");
+                    tracing::info!("scm.db is writable again");
                 }
                 Ok(Some(at))
             }
@@ -298,10 +300,9 @@ impl Machine {
                 let text = error.to_string();
                 if error.is_lasting() {
                     let reason = format!(
-                        "{text}; start this SCM again: the Raft log has what scm.db lacks. If that does not \
-                         help, restore scm.db from a copy"
+                        "{text}; restart this SCM to replay the Raft log. If that fails, restore scm.db from a backup"
                     );
-                    tracing::error!(reason, "the tables cannot be written; this SCM stops");
+                    tracing::error!(reason, "failed to write scm.db; SCM is shutting down");
                     pending.broken.get_or_insert_with(|| reason.clone());
                     self.failure.send_replace(Some(reason));
                     return Err(failure("java.io.IOException", text));
@@ -309,8 +310,7 @@ impl Machine {
                 if pending.trouble.replace(text.clone()).is_none() {
                     tracing::error!(
                         %error,
-                        "the tables cannot be written; until they can, SCM refuses changes. Nothing is \
-                         lost: the Raft log has it"
+                        "failed to write scm.db; SCM rejects changes until a retry succeeds. Committed changes are safe in the Raft log. Check the disk and its free space"
                     );
                 }
                 Err(failure("java.io.IOException", text))
@@ -336,7 +336,7 @@ impl StateMachine for Machine {
         context: Option<Context>,
     ) -> Result<Transaction, StateMachineError> {
         if let Some(text) = &self.pending.lock().trouble {
-            let message = format!("SCM cannot write its tables at the moment: {text}");
+            let message = format!("SCM temporarily cannot write scm.db: {text}");
             return Err(failure(class::RETRY_HERE, message));
         }
         Ok(Transaction { log: message, bulk: None, context })
@@ -367,19 +367,19 @@ impl StateMachine for Machine {
         Box::pin(async move {
             let installed = match known {
                 Some((ring, machine)) => install::install(machine, ring, leader).await,
-                None => Err(anyhow::anyhow!("this SCM is just starting or stopping")),
+                None => Err(anyhow::anyhow!("this SCM is starting or stopping")),
             };
             installed.map_err(|error| failure("java.io.IOException", format!("{error:#}")))
         })
     }
 
     fn left(&self) {
-        tracing::info!("this SCM is no member of its ring any more");
+        tracing::info!("this SCM was removed from its Raft group");
         self.left.send_replace(true);
     }
 
     fn failed(&self, reason: &str) {
-        tracing::error!(reason, "the Raft log of this SCM cannot go on");
+        tracing::error!(reason, "the Raft log of this SCM failed");
         self.failure.send_replace(Some(reason.to_owned()));
     }
 
@@ -418,7 +418,7 @@ impl StateMachines for Machines {
         }
         Err(failure(
             "java.lang.IllegalArgumentException",
-            format!("group {group} is not that of this SCM's cluster, {}", self.0.group),
+            format!("Raft group {group} does not match this SCM's group {}", self.0.group),
         ))
     }
 }

@@ -112,8 +112,7 @@ fn reject_existing_cluster(conf: &Configuration) -> anyhow::Result<()> {
     let pairs = properties::read_torn(&version)?.unwrap_or_default();
     let Some(cluster) = pairs.get(CLUSTER_ID) else { return Ok(()) };
     bail!(
-        "{} belongs to the cluster {cluster}, so no new cluster is created. Start the other SCMs and repeat this, or run \
-         `ozone repair restore DIR --scm`. To begin with empty tables all the same, add --clusterid {cluster}",
+        "{} belongs to the cluster {cluster}, so no new cluster is created. Start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To start with an empty scm.db anyway, add --clusterid {cluster}",
         version.display()
     )
 }

@@ -180,7 +180,7 @@ pub async fn run(
             Err(error) => {
                 tracing::debug!(
                     error = format!("{error:#}"),
-                    "keys of tokens are not in order yet"
+                    "failed to initialize or rotate the secret keys; retrying"
                 );
                 PAUSE
             }
@@ -228,7 +228,7 @@ pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> any
     keys.extend(known.iter().filter(|key| !key.is_expired(now)).map(|key| key.to_proto()));
     let call = scm_core::Call::UpdateKeys(keys);
     service.submit(call).await.map_err(|error| anyhow::anyhow!("{error}"))?;
-    tracing::info!(key = %new.id, "tokens are signed with a new key");
+    tracing::info!(key = %new.id, "rotated the secret key that signs tokens");
     Ok(true)
 }
 

@@ -100,7 +100,7 @@ impl Scm {
         let is_first = version.first_scm == identity.scm_id;
         let founds_group = is_first && !(version.has_run && opening.has_lost_log(&settings)?);
         let opened = tokio::task::spawn_blocking(move || opening.open()).await?;
-        let (store, ledger) = opened.context("cannot go on with what is on the disk")?;
+        let (store, ledger) = opened.context("failed to load the state of SCM from disk")?;
         let voters = restore::voters(&settings.ratis_directory, group);
         let origin =
             RootOrigin::read(&*store, &ledger, &identity.scm_id, &version.first_scm, &voters)?;
@@ -166,7 +166,7 @@ impl Scm {
             let service = service.clone();
             tasks.spawn(async move {
                 if let Err(error) = finalize::run(&service).await {
-                    tracing::warn!(%error, "the upgrade is not final yet; ask for it again");
+                    tracing::warn!(%error, "failed to finalize the upgrade; run the finalization again");
                 }
             });
         }
@@ -314,7 +314,7 @@ impl Scm {
     pub async fn failed(&self) -> String {
         let mut failure = self.machine.failure();
         let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-        reason.unwrap_or_else(|| "its state machine is gone".to_owned())
+        reason.unwrap_or_else(|| "the state machine has stopped".to_owned())
     }
 
     /// Sums over the changes of its tables.
@@ -353,13 +353,13 @@ impl Scm {
         self.tasks.close();
         self.tasks.wait().await;
         self.stop_driver.cancel();
-        self.driver.await.context("the driver ended unexpectedly")?;
+        self.driver.await.context("the SCM background task failed")?;
         self.ring.raft().shutdown().await;
         let machine = self.machine;
         machine.leave();
         tokio::task::spawn_blocking(move || machine.flush())
             .await?
-            .context("cannot write the tables at the stop; the log will be replayed")?;
+            .context("failed to flush scm.db at shutdown; the next start replays the Raft log")?;
         tracing::info!(scm = %self.identity.scm_id, "SCM stopped");
         Ok(())
     }
@@ -405,7 +405,7 @@ impl Opening {
         let (mut ledger, mut durable) = (Ledger::default(), None);
         if self.database.join("CURRENT").exists() {
             let store = database::look(&self.database)?;
-            ledger = Ledger::load(&store, now).context("cannot read scm.db")?;
+            ledger = Ledger::load(&store, now).context("failed to read scm.db")?;
             durable = tables::transaction_info(&store)?.map(|(_, index)| index);
         }
         ledger.set_layout_version(self.layout);
@@ -418,10 +418,10 @@ impl Opening {
 /// Names the rows that are left as they are.
 fn tell_kept(ledger: &Ledger) {
     for id in &ledger.kept.containers {
-        tracing::warn!(container = %id, "not understood by this version: its row and copies are left as they are, and it cannot be read");
+        tracing::warn!(container = %id, "unsupported container record; the container cannot be read, and its record and replicas are kept");
     }
     for id in &ledger.kept.pipelines {
-        tracing::warn!(pipeline = %id, "not understood by this version: its row is left as it is");
+        tracing::warn!(pipeline = %id, "unsupported pipeline record in scm.db; it is kept unchanged");
     }
 }
 
@@ -435,7 +435,8 @@ async fn join_ring(
     founds_group: bool,
 ) -> anyhow::Result<MultiRaft> {
     let log = &settings.ratis_directory;
-    durable::create_directory(log).with_context(|| format!("creating {}", log.display()))?;
+    durable::create_directory(log)
+        .with_context(|| format!("failed to create {}", log.display()))?;
     let machines = Arc::new(Machines(Arc::clone(machine)));
     let raft = MultiRaft::start(settings.raft(&identity.scm_id, tls), machines).await?;
     if !raft.groups().contains(&group) {
@@ -443,7 +444,7 @@ async fn join_ring(
         let address = format!("{}:{}", settings.host, ratis.port());
         let peers = founds_group.then(|| change::peer(&identity.scm_id, &address));
         let peers = peers.into_iter().collect();
-        raft.add_group(group, peers).await.context("cannot make the Raft group of SCM")?;
+        raft.add_group(group, peers).await.context("failed to create the SCM Raft group")?;
     }
     Ok(raft)
 }
@@ -469,7 +470,7 @@ fn follow_leadership(
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) -> anyhow::Result<watch::Receiver<bool>> {
-    let mut leadership = raft.leadership(group).context("the Raft group of SCM is gone")?;
+    let mut leadership = raft.leadership(group).context("the SCM Raft group has stopped")?;
     let (ready, result) = watch::channel(false);
     let (shared, stop) = (Arc::clone(shared), stop.clone());
     tasks.spawn(async move {
@@ -500,14 +501,14 @@ fn take_role(shared: &Shared, now: &Leadership, leading: &mut Option<u64>) {
     *leading = term;
     match term {
         Some(term) => {
-            tracing::info!(term, "leads the ring");
+            tracing::info!(term, "this SCM is the leader");
             shared.with(|core, now| {
                 core.become_leader(term, now);
                 core.machine_is_ready(now);
             });
         }
         None => {
-            tracing::info!(term = now.term, "does not lead the ring");
+            tracing::info!(term = now.term, "this SCM is not the leader");
             shared.with(|core, _| core.become_follower());
         }
     }
@@ -516,6 +517,6 @@ fn take_role(shared: &Shared, now: &Leadership, leading: &mut Option<u64>) {
 async fn wait_for_leader(mut ready: watch::Receiver<bool>) {
     let known = tokio::time::timeout(LEADER_WAIT, ready.wait_for(|known| *known)).await;
     if known.is_err() {
-        tracing::warn!("the ring has no leader yet; callers are told to come back");
+        tracing::warn!("the SCM Raft group has no leader yet; clients will retry");
     }
 }

@@ -86,7 +86,10 @@ async fn repeat_in_steps(
 async fn tell_safe_mode(shared: Arc<Shared>, interval: Interval, stop: CancellationToken) {
     while stop.run_until_cancelled(interval.sleep()).await.is_some() {
         if let Some(missing) = shared.read(missing_to_leave_safe_mode) {
-            tracing::warn!(missing, "still in safe mode: no writes are served until this holds");
+            tracing::warn!(
+                missing,
+                "still in safe mode: writes are rejected until the exit rules are met"
+            );
         }
     }
 }
@@ -112,8 +115,8 @@ async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) 
         match tokio::task::spawn_blocking(move || machine.flush()).await {
             Ok(Ok(_)) => {}
             // The machine has said so, once.
-            Ok(Err(error)) => tracing::debug!(%error, "cannot write the tables"),
-            Err(error) => tracing::error!(%error, "writing the tables ended unexpectedly"),
+            Ok(Err(error)) => tracing::debug!(%error, "failed to flush scm.db"),
+            Err(error) => tracing::error!(%error, "the task that flushes scm.db failed"),
         }
     }
 }
@@ -139,7 +142,7 @@ async fn check_nodes(shared: Arc<Shared>, every: Duration, stop: CancellationTok
             let seconds = late.as_secs();
             tracing::warn!(
                 seconds,
-                "this SCM was held up; datanodes are not taken for silent for that time"
+                "detected a pause of the SCM process; it does not count towards datanode heartbeat timeouts"
             );
         }
     }

@@ -290,7 +290,7 @@ fn replication_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<
     rules.copies_under_way_share = conf.typed(
         "hdds.scm.replication.inflight.limit.factor",
         rules.copies_under_way_share,
-        "a number from 0 on, e.g. 0.75; 0 for no limit",
+        "a non-negative number, e.g. 0.75; 0 for no limit",
         |text| {
             let share = text.parse().ok().filter(|share: &f64| *share >= 0.0)?;
             Some(if share > 0.0 { share } else { f64::INFINITY })
@@ -472,7 +472,7 @@ fn own_member(conf: &Configuration, members: &[Member]) -> anyhow::Result<Member
     match own[..] {
         [own] => Ok(own.clone()),
         [] => bail!(
-            "no SCM of ozone.scm.nodes is this one: set ozone.scm.node.id, or correct ozone.scm.address.<service>.<node>"
+            "no entry of ozone.scm.nodes matches this host: set ozone.scm.node.id, or correct ozone.scm.address.<service>.<node>"
         ),
         _ => {
             let names: Vec<_> = own.iter().map(|member| member.node.node.as_str()).collect();
@@ -522,7 +522,7 @@ fn bind_host(conf: &Configuration, node: &ScmNode, key: &str) -> anyhow::Result<
     match own.or(general) {
         None => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         Some(text) => address_of(&text).with_context(|| {
-            format!("{key}: cannot listen on {text:?}; name an address of this machine")
+            format!("{key}: cannot listen on {text:?}; use an address of this machine")
         }),
     }
 }
@@ -535,7 +535,7 @@ fn address_of(host: &str) -> anyhow::Result<IpAddr> {
     }
     let found: Vec<IpAddr> = (host, 0).to_socket_addrs()?.map(|address| address.ip()).collect();
     let first = found.iter().find(|address| address.is_ipv4()).or(found.first());
-    first.copied().context("the name has no address")
+    first.copied().context("failed to resolve the host name")
 }
 
 fn listener(

@@ -89,7 +89,7 @@ impl Shared {
         let answer = replicator.submit(&call).await;
         let applied = !matches!(answer, Err(_) | Ok(Answer::Boolean(false)));
         match &answer {
-            Err(error) => tracing::warn!(%call, %error, "call was not applied"),
+            Err(error) => tracing::warn!(%call, %error, "failed to apply a replicated request"),
             Ok(_) if call.is_notable() => tracing::info!(%call, "agreed"),
             Ok(_) => tracing::debug!(%call, "agreed"),
         }

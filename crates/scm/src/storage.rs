@@ -90,13 +90,14 @@ pub async fn bootstrap(conf: &Configuration) -> anyhow::Result<Initialized> {
         .collect::<Result<_, _>>()?;
     if others.is_empty() {
         bail!(
-            "ozone.scm.nodes.<service> lists no other SCM to join; the first one begins with --init"
+            "ozone.scm.nodes.<service> lists no other SCM to join; initialize the first one with --init"
         );
     }
     let conf = &SecuritySettings::logged_in(conf, Service::Scm, &settings.host)?;
     let settings = ScmClientSettings::read(conf)?;
     let client = ScmBlockClient::of_nodes(others, settings, conf, &process_user())?;
-    let info = client.get_scm_info().await.context("asking the other SCMs for the cluster")?;
+    let info =
+        client.get_scm_info().await.context("failed to get the cluster id from the other SCMs")?;
     let base = directories::metadata_directory(conf, DB_DIRS)?;
     match read(conf, &base)? {
         Some(found)
@@ -104,7 +105,7 @@ pub async fn bootstrap(conf: &Configuration) -> anyhow::Result<Initialized> {
                 != info.cluster_id.trim_start_matches(CLUSTER_PREFIX) =>
         {
             bail!(
-                "{} belongs to the cluster {}, but the other SCMs are of {}; use another ozone.scm.db.dirs",
+                "{} belongs to the cluster {}, but the other SCMs belong to {}; use another ozone.scm.db.dirs",
                 found.directory.display(),
                 found.cluster_id,
                 info.cluster_id
@@ -159,7 +160,7 @@ fn create(base: &Path, cluster_id: String, first: Option<String>) -> anyhow::Res
     let pairs: BTreeMap<String, String> =
         pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     properties::write(&version_file(base), &pairs)
-        .with_context(|| format!("cannot write {}", version_file(base).display()))?;
+        .with_context(|| format!("failed to write {}", version_file(base).display()))?;
     Ok(created)
 }
 
@@ -189,7 +190,7 @@ pub fn require(conf: &Configuration) -> anyhow::Result<(PathBuf, Initialized)> {
     };
     if found.layout_version > LAYOUT_VERSION {
         bail!(
-            "{} has layout version {}, this software {LAYOUT_VERSION}; run newer software",
+            "{} has layout version {}, but this release supports up to {LAYOUT_VERSION}; run newer software",
             found.directory.display(),
             found.layout_version
         );
@@ -242,13 +243,13 @@ pub fn note_ring(path: &Path, scm_id: &str) -> anyhow::Result<()> {
 
 fn update(path: &Path, change: impl FnOnce(&mut BTreeMap<String, String>)) -> anyhow::Result<()> {
     let found =
-        properties::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        properties::read(path).with_context(|| format!("failed to read {}", path.display()))?;
     let before = found.unwrap_or_default();
     let mut pairs = before.clone();
     change(&mut pairs);
     if pairs != before {
         properties::write(path, &pairs)
-            .with_context(|| format!("cannot write {}", path.display()))?;
+            .with_context(|| format!("failed to write {}", path.display()))?;
     }
     Ok(())
 }
@@ -258,8 +259,8 @@ fn read_whole(
     conf: &Configuration,
     path: &Path,
 ) -> anyhow::Result<Option<BTreeMap<String, String>>> {
-    let found =
-        properties::read_torn(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let found = properties::read_torn(path)
+        .with_context(|| format!("failed to read {}", path.display()))?;
     let Some(mut pairs) = found else { return Ok(None) };
     // What was cut off in the middle of a line is no id; NULs are what some file systems leave.
     let is_id = |key: &str, text: &str| {
@@ -277,9 +278,7 @@ fn read_whole(
     });
     if !restore::complete(&mut pairs, &raft_directory(conf)?) {
         bail!(
-            "{} is damaged, and the Raft log does not tell for sure which cluster this SCM belongs to: restore the \
-             file from a copy, or write clusterID and scmUuid into it; clusterID is also in the VERSION files of the \
-             datanodes",
+            "{} is corrupt, and the cluster id cannot be recovered from the Raft log: restore the file from a backup, or write clusterID and scmUuid into it; clusterID is also in the VERSION files of the datanodes",
             path.display()
         );
     }
@@ -293,12 +292,12 @@ fn read_whole(
     ] {
         pairs.entry(key.to_owned()).or_insert(value);
     }
-    properties::write(path, &pairs).with_context(|| format!("cannot write {}", path.display()))?;
+    properties::write(path, &pairs)
+        .with_context(|| format!("failed to write {}", path.display()))?;
     tracing::warn!(
         path = %path.display(),
         layout = %pairs.get(LAYOUT).map_or("", String::as_str),
-        "VERSION was damaged and is written anew from what the Raft log says; the layout is that of this software \
-         unless the file still named one"
+        "rebuilt a corrupt VERSION file from the Raft log; if the layout version was lost, that of this release is used"
     );
     Ok(Some(pairs))
 }
@@ -310,15 +309,15 @@ pub(crate) fn read(conf: &Configuration, base: &Path) -> anyhow::Result<Option<I
         pairs
             .get(key)
             .cloned()
-            .with_context(|| format!("{} has no {key}; it is damaged", path.display()))
+            .with_context(|| format!("{} is corrupt: it has no {key}", path.display()))
     };
     if value(NODE_TYPE)? != "SCM" {
         bail!("{} belongs to a {}, not to an SCM", path.display(), value(NODE_TYPE)?);
     }
     let layout_version = match pairs.get(LAYOUT) {
-        Some(text) => {
-            text.parse().with_context(|| format!("{}: layoutVersion {text:?}", path.display()))?
-        }
+        Some(text) => text
+            .parse()
+            .with_context(|| format!("{}: invalid layoutVersion {text:?}", path.display()))?,
         None => 0,
     };
     Ok(Some(Initialized {

@@ -53,7 +53,7 @@ async fn an_empty_version_file_without_a_ring_is_refused_by_name() {
     init(&conf).unwrap();
     std::fs::write(version_file(directory.path()), "").unwrap();
     let error = Scm::start(&conf).await.err().unwrap().to_string();
-    assert!(error.contains("scm/current/VERSION is damaged"), "{error}");
+    assert!(error.contains("scm/current/VERSION is corrupt"), "{error}");
     let left = std::fs::read(version_file(directory.path())).unwrap();
     assert!(left.is_empty(), "the file was changed");
 }

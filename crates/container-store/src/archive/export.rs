@@ -26,7 +26,7 @@ struct Scratch<'a>(PathBuf, &'a Volume);
 impl Drop for Scratch<'_> {
     fn drop(&mut self) {
         if let Err(error) = destroy::scratch(self.1, &self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "the next start removes this leftover");
+            tracing::warn!(path = %self.0.display(), %error, "failed to remove temporary files; the next start retries");
         }
     }
 }
@@ -44,7 +44,7 @@ impl ContainerStore {
         );
         if !can || container.accepts_writes() {
             let message = format!(
-                "container {} is {state}; only closed, quasi-closed and unhealthy ones are copied",
+                "container {} is {state}; only closed, quasi-closed and unhealthy containers can be replicated",
                 container.id()
             );
             return Err(StoreError::new(Code::InvalidContainerState, message));
@@ -67,7 +67,7 @@ impl ContainerStore {
         let name = format!("out-{id}-{:016x}", host.random());
         let scratch = Scratch(volume.copies_dir().join(name), volume);
         let fail = |doing: &'static str| move |error: io::Error| failed(id, doing, &error);
-        host.create_dir_all(&scratch.0).map_err(fail("cannot pack it"))?;
+        host.create_dir_all(&scratch.0).map_err(fail("failed to create the archive"))?;
         let database = self.dump(container, &scratch.0)?;
         let mut archive = Archive(Builder::new(out), host.clone());
         let mut descriptor = container.descriptor();
@@ -88,8 +88,12 @@ impl ContainerStore {
                 archive.add(&format!("{CHUNKS}/{local_id}.block"), data.len() as u64, data)
             })
         };
-        pack(&mut archive).map_err(fail("cannot send it"))?;
-        archive.0.into_inner().and_then(|mut out| out.flush()).map_err(fail("cannot send it"))
+        pack(&mut archive).map_err(fail("failed to send the archive"))?;
+        archive
+            .0
+            .into_inner()
+            .and_then(|mut out| out.flush())
+            .map_err(fail("failed to send the archive"))
     }
 
     /// Its rows in a folder of their own.
@@ -101,7 +105,7 @@ impl ContainerStore {
             return Ok(folder);
         }
         let created = container.host().create_dir(&folder);
-        created.map_err(|error| failed(container.id(), "cannot pack it", &error))?;
+        created.map_err(|error| failed(container.id(), "failed to create the archive", &error))?;
         let has_places = container.counters.packed_bytes.load(Ordering::Acquire) > 0;
         // The counters first, for a BCSID must not be ahead of the blocks.
         for table in TABLES.into_iter().rev() {

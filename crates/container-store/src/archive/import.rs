@@ -57,7 +57,7 @@ impl Drop for Arrival<'_> {
     fn drop(&mut self) {
         self.volume.space.add_committed(-self.promised);
         if let Err(error) = destroy::scratch(&self.volume, &self.dir) {
-            tracing::warn!(path = %self.dir.display(), %error, "the next start removes this leftover");
+            tracing::warn!(path = %self.dir.display(), %error, "failed to remove temporary files; the next start retries");
         }
         self.store.arriving.lock().remove(&self.id);
     }
@@ -84,7 +84,7 @@ impl ContainerStore {
             self.discard_unfinished(&container);
             return Err(error);
         }
-        tracing::info!(container = %id, bytes = container.bytes_used(), "a copy has arrived");
+        tracing::info!(container = %id, bytes = container.bytes_used(), "replica imported");
         self.changed(&container);
         Ok(container)
     }
@@ -112,11 +112,12 @@ impl ContainerStore {
     ) -> Result<Arrival<'_>, StoreError> {
         let room = volume.usage().map_or(0, |usage| usage.usable());
         if volume.is_failed() || room <= bytes {
-            let message = format!("{} has no room for container {id}", volume.root().display());
+            let message =
+                format!("{} has no free space for container {id}", volume.root().display());
             return Err(StoreError::new(Code::DiskOutOfSpace, message));
         }
         if !self.arriving.lock().insert(id) {
-            let message = format!("container {id} is moving already");
+            let message = format!("container {id} is already being imported or moved");
             return Err(StoreError::new(Code::ContainerExists, message));
         }
         Ok(self.arrival(id, bytes, volume.clone()))
@@ -163,9 +164,9 @@ impl ContainerStore {
     /// It gets the state that it is to have, and counts.
     pub(super) fn enter_copy(&self, container: &Arc<Container>) -> Result<(), StoreError> {
         let descriptor = container.descriptor.lock();
-        descriptor
-            .write(container.host(), &container.descriptor_path())
-            .map_err(|error| failed(container.id(), "its copy cannot be finished", &error))?;
+        descriptor.write(container.host(), &container.descriptor_path()).map_err(|error| {
+            failed(container.id(), "failed to write the descriptor of the imported replica", &error)
+        })?;
         self.witness.created(
             container.id(),
             descriptor.state,
@@ -185,7 +186,11 @@ impl ContainerStore {
             let file = arrival.dir.join(DATABASE).join(format!("{table}.data"));
             let size = match self.host().metadata(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-                found => found.map_err(|e| failed(arrival.id, "failed to read its rows", &e))?.len,
+                found => {
+                    found
+                        .map_err(|e| failed(arrival.id, "failed to read its block metadata", &e))?
+                        .len
+                }
             };
             if size == 0 {
                 continue;
@@ -212,7 +217,7 @@ impl Arrival<'_> {
     /// Puts the files of an archive where they belong, below `dir`.
     pub(super) fn unpack(&mut self, archive: impl Read) -> Result<Descriptor, StoreError> {
         let id = self.id;
-        let fail = |error: io::Error| failed(id, "its copy does not arrive", &error);
+        let fail = |error: io::Error| failed(id, "failed to receive the archive", &error);
         let host = self.store.host();
         destroy::scratch(&self.volume, &self.dir).map_err(fail)?;
         for folder in [DATABASE, "container/metadata", "container/chunks"] {
@@ -226,7 +231,9 @@ impl Arrival<'_> {
                 EntryType::Regular | EntryType::Continuous => {}
                 // Pax headers of the whole archive, and folders, say nothing of use.
                 EntryType::Directory | EntryType::XGlobalHeader => continue,
-                other => return Err(self.strange(&format!("an entry of kind {other:?}"))),
+                other => {
+                    return Err(self.strange(&format!("an unexpected entry of type {other:?}")));
+                }
             }
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if name == DESCRIPTOR {
@@ -244,8 +251,9 @@ impl Arrival<'_> {
             if self.put_into_pack(&name, &mut entry).map_err(fail)? {
                 continue;
             }
-            let path =
-                self.place_of(&name).ok_or_else(|| self.strange(&format!("a file {name:?}")))?;
+            let path = self
+                .place_of(&name)
+                .ok_or_else(|| self.strange(&format!("an unexpected file {name:?}")))?;
             self.save(&mut entry, &path).map_err(fail)?;
             if self.volume.usage().is_some_and(|usage| usage.is_full()) {
                 let message = format!("container {}: the disk is full", self.id);
@@ -296,7 +304,7 @@ impl Arrival<'_> {
         value: &[u8],
     ) -> Result<Option<Vec<u8>>, StoreError> {
         match key.strip_prefix(&tables::prefix(self.id)) {
-            None => Err(self.strange("rows of another")),
+            None => Err(self.strange("metadata of another container")),
             Some(suffix) if suffix == tables::PACKED_BYTES.as_bytes() => Ok(None),
             Some(_) if table != tables::BLOCK_DATA => Ok(Some(value.to_vec())),
             Some(_) => {
@@ -347,14 +355,16 @@ impl Arrival<'_> {
             ReplicaState::Closed | ReplicaState::QuasiClosed | ReplicaState::Unhealthy
         );
         if !is_settled {
-            return Err(self.strange(&format!("a container that is {}", descriptor.state)));
+            return Err(self.strange(&format!("the unexpected state {}", descriptor.state)));
         }
         if descriptor.state != ReplicaState::Closed
             && self.store.get(self.id).is_none()
             && self.store.has_log(&descriptor.origin_pipeline)
         {
-            let message =
-                format!("container {}: the raft log of its pipeline is still here", self.id);
+            let message = format!(
+                "container {}: the Raft log of its pipeline has not been removed yet",
+                self.id
+            );
             return Err(StoreError::new(Code::InvalidContainerState, message));
         }
         Ok(descriptor)
@@ -367,7 +377,9 @@ impl Arrival<'_> {
 
     /// Moves what arrived to where containers live, marked as not finished.
     pub(super) fn put_in_place(&self, sent: Descriptor) -> Result<Arc<Container>, StoreError> {
-        let fail = |error: io::Error| failed(self.id, "its copy cannot be put in place", &error);
+        let fail = |error: io::Error| {
+            failed(self.id, "failed to move the imported replica into place", &error)
+        };
         let layout = ChunkLayout::from_version(sent.layout_version)
             .ok_or_else(|| self.strange(&format!("layOutVersion {}", sent.layout_version)))?;
         let layout = if self.pack.is_some() { ChunkLayout::Packed } else { layout };
@@ -395,7 +407,7 @@ impl Arrival<'_> {
         }
         host.create_dir_durably(parent(&to)).map_err(fail)?;
         if host.exists(&to) && destroy::bare_directory(host, &to).is_err() {
-            let message = format!("{} is there already; its data stay", to.display());
+            let message = format!("{} already exists; its data are kept", to.display());
             return Err(StoreError::new(Code::ContainerAlreadyExists, message));
         }
         host.rename(&from, &to).map_err(fail)?;
@@ -410,6 +422,6 @@ fn check_length(name: &str, bytes: u64, size: u64) -> io::Result<()> {
     if bytes == size {
         return Ok(());
     }
-    let message = format!("{name} ends after {bytes} of {size} bytes");
+    let message = format!("{name} is truncated: {bytes} of {size} bytes");
     Err(io::Error::new(io::ErrorKind::UnexpectedEof, message))
 }

@@ -48,7 +48,8 @@ impl ContainerStore {
         let mut arrival = self.expect_on(id, bytes, volume)?;
         // No block is removed from it until it has moved.
         let _content = container.content.read();
-        let (pipe, out) = io::pipe().map_err(|error| failed(id, "it cannot move", &error))?;
+        let (pipe, out) =
+            io::pipe().map_err(|error| failed(id, "failed to start the move", &error))?;
         let descriptor = self.send_over(container, out, &mut arrival, Paced { pipe, pace })?;
         let moved = arrival.put_in_place(descriptor)?;
         let switched =
@@ -71,7 +72,7 @@ impl ContainerStore {
             let packing = scope.spawn(|| self.export(container, out));
             let arrived = arrival.unpack(pipe);
             let packed = packing.join().unwrap_or_else(|_| {
-                let message = format!("container {} cannot be packed", container.id());
+                let message = format!("failed to export container {}", container.id());
                 Err(StoreError::new(Code::ContainerInternalError, message))
             });
             // Where nothing arrives any more, packing fails, too: the first reason counts.
@@ -92,13 +93,13 @@ impl ContainerStore {
         };
         let is_current = self.get(id).is_some_and(|current| Arc::ptr_eq(&current, old));
         if !is_current || old.state() != new.state() || figures(old) != figures(new) {
-            let message = format!("container {id} has changed while it moved");
+            let message = format!("container {id} was modified during the move");
             return Err(StoreError::new(Code::ContainerInternalError, message));
         }
         self.enter_copy(new)?;
         of_old.state = ReplicaState::Deleted;
         if let Err(error) = of_old.write(old.host(), &old.descriptor_path()) {
-            tracing::warn!(container = %id, dir = %old.dir().display(), %error, "the copy on the old disk may be there again after a start");
+            tracing::warn!(container = %id, dir = %old.dir().display(), %error, "failed to mark the source replica of a move as deleted; it may reappear after a restart");
         }
         *old.state.write() = ReplicaState::Deleted;
         tracing::info!(container = %id, from = %old.volume().root().display(), to = %new.volume().root().display(), "container moved");

@@ -46,7 +46,7 @@ impl ContainerStore {
         self.tree(container)?;
         tree::read_file(container).map_err(|error| {
             StoreError::io(
-                format!("the tree of container {} cannot be read", container.id()),
+                format!("failed to read the checksum tree of container {}", container.id()),
                 &error,
             )
         })
@@ -65,8 +65,9 @@ impl ContainerStore {
     ) -> Result<(), StoreError> {
         let (id, local_id) = (container.id(), block.block_id.local_id);
         if container.layout() == ChunkLayout::FilePerChunk {
-            let message =
-                format!("container {id} has a file for each chunk: let SCM replace the replica");
+            let message = format!(
+                "container {id} has the FILE_PER_CHUNK layout and cannot be reconciled: let SCM replace the replica"
+            );
             return Err(StoreError::new(Code::UnsupportedRequest, message));
         }
         // A sweep would take the new file for one that a crash left.

@@ -207,7 +207,7 @@ impl ContainerStore {
         let (sum, deleted) = (tree.data_checksum.unwrap_or(0), tree::deleted_checksum(&tree));
         let failed = |error: io::Error| {
             StoreError::io(
-                format!("the tree of container {} is not written", container.id()),
+                format!("failed to write the checksum tree of container {}", container.id()),
                 &error,
             )
         };
@@ -251,7 +251,7 @@ impl ContainerStore {
         let path = container.descriptor_path();
         descriptor
             .write(container.host(), &path)
-            .map_err(|error| StoreError::io(format!("cannot write {}", path.display()), &error))
+            .map_err(|error| StoreError::io(format!("failed to write {}", path.display()), &error))
     }
 
     /// Looks whether a container can be loaded again, without reading its data. A descriptor that was damaged on the disk
@@ -268,16 +268,16 @@ impl ContainerStore {
         let is_same = Descriptor::read(container.host(), &path, self.settings.verify_descriptors)
             .is_ok_and(|read| read.id == descriptor.id && read.state == descriptor.state);
         if !is_same {
-            tracing::warn!(path = %path.display(), "a damaged descriptor is written anew");
+            tracing::warn!(path = %path.display(), "rebuilding a corrupt container descriptor");
             descriptor.write(container.host(), &path).map_err(|error| {
                 container.volume().check();
-                StoreError::io(format!("cannot write {}", path.display()), &error)
+                StoreError::io(format!("failed to write {}", path.display()), &error)
             })?;
         }
         drop(descriptor);
         container.rows()?.counter(tables::BCSID)?;
         if container.blocks() > 0 && !container.host().is_dir(&container.chunks_dir()) {
-            let text = format!("{} is gone", container.chunks_dir().display());
+            let text = format!("{} is missing", container.chunks_dir().display());
             self.mark_unhealthy(container, &text)?;
             return Ok(Scanned::Damaged(text));
         }

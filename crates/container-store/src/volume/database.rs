@@ -170,16 +170,15 @@ impl Database {
         let mut has_waited = false;
         loop {
             if self.trouble.health().is_given_up() {
-                return Err(self.error("the disk was given up"));
+                return Err(self.error("the volume has failed"));
             }
             let (generation, done) = {
                 // Not queued behind a writer: a visitor may call in here again.
                 let now = match self.waits {
                     true => self.now.read_recursive(),
-                    false => self
-                        .now
-                        .try_read_recursive_for(OPEN_PAUSE)
-                        .ok_or_else(|| self.error("it is being reopened after a fault"))?,
+                    false => self.now.try_read_recursive_for(OPEN_PAUSE).ok_or_else(|| {
+                        self.error("the database is being reopened after an error")
+                    })?,
                 };
                 (now.generation, now.store.as_ref().map(|store| call(store.as_ref())))
             };
@@ -191,7 +190,7 @@ impl Database {
                     }
                     return done;
                 }
-                None => (self.error("it is closed after a fault"), false),
+                None => (self.error("the database is closed after an error"), false),
             };
             let text = error.to_string();
             let is_shortage = is_shortage(&text);
@@ -218,7 +217,7 @@ impl Database {
         now.tried = host.now();
         // Where its disk is no longer mounted there is an empty folder, and no database to be made.
         if !exists(host, &self.path) {
-            tracing::debug!(path = %self.path.display(), "the database is gone");
+            tracing::debug!(path = %self.path.display(), "the database is missing");
             return;
         }
         // Its lock must be free.
@@ -230,11 +229,13 @@ impl Database {
         });
         match opened {
             Ok(store) => {
-                tracing::info!(path = %self.path.display(), "database opened anew after a fault");
+                tracing::info!(path = %self.path.display(), "reopened the volume's database after an error");
                 now.store = Some(store);
                 now.generation += 1;
             }
-            Err(error) => tracing::debug!(%error, "the database cannot be opened yet"),
+            Err(error) => {
+                tracing::debug!(%error, "failed to reopen the volume's database; retrying")
+            }
         }
     }
 
@@ -320,7 +321,7 @@ impl Store for Database {
     ) -> Result<Updates, UpdatesError> {
         match &self.now.read_recursive().store {
             Some(store) => store.updates_since(sequence, count_max, bytes_max),
-            None => Err(self.error("it is closed after a fault").into()),
+            None => Err(self.error("the database is closed after an error").into()),
         }
     }
 

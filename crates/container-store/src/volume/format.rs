@@ -38,7 +38,9 @@ pub enum FormatError {
         source: io::Error,
     },
     /// The disk is not ours.
-    #[error("{path} says {key}={found} but {expected} is expected; is it another node's disk?")]
+    #[error(
+        "{path} has {key}={found} but {expected} is expected; check whether it is another node's disk"
+    )]
     Foreign {
         /// The `VERSION` file.
         path: PathBuf,
@@ -57,23 +59,23 @@ pub enum FormatError {
     },
     /// `VERSION` lacks what is known nowhere else.
     #[error(
-        "{path} is damaged and nothing else tells this disk's storageID, the name (DS-...) of the folder of its \
-         container.db; write it back into the file"
+        "{path} is corrupt and the volume's storageID cannot be recovered; write it into the file: it is the name (DS-...) of the directory that holds container.db"
     )]
     Damaged {
         /// The `VERSION` file.
         path: PathBuf,
     },
     /// Folders, but none of this cluster.
-    #[error("{path} is missing beside other folders; is it another cluster's disk?")]
+    #[error(
+        "{path} is missing, but other directories exist; check whether it is another cluster's disk"
+    )]
     NoClusterDir {
         /// Where it should be.
         path: PathBuf,
     },
     /// Containers without their block table.
     #[error(
-        "{root} holds containers, but their database is at none of {searched:?}; restore it, or name the disk \
-         that has it in hdds.datanode.container.db.dir"
+        "{root} holds containers, but their database is at none of {searched:?}; restore it, or add its disk to hdds.datanode.container.db.dir"
     )]
     NoDatabase {
         /// The disk.
@@ -133,7 +135,7 @@ pub fn open_or_format(
                 false => known_storage_id(host, hdds, cluster_id)
                     .ok_or_else(|| FormatError::Damaged { path: path.clone() })?,
             };
-            tracing::warn!(path = %path.display(), storage_id, "damaged file written anew");
+            tracing::warn!(path = %path.display(), storage_id, "rebuilt a corrupt VERSION file");
             let version = version(storage_id);
             write(host, &path, &version).map_err(io)?;
             return Ok(version);
@@ -217,7 +219,7 @@ pub fn cluster_dir(
             std::os::unix::fs::symlink(name, &own)
                 .and_then(|()| host.sync_dir(hdds))
                 .map_err(io)?;
-            tracing::info!(link = %own.display(), to = %old.display(), "disk of an older version taken over");
+            tracing::info!(link = %own.display(), to = %old.display(), "linked the cluster directory of a volume from an older version");
             Ok(own)
         }
         (Some(_), false) => Err(FormatError::NoClusterDir { path: own }),

@@ -123,7 +123,7 @@ impl Trouble {
                     self.present.store(true, Ordering::Release);
                     tracing::warn!(
                         volume = %inner.root.display(), step = self.what, %error,
-                        "the disk refuses; trying again"
+                        "volume I/O failed; retrying"
                     );
                 }
                 Some(_) if passes => *since = Some(now),
@@ -148,7 +148,7 @@ impl Trouble {
             self.present.store(false, Ordering::Release);
             if self.since.lock().take().is_some() {
                 let volume = self.health.disk.root.display();
-                tracing::info!(%volume, step = self.what, "the disk answers again");
+                tracing::info!(%volume, step = self.what, "volume I/O recovered");
             }
         }
     }

@@ -40,7 +40,7 @@ pub(super) fn find(
         match format::open_or_format(disk.host, &db, cluster_id, datanode) {
             Ok(_) => usable.push(db.join(cluster_id)),
             Err(error) => {
-                tracing::error!(disk = %directory.display(), %error, "disk for databases left out");
+                tracing::error!(disk = %directory.display(), %error, "failed to open a database volume; it is not used");
                 unusable = Some(error);
             }
         }
@@ -51,7 +51,7 @@ pub(super) fn find(
     let mut found = places.filter(|path| database::exists(disk.host, path));
     if let Some(first) = found.next() {
         for other in found {
-            tracing::warn!(used = %first.display(), unused = %other.display(), "a disk has two databases");
+            tracing::warn!(used = %first.display(), unused = %other.display(), "found two databases for one volume");
         }
         return Ok(first);
     }

@@ -426,11 +426,11 @@ impl Volume {
             Ok(()) => {
                 self.failed_checks.store(0, Ordering::Release);
                 if let Err(error) = self.database.write(Batch::default(), Durability::Synced) {
-                    tracing::warn!(volume = %self.root.display(), %error, "the database does not write");
+                    tracing::warn!(volume = %self.root.display(), %error, "failed to write to the volume's database");
                 }
             }
             Err(error) if limits::is_shortage(&error) || is_full(&error) => {
-                tracing::warn!(volume = %self.root.display(), %error, "disk not checked");
+                tracing::warn!(volume = %self.root.display(), %error, "skipped the volume check: out of space, memory or file descriptors");
             }
             Err(error) => {
                 let failures = self.failed_checks.fetch_add(1, Ordering::AcqRel) + 1;
@@ -457,7 +457,10 @@ impl Volume {
         if read? == written {
             return Ok(());
         }
-        Err(io::Error::new(io::ErrorKind::InvalidData, "the disk returns other bytes than written"))
+        Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the disk returned corrupt data for the test file",
+        ))
     }
 
     /// The line of the node report.
@@ -496,7 +499,7 @@ impl Volume {
         let text = format!("{} {}", self.space.used(), self.host.wall_millis());
         let path = self.root.join("scmUsed");
         if let Err(error) = self.host.replace(&path, &path.with_extension("tmp"), text.as_bytes()) {
-            tracing::warn!(volume = %self.root.display(), %error, "cannot save the used space");
+            tracing::warn!(volume = %self.root.display(), %error, "failed to save the volume's used space");
         }
     }
 

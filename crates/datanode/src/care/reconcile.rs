@@ -172,7 +172,7 @@ impl Repair<'_> {
         let (own, mut step) = (self.container.committed_bcsid(), 1_u64);
         let mut reached = own;
         while has_reached(reached.saturating_add(step))? {
-            anyhow::ensure!(step < 1 << 62, "it accepts any BCSID");
+            anyhow::ensure!(step < 1 << 62, "the peer does not validate the BCSID");
             (reached, step) = (reached + step, step * 2);
         }
         while step > 1 {
@@ -196,21 +196,21 @@ impl Repair<'_> {
         let response = self.exchange(request)?.get_container_checksum_info;
         let file = response.and_then(|it| it.container_checksum_info).unwrap_or_default();
         let tree = ContainerChecksumInfo::decode(file)?.container_merkle_tree;
-        tree.context("it has computed no checksums yet")
+        tree.context("the peer has computed no checksums yet")
     }
 
     /// Fetches the chunks of a block at these offsets, or all. Returns their number.
     fn fetch(&self, local_id: i64, offsets: Option<&[i64]>) -> anyhow::Result<usize> {
         let commands = self.commands(local_id, 0);
         let response = self.exchange(commands.get_block())?.get_block;
-        let block = response.context("a response without a block")?.block_data;
+        let block = response.context("the response has no block")?.block_data;
         let is_wanted = |info: &&ChunkInfo| {
             offsets.is_none_or(|offsets| offsets.contains(&info.offset.cast_signed()))
         };
         let mut count = 0;
         for info in block.chunks.iter().filter(is_wanted) {
             let response = self.exchange(commands.read_chunk(info.clone()))?.read_chunk;
-            let data = match response.context("a response without a chunk")?.response_data {
+            let data = match response.context("the response has no chunk")?.response_data {
                 Some(ResponseData::Data(data)) => data,
                 Some(ResponseData::DataBuffers(pieces)) => Bytes::from(pieces.buffers.concat()),
                 None => Bytes::new(),

@@ -111,7 +111,9 @@ fn tell(container: &Container, scanned: &Result<Scanned, StoreError>) {
     let container = container.id();
     match scanned {
         Ok(Scanned::Sound | Scanned::Stopped) => {}
-        Ok(Scanned::Damaged(what)) => tracing::error!(%container, what, "a damaged container"),
-        Err(error) => tracing::warn!(%container, %error, "a container could not be looked at"),
+        Ok(Scanned::Damaged(what)) => {
+            tracing::error!(%container, what, "the scanner found a corrupt container")
+        }
+        Err(error) => tracing::warn!(%container, %error, "failed to scan container"),
     }
 }

@@ -100,7 +100,7 @@ impl Compression {
                     drop(end);
                     let done = compressing.join();
                     packed?;
-                    done.map_err(|_| io::Error::other("the archive could not be compressed"))?;
+                    done.map_err(|_| io::Error::other("failed to compress the container archive"))?;
                     Ok::<_, E>(())
                 })?;
             }

@@ -126,7 +126,7 @@ impl Copies {
             if state.waiting.len() >= copies.settings.orders_max {
                 tracing::warn!(
                     container = order.command.container_id,
-                    "too many copies wait, one dropped"
+                    "the replication queue is full; dropped a command"
                 );
                 return;
             }
@@ -211,7 +211,7 @@ impl Copies {
                 let took = began.elapsed();
                 self.metrics.done.took(took);
                 self.metrics.bytes.add(bytes);
-                tracing::info!(container = %id, bytes, ?took, "container copied");
+                tracing::info!(container = %id, bytes, ?took, "container replicated");
             }
             Ok(None) => self.metrics.skipped.inc(),
             Err(error) => {
@@ -260,7 +260,7 @@ impl Copies {
         let (by_name, compression) = (node.settings.use_host_names, self.settings.compression);
         let room = node.settings.store.container_bytes_max;
         let dialer = node.dialer()?;
-        let mut last = anyhow::anyhow!("SCM names nobody who has it");
+        let mut last = anyhow::anyhow!("the command lists no source datanode");
         for source in sources {
             match pull(&services.store, id, source, by_name, &dialer, compression, room).await {
                 Ok(bytes) => return Ok(Some(bytes)),

@@ -54,7 +54,7 @@ pub fn serve(
         );
     async move {
         if let Err(error) = served.await {
-            tracing::error!(%error, "the port for copies of containers is closed");
+            tracing::error!(%error, "the replication server failed");
         }
     }
 }
@@ -81,7 +81,7 @@ impl IntraDatanodeProtocolService for Service {
         let compression = known(request.compression)?;
         let container = self.store.require(id).map_err(|e| Status::unknown(e.message))?;
         self.store.check_export(&container).map_err(|e| Status::unknown(e.message))?;
-        tracing::info!(container = %id, "sending a copy to who asks for it");
+        tracing::info!(container = %id, "serving a container download");
         let pieces = ReceiverStream::new(pack(self.store.clone(), container, compression));
         let (mut offset, pace) = (0, self.pace.clone());
         let parts = pieces.map(move |piece| {
@@ -115,20 +115,20 @@ impl IntraDatanodeProtocolService for Service {
     ) -> Result<Response<SendContainerResponse>, Status> {
         let mut messages = request.into_inner();
         let first = messages.message().await?;
-        let first = first.ok_or_else(|| Status::invalid_argument("the call has no message"))?;
+        let first = first.ok_or_else(|| Status::invalid_argument("the request stream is empty"))?;
         let (number, compression) = (first.container_id, known(first.compression)?);
         let size = first.size.and_then(|size| u64::try_from(size).ok());
         let (id, room) =
             (ContainerId(number.cast_unsigned()), size.unwrap_or(self.container_bytes));
         if number <= 0 {
-            return Err(Status::invalid_argument("the id of a container is positive"));
+            return Err(Status::invalid_argument("the container id must be positive"));
         }
         let mut expected = 0;
         let pieces = stream::iter([Ok(first)]).chain(messages).map(move |message| {
             let message = message.map_err(|status| io::Error::other(status.to_string()))?;
             if message.container_id != number || message.offset != expected {
                 let text = format!(
-                    "container {} at {} does not follow container {number} at {expected}",
+                    "received container {} at offset {}, expected container {number} at offset {expected}",
                     message.container_id, message.offset
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
@@ -149,7 +149,7 @@ impl IntraDatanodeProtocolService for Service {
 
 fn known(compression: Option<i32>) -> Result<Compression, Status> {
     let known = Compression::from_wire(compression);
-    known.ok_or_else(|| Status::invalid_argument("this compression is not known here"))
+    known.ok_or_else(|| Status::invalid_argument("unsupported compression codec"))
 }
 
 /// Marks the last part.

@@ -108,12 +108,14 @@ async fn connect(
 ) -> anyhow::Result<IntraDatanodeProtocolServiceClient<Channel>> {
     let host = if by_name { &datanode.host_name } else { &datanode.ip_address };
     let port = datanode.ports.iter().find(|port| port.name == PORT).map(|port| port.value);
-    let port = port.with_context(|| format!("datanode {host} has no port for copies"))?;
+    let port = port.with_context(|| format!("datanode {host} has no replication port"))?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
     let endpoint = Endpoint::from_shared(format!("http://{host}:{port}"))?;
     let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
-    let channel =
-        dialer.connect(&endpoint).await.with_context(|| format!("cannot reach {host}:{port}"))?;
+    let channel = dialer
+        .connect(&endpoint)
+        .await
+        .with_context(|| format!("failed to connect to {host}:{port}"))?;
     Ok(IntraDatanodeProtocolServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
@@ -163,7 +165,7 @@ pub(super) async fn push(
     tokio::select! {
         answered = &mut answered => {
             answered?;
-            bail!("the other datanode ended the call before it had all");
+            bail!("the target datanode closed the stream before the upload was complete");
         }
         sent = &mut sent => {
             let bytes = sent?;
@@ -184,8 +186,11 @@ fn refused(status: tonic::Status) -> anyhow::Error {
         return anyhow::anyhow!(status.message().to_owned()).context(SuspectSource);
     }
     match status.message() {
-        "" => anyhow::anyhow!("the other datanode refuses ({}); its log says why", status.code()),
-        message => anyhow::anyhow!("the other datanode refuses: {message}"),
+        "" => anyhow::anyhow!(
+            "the peer datanode rejected the transfer ({}); see its log",
+            status.code()
+        ),
+        message => anyhow::anyhow!("the peer datanode rejected the transfer: {message}"),
     }
 }
 
@@ -230,8 +235,8 @@ pub(super) async fn take_in(
     let store = store.clone();
     let importing = tokio::task::spawn_blocking(move || {
         let archive = compression.unpack(Pieces::new(receiver));
-        let archive =
-            archive.map_err(|error| StoreError::io("the archive is not readable", &error))?;
+        let archive = archive
+            .map_err(|error| StoreError::io("failed to read the container archive", &error))?;
         store.import(id, room, archive).map(drop)
     });
     let forward = async {
@@ -250,7 +255,7 @@ pub(super) async fn take_in(
         () = forward => importing.await,
     };
     imported.unwrap_or_else(|error| {
-        Err(StoreError::io("the copy was not taken in", &io::Error::other(error)))
+        Err(StoreError::io("failed to import the replica", &io::Error::other(error)))
     })
 }
 

@@ -117,7 +117,7 @@ impl DiskBalancer {
         let orders = match Orders::load(&settings.file) {
             Ok(orders) => orders.unwrap_or_else(|| settings.orders.clone()),
             Err(error) => {
-                tracing::warn!(path = %settings.file.display(), "the disk balancer is stopped, its orders cannot be read: {error:#}");
+                tracing::warn!(path = %settings.file.display(), "failed to read the disk balancer configuration; the disk balancer is stopped: {error:#}");
                 Orders { status: Status::Stopped, ..settings.orders.clone() }
             }
         };
@@ -149,7 +149,7 @@ impl DiskBalancer {
             Ok(())
         });
         if let Err(error) = set {
-            tracing::warn!("the orders of the disk balancer are not saved: {error:#}");
+            tracing::warn!("failed to save the disk balancer configuration: {error:#}");
         }
     }
 
@@ -219,7 +219,7 @@ fn turn(node: &Node, services: &Services) {
         let moves = disks.choose(&services.store, &orders);
         if moves.is_empty() {
             if orders.stops_when_even && disks.are_even(&orders) {
-                tracing::info!("the disks are evenly full: the disk balancer stops");
+                tracing::info!("the volumes are balanced; stopping the disk balancer");
                 balancer.set_status(Status::Stopped);
             }
             return;
@@ -263,7 +263,7 @@ fn note(
         other => {
             balancer.failed.fetch_add(1, Ordering::Relaxed);
             let error = other.and_then(|ended| ended.as_ref().err()).map(ToString::to_string);
-            tracing::warn!(container = %one.container.id(), error, "a container was not moved");
+            tracing::warn!(container = %one.container.id(), error, "the disk balancer failed to move a container");
             false
         }
     }
@@ -278,7 +278,7 @@ fn remove_left(balancer: &DiskBalancer, services: &Services) {
     let due: Vec<(Instant, Arc<Container>)> = due;
     for (_, container) in due {
         if let Err(error) = services.store.remove_moved(&container) {
-            tracing::warn!(container = %container.id(), %error, "its old copy stays until the next start");
+            tracing::warn!(container = %container.id(), %error, "failed to delete the source replica of a moved container; the next start retries");
         }
     }
 }

@@ -97,12 +97,12 @@ impl Orders {
             "the threshold is {threshold} %, and must be between 0 and 100"
         );
         ensure!(self.megabytes_per_second > 0, "the bandwidth must be 1 MB/s or more");
-        ensure!(self.threads > 0, "there must be one thread at least");
+        ensure!(self.threads > 0, "the number of threads must be at least 1");
         for name in self.states.split(',').map(str::trim) {
             let movable = [ReplicaState::Closed, ReplicaState::QuasiClosed];
             ensure!(
                 movable.iter().any(|state| state.name() == name),
-                "containers that are {name:?} cannot move; write CLOSED,QUASI_CLOSED or one of them"
+                "containers in state {name:?} cannot be moved; use CLOSED, QUASI_CLOSED or both"
             );
         }
         Ok(())
@@ -125,7 +125,7 @@ impl Orders {
             Ok(value.trim().trim_end_matches(',').trim_matches(['\'', '"']).to_owned())
         };
         let version = value("version")?;
-        ensure!(version == VERSION, "version {version} is of newer software");
+        ensure!(version == VERSION, "version {version} was written by newer software");
         let status = match value("operationalState")?.as_str() {
             "RUNNING" => Status::Running,
             "STOPPED" => Status::Stopped,
@@ -158,7 +158,7 @@ impl Orders {
              threshold: {threshold:?},\n  version: {VERSION}\n}}\n"
         );
         durable::replace(path, text.as_bytes())
-            .with_context(|| format!("cannot write {}", path.display()))
+            .with_context(|| format!("failed to write {}", path.display()))
     }
 }
 
@@ -203,7 +203,7 @@ mod tests {
         );
         assert!(
             refused(DiskBalancerConfigurationProto { parallel_thread: Some(-1), ..wanted() })
-                .contains("one thread")
+                .contains("number of threads")
         );
         let states = Some("OPEN".to_owned());
         assert!(

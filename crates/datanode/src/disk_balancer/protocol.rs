@@ -63,7 +63,7 @@ impl Protocol for DiskBalancerProtocol {
                 let checked = security.admins.check(&context.user);
                 checked.map_err(|message| RpcError::new(class::ACCESS_CONTROL, message))?;
             }
-            tracing::info!(method, user = %context.user, "order for the disk balancer");
+            tracing::info!(method, user = %context.user, "disk balancer configuration request");
         }
         let refused = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
         Ok(match method {

@@ -36,7 +36,7 @@ impl Dispatcher {
         for info in block.chunks {
             let chunk = ChunkWrite { local_id: id.local_id, info, data: bytes::Bytes::new() };
             if let Err(error) = self.store.read_chunk_verified(container, &chunk) {
-                tracing::error!(container = %container.id(), block = id.local_id, %error, "damaged block found");
+                tracing::error!(container = %container.id(), block = id.local_id, %error, "corrupt block found");
                 let (this, damaged) = (self.clone(), container.clone());
                 return drop(container.volume().threads.write(container.id().0, move || {
                     this.doubt(&damaged, &error);

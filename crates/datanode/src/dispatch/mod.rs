@@ -295,7 +295,7 @@ impl Dispatcher {
 
     fn ask_for_close(&self, container: &Container, reason: Reason) {
         if container.ask_for_close_once() {
-            tracing::info!(container = %container.id(), ?reason, "asking for close");
+            tracing::info!(container = %container.id(), ?reason, "requesting that SCM close the container");
             self.outbox.close_container(container.id(), reason);
         }
     }

@@ -47,7 +47,7 @@ impl Tombstones {
             // The pipeline has just been removed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.map_err(|error| {
-                StoreError::io(format!("cannot write {}", path.display()), &error)
+                StoreError::io(format!("failed to write {}", path.display()), &error)
             }),
         }
     }
@@ -64,7 +64,7 @@ impl Tombstones {
                 Code::ClosedContainerIo,
                 format!("Container {id} is closed, and its replica here was deleted"),
             )),
-            Err(error) => Err(StoreError::io(format!("cannot read {}", path.display()), &error)),
+            Err(error) => Err(StoreError::io(format!("failed to read {}", path.display()), &error)),
         }
     }
 

@@ -76,7 +76,7 @@ pub async fn serve(
         )
         .await;
     if let Err(error) = served {
-        tracing::error!(%error, "the container service ended");
+        tracing::error!(%error, "the container service failed");
     }
 }
 
@@ -184,7 +184,7 @@ impl Call {
                 self.reading = None;
             }
             let asked = self.stop.run_until_cancelled(self.requests.message()).await;
-            let asked = asked.ok_or_else(|| Status::unavailable("the datanode stops"))?;
+            let asked = asked.ok_or_else(|| Status::unavailable("the datanode is stopping"))?;
             let Some(request) = asked? else { return Ok(None) };
             if request.cmd_type != i32::from(Type::ReadBlock) {
                 let response = self.dispatcher.serve(request).await;

@@ -79,7 +79,7 @@ impl Commands {
         *self.waiting.lock().entry(kind).or_default() += 1;
         if self.sender.try_send(order).is_err() {
             done(&self.waiting, kind);
-            tracing::warn!(kind, "too many commands wait, one dropped");
+            tracing::warn!(kind, "the SCM command queue is full; dropped a command");
         }
     }
 
@@ -116,7 +116,7 @@ impl Executor {
                     return;
                 }
             } else {
-                tracing::info!(kind, ?term, "command of an earlier leader dropped");
+                tracing::info!(kind, ?term, "dropped a command from a previous SCM leader");
             }
             done(&self.waiting, kind);
         }
@@ -152,7 +152,7 @@ async fn execute(node: &Arc<Node>, order: Order) {
     let Order { command, services } = order;
     let kind = command.command_type();
     let (deadline, term) = (deadline(&command), command.term);
-    tracing::debug!(command = kind.as_str_name(), "command of SCM");
+    tracing::debug!(command = kind.as_str_name(), "received an SCM command");
     match kind {
         Type::CreatePipelineCommand => {
             if let Some(command) = command.create_pipeline_command_proto {
@@ -209,7 +209,9 @@ async fn execute(node: &Arc<Node>, order: Order) {
                 layout::finalize(node, &services).await;
             }
         }
-        other => tracing::warn!(command = other.as_str_name(), "not supported yet; ignored"),
+        other => {
+            tracing::warn!(command = other.as_str_name(), "ignored an unsupported SCM command")
+        }
     }
 }
 
@@ -219,7 +221,7 @@ async fn create_pipeline(
     command: CreatePipelineCommandProto,
 ) {
     let Some(id) = convert::pipeline_id(&command.pipeline_id) else {
-        tracing::warn!("createPipeline names no pipeline");
+        tracing::warn!("invalid createPipeline command: no pipeline id");
         return;
     };
     let by_name = node.settings.use_host_names;
@@ -231,7 +233,7 @@ async fn create_pipeline(
         .filter_map(|(datanode, priority)| peer(datanode, priority, by_name))
         .collect();
     if peers.len() != command.datanode.len() {
-        tracing::warn!(pipeline = %id, "createPipeline names a datanode without ports");
+        tracing::warn!(pipeline = %id, "invalid createPipeline command: a datanode has no ports");
         return;
     }
     match services.raft.add_group(id.0, peers.clone()).await {
@@ -240,12 +242,12 @@ async fn create_pipeline(
             let (raft, peers) = (services.raft.clone(), peers.clone());
             tokio::spawn(async move {
                 if let Err(error) = hand_over(&raft, id.0, &peers).await {
-                    tracing::warn!(pipeline = %id, %error, "the pipeline keeps its leader");
+                    tracing::warn!(pipeline = %id, %error, "failed to transfer pipeline leadership");
                 }
             });
         }
         Err(error) => {
-            tracing::error!(pipeline = %id, %error, "pipeline not created");
+            tracing::error!(pipeline = %id, %error, "failed to create pipeline");
             // SCM would wait for this node until the pipeline is scrubbed, and make no other meanwhile. It
             // first hears how full the disks are, or the next pipeline has this node again, at once.
             node.outbox.report_node_now();
@@ -266,7 +268,7 @@ async fn create_pipeline(
             let (raft, peers) = (services.raft.clone(), peers.clone());
             tokio::spawn(async move {
                 if let Err(error) = raft.tell_peer_to_add(&peer, id.0, &peers).await {
-                    tracing::debug!(pipeline = %id, peer = peer.address, %error, "peer not told");
+                    tracing::debug!(pipeline = %id, peer = peer.address, %error, "failed to notify a pipeline member");
                 }
             });
         }
@@ -327,14 +329,14 @@ async fn close_pipeline(
         let raft = services.raft.clone();
         tokio::spawn(async move {
             if let Err(error) = raft.tell_peer_to_remove(&peer, id.0).await {
-                tracing::debug!(pipeline = %id, peer = peer.address, %error, "peer not told");
+                tracing::debug!(pipeline = %id, peer = peer.address, %error, "failed to notify a pipeline member");
             }
         });
     }
     match services.raft.remove_group(id.0).await {
         Ok(()) => tracing::info!(pipeline = %id, "pipeline closed"),
         Err(RaftError::GroupMismatch(_)) => {}
-        Err(error) => tracing::warn!(pipeline = %id, %error, "pipeline not closed"),
+        Err(error) => tracing::warn!(pipeline = %id, %error, "failed to close pipeline"),
     }
     node.outbox.report_pipelines_now();
 }
@@ -348,7 +350,7 @@ async fn close_container(
 ) {
     let id = ContainerId(command.container_id.cast_unsigned());
     let Some(container) = services.store.get(id) else {
-        tracing::info!(container = %id, "asked to close a container that is not here");
+        tracing::info!(container = %id, "ignored a close command: container not found");
         return;
     };
     if drain_stopped_log(services, &container).await {
@@ -402,7 +404,9 @@ async fn submit_close(
     match services.raft.write(group, request).await {
         Ok(_) => {}
         Err(RaftError::NotLeader { .. }) => {}
-        Err(error) => tracing::warn!(container = %id, %error, "close not submitted"),
+        Err(error) => {
+            tracing::warn!(container = %id, %error, "failed to submit the container close to the pipeline")
+        }
     }
 }
 
@@ -429,7 +433,7 @@ async fn delete_container(
     let id = ContainerId(command.container_id.cast_unsigned());
     let Some(container) = services.store.get(id) else { return };
     if container.check_replica_index(command.replica_index).is_err() {
-        tracing::warn!(container = %id, "asked to delete another replica index; ignored");
+        tracing::warn!(container = %id, "ignored a delete command for another replica index");
         return;
     }
     if drain_stopped_log(services, &container).await {
@@ -472,7 +476,7 @@ async fn set_state(node: &Arc<Node>, command: &SetNodeOperationalStateCommandPro
     let path = node.id_path();
     let written = tokio::task::spawn_blocking(move || identity.write(&path)).await;
     if let Ok(Err(error)) = written {
-        tracing::error!("operational state not saved: {error:#}");
+        tracing::error!("failed to save the operational state: {error:#}");
     }
 }
 

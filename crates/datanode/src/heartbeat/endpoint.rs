@@ -128,8 +128,8 @@ impl Endpoint {
             let pair = version.keys.iter().find(|pair| pair.key == key);
             pair.and_then(|pair| pair.value.clone()).filter(|value| !value.is_empty())
         };
-        let cluster = value("clusterID").context("SCM named no clusterID")?;
-        value("scmUuid").context("SCM named no scmUuid")?;
+        let cluster = value("clusterID").context("the version response of SCM has no clusterID")?;
+        value("scmUuid").context("the version response of SCM has no scmUuid")?;
         let services = self.node.start_services(&cluster).await?;
         let packs = match self.node.settings.packs_small_blocks {
             Some(packs) => packs,
@@ -157,14 +157,20 @@ impl Endpoint {
         };
         let response = self.client.register(request).await?;
         if response.error_code() != ErrorCode::Success {
-            bail!("SCM refuses to register this datanode; do its layout and SCM's differ?");
+            bail!(
+                "SCM rejected the registration of this datanode; check that both have the same software layout version"
+            );
         }
         let own = self.node.identity.lock().id.to_string();
         if response.datanode_uuid != own {
             bail!("SCM registered {} instead of {own}", response.datanode_uuid);
         }
         if response.cluster_id != services.cluster_id {
-            bail!("SCM is of cluster {}, not {}", response.cluster_id, services.cluster_id);
+            bail!(
+                "cluster id mismatch: SCM has {}, this datanode has {}",
+                response.cluster_id,
+                services.cluster_id
+            );
         }
         if !self.passive {
             self.node.adopt(
@@ -239,7 +245,7 @@ impl Endpoint {
         let registered = !response.commands.iter().any(reregister);
         if !registered {
             // An SCM that does not know this node (it has just started) has not read the rest.
-            tracing::info!(scm = %self.client.address(), "asked to register again");
+            tracing::info!(scm = %self.client.address(), "SCM requested re-registration");
             self.mailbox.put_back(undelivered);
         }
         for command in response.commands {
@@ -255,7 +261,7 @@ impl Endpoint {
         match outcome {
             Ok(()) => {
                 if self.failures > 0 {
-                    tracing::info!(%scm, failures = self.failures, "reached again");
+                    tracing::info!(%scm, failures = self.failures, "connection restored");
                 }
                 self.failures = 0;
             }

@@ -183,7 +183,7 @@ impl ContainerStateMachine {
         if self.sound.load(Ordering::Acquire) || !self.behind.lock().contains_key(&id) {
             return Ok(());
         }
-        let message = format!("container {id} lacks an earlier entry of the log here");
+        let message = format!("the replica of container {id} is missing an earlier Raft log entry");
         Err(StoreError::new(Code::ContainerUnhealthy, message))
     }
 
@@ -361,7 +361,7 @@ impl StateMachine for ContainerStateMachine {
                 // The entry itself will be refused when it is applied.
                 Err(error) if is_shared(error.code) => Ok(()),
                 Err(error) => {
-                    tracing::error!(pipeline = %group, %at, %error, "chunk not written");
+                    tracing::error!(pipeline = %group, %at, %error, "failed to write chunk");
                     let reason = Reason::StatemachineTransactionFailed;
                     outbox.close_pipeline(PipelineId(group), reason, error.message.clone());
                     Err(refused(&error))
@@ -425,7 +425,7 @@ impl StateMachine for ContainerStateMachine {
         if last.is_some() && self.sound.load(Ordering::Acquire) {
             *self.applied.lock() = last;
         }
-        let lost = || Err(io("an entry got no answer"));
+        let lost = || Err(io("applying a log entry returned no response"));
         replies.done.into_iter().map(|reply| reply.unwrap_or_else(lost)).collect()
     }
 
@@ -441,7 +441,7 @@ impl StateMachine for ContainerStateMachine {
             let (request, _) = message::decode(message).map_err(io)?;
             let kind = dispatch::kind(&request).map_err(|error| refused(&error))?;
             if !dispatch::is_read(kind, &request) {
-                return Err(io(format!("{} is no read", kind.as_str_name())));
+                return Err(io(format!("{} is not a read-only command", kind.as_str_name())));
             }
             Ok(Bytes::from(dispatcher.serve(request).await.encode_to_vec()))
         }
@@ -517,8 +517,10 @@ impl StateMachine for ContainerStateMachine {
 
     fn peer_is_slow(&self, peer: Option<&PeerId>) {
         let message = match peer {
-            Some(peer) => format!("follower {peer} has not answered for the slowness timeout"),
-            None => "no leader for the slowness timeout".to_owned(),
+            Some(peer) => {
+                format!("follower {peer} timed out: no response within the slowness timeout")
+            }
+            None => "leader election timed out: no leader within the slowness timeout".to_owned(),
         };
         self.outbox.close_pipeline(PipelineId(self.group), Reason::PipelineFailed, message);
     }

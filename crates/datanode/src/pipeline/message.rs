@@ -26,7 +26,7 @@ pub enum MessageError {
         needed: usize,
     },
     /// The header is no protobuf message.
-    #[error("the header is no container command: {0}")]
+    #[error("the header is not a container command: {0}")]
     Header(#[from] prost::DecodeError),
     /// Sent to a pipeline that it is not meant for.
     #[error("the command is for pipeline {named} but this is {group}")]

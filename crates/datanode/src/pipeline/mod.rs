@@ -120,7 +120,7 @@ impl StateMachines for Pipelines {
     }
 
     fn added(&self, group: GroupId) {
-        tracing::info!(pipeline = %group, "pipeline here");
+        tracing::info!(pipeline = %group, "pipeline added");
         self.outbox.report_pipelines_now();
     }
 

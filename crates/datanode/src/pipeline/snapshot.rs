@@ -21,7 +21,7 @@ pub fn newest(host: &Host, directory: &Path) -> Option<(TermIndex, Container2Bcs
     list(host, directory).into_iter().rev().find_map(|(at, path)| match read(host, &path) {
         Ok(map) => Some((at, map)),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "snapshot not readable, trying an older");
+            tracing::warn!(path = %path.display(), %error, "failed to read a Raft snapshot; trying an older one");
             None
         }
     })

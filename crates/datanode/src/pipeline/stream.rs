@@ -52,7 +52,7 @@ impl StreamHandler for Streams {
         let dispatcher = self.services.dispatcher.clone();
         let (mut request, _) = message::decode(message).map_err(io)?;
         if request.cmd_type() != Type::StreamInit {
-            return Err(io("a stream begins with StreamInit").into());
+            return Err(io("a stream must begin with StreamInit").into());
         }
         dispatcher.check_token(&request).await.map_err(refusal)?;
         message::address(&mut request, group).map_err(io)?;

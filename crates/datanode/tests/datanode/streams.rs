@@ -128,7 +128,7 @@ async fn a_streamed_block_reaches_every_member_along_a_chain_or_from_the_first()
         let put = put_block(local_id, vec![chunk(local_id, 0, &data)]);
         assert_eq!(ring.cluster.write(ring.pipeline, put).await.result(), Code::Success);
         let again = ring.open(local_id, hops).await.err().unwrap();
-        assert!(again.contains("written already"), "{again}");
+        assert!(again.contains("already written"), "{again}");
         ring.assert_files(local_id, &data);
     }
 }
@@ -139,8 +139,8 @@ async fn a_wrong_stream_is_refused_and_harms_nothing() {
     let refused = |outcome: Result<(), String>, why: &str| {
         assert!(outcome.as_ref().is_err_and(|told| told.contains(why)), "{outcome:?}");
     };
-    refused(ring.open(1, &[(0, 7)]).await.map(drop), "no other member");
-    refused(ring.open(2, &[(0, 1), (1, 0)]).await.map(drop), "open here already");
+    refused(ring.open(1, &[(0, 7)]).await.map(drop), "not a peer");
+    refused(ring.open(2, &[(0, 1), (1, 0)]).await.map(drop), "already open");
     let mut gap = ring.open(3, &[]).await.unwrap();
     gap.header.stream_offset = 5;
     refused(gap.send(b"late").await, "begins at 5");

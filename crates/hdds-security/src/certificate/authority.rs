@@ -100,8 +100,9 @@ impl Authority {
             _ => None,
         };
         let common_name = text(DnType::CommonName);
-        let common_name =
-            common_name.ok_or_else(|| CertificateError::new("the request names nobody"))?;
+        let common_name = common_name.ok_or_else(|| {
+            CertificateError::new("the certificate signing request has no subject name")
+        })?;
         // A datanode does not know them yet; an Ozone Manager may have the id of another SCM, which led before.
         let known = |kind: DnType| text(kind).filter(|id| id != "null");
         let scm_id = known(DnType::OrganizationalUnitName);
@@ -115,7 +116,7 @@ impl Authority {
             )));
         }
         if role == Role::Daemon && asked.is_ca != IsCa::NoCa {
-            return Err(CertificateError::new("only an SCM may sign for others"));
+            return Err(CertificateError::new("only an SCM may request a CA certificate"));
         }
         let scm_id = scm_id.unwrap_or_else(|| self.scm_id.clone());
         let cluster_id = Some(self.cluster_id.clone());
@@ -128,7 +129,7 @@ impl Authority {
         }
         request.params = granted;
         let own = self.chain.first();
-        let own = own.ok_or_else(|| CertificateError::new("an SCM without a certificate"))?;
+        let own = own.ok_or_else(|| CertificateError::new("this SCM has no certificate"))?;
         let issuer = Issuer::from_ca_cert_der(own, self.key.signer())?;
         let mut chain = vec![request.signed_by(&issuer)?.der().clone()];
         chain.extend(self.chain.iter().cloned());

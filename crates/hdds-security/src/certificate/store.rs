@@ -130,7 +130,7 @@ impl Store {
     /// The folder cannot be written.
     pub fn keep(&self, chain: &[CertificateDer<'static>]) -> Result<String, CertificateError> {
         let [own, signers @ ..] = chain else {
-            return Err(CertificateError::new("no certificate to keep"));
+            return Err(CertificateError::new("the certificate chain is empty"));
         };
         let serial = about(own)?.serial;
         self.make(&self.files.certificates)?;

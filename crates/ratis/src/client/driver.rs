@@ -159,7 +159,7 @@ impl Driver {
             replied: Vec::new(),
             pause_until: None,
             search: None,
-            last_failure: "no server was asked yet".to_owned(),
+            last_failure: "no server was contacted yet".to_owned(),
             unreachable: HashSet::new(),
             unreachable_since: None,
             leaderless_since: None,
@@ -410,7 +410,10 @@ impl Driver {
         let call = header.call_id;
         match Exception::from_reply(&reply) {
             None if header.success => self.success(call, reply),
-            None => self.answer(call, Err(ClientError::Refused("refused without a reason".into()))),
+            None => self.answer(
+                call,
+                Err(ClientError::Refused("the request was rejected without a reason".into())),
+            ),
             Some(Exception::NotLeader { leader, peers }) => {
                 if !peers.is_empty() {
                     self.learn(peers);
@@ -502,7 +505,7 @@ impl Driver {
         if !self.pending.is_empty() || !self.watches.is_empty() {
             self.leaderless_since.get_or_insert_with(Instant::now);
         }
-        tracing::debug!(group = %self.group, reason, "raft client retries");
+        tracing::debug!(group = %self.group, reason, "retrying a raft request");
         self.last_failure = reason;
         self.ordered = None;
         self.unordered = None;
@@ -570,7 +573,7 @@ impl Driver {
         let heard = self.heard;
         if self.pending.values().any(|p| p.sent.is_some_and(|s| late(s.max(heard), patience))) {
             self.silences += 1;
-            self.retry(Setback::Unreachable, format!("no answer within {patience:?}"));
+            self.retry(Setback::Unreachable, format!("timed out after {patience:?}"));
         }
         let expired: Vec<u64> = self
             .pending

@@ -99,7 +99,7 @@ pub enum ClientError {
         message: String,
     },
     /// A watch was not reached in the server's time.
-    #[error("index {index} did not reach {level:?} in time")]
+    #[error("timed out waiting for index {index} to reach {level:?}")]
     NotReplicated {
         /// The index asked.
         index: u64,
@@ -109,13 +109,13 @@ pub enum ClientError {
         commits: Vec<CommitInfoProto>,
     },
     /// The group is gone: use another pipeline.
-    #[error("the group is not there any more: {0}")]
+    #[error("the Raft group no longer exists: {0}")]
     GroupMismatch(String),
     /// These members take no connection, and the others are too few: use another pipeline.
     #[error("no majority: {} cannot be reached", .0.join(" and "))]
     NoMajority(Vec<String>),
     /// No member answered in time; the text is the last failure.
-    #[error("gave up after {after:?}: {last}")]
+    #[error("failed after retrying for {after:?}: {last}")]
     TimedOut {
         /// How long it was tried.
         after: Duration,

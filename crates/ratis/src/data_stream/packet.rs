@@ -65,7 +65,7 @@ async fn read_message<M: Message + Default>(
     bytes: u64,
 ) -> io::Result<M> {
     if bytes > MESSAGE_BYTES_MAX {
-        return Err(malformed(format!("a header of {bytes} bytes: this is no Ratis stream")));
+        return Err(malformed(format!("invalid Ratis stream header of {bytes} bytes")));
     }
     let mut message = vec![0; bytes as usize];
     from.read_exact(&mut message).await?;
@@ -83,7 +83,7 @@ pub async fn read_header(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Head
     header
         .packet_header
         .filter(fits)
-        .ok_or_else(|| malformed("the lengths of a packet do not add up"))
+        .ok_or_else(|| malformed("the packet has inconsistent lengths"))
 }
 
 /// The answer to a packet: how many bytes were written, or why not.
@@ -133,5 +133,5 @@ pub async fn read_answer(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Hea
         return Ok((packet, answer.bytes_written));
     }
     let why = Exception::from_reply(&reply).map(|exception| exception.to_string());
-    Err(io::Error::other(why.unwrap_or_else(|| "one of its successors failed".to_owned())))
+    Err(io::Error::other(why.unwrap_or_else(|| "a downstream peer failed".to_owned())))
 }

@@ -31,7 +31,7 @@ async fn in_time<T>(
 ) -> Result<T, Exception> {
     let outcome = tokio::time::timeout(TIMEOUT, work).await;
     let outcome = outcome.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    outcome.map_err(|error| Exception::io(format!("streaming to {address}: {error}")))
+    outcome.map_err(|error| Exception::io(format!("failed to stream to {address}: {error}")))
 }
 
 impl Relay {
@@ -71,7 +71,7 @@ impl Answers {
             if place(&packet) == place(sent) && is_whole {
                 return Ok(());
             }
-            Err(packet::malformed("its answer does not fit the packet"))
+            Err(packet::malformed("the reply does not match the packet"))
         })
         .await
     }
@@ -95,7 +95,7 @@ pub(super) fn successors<'a>(
         named.iter().find(|peer| others.clone().all(|member| member.id != peer.id))
     {
         let name = ids::peer_text(&stranger.id);
-        return Err(Exception::illegal_argument(format!("{name} is no other member of the group")));
+        return Err(Exception::illegal_argument(format!("{name} is not a peer in the group")));
     }
     Ok(others.filter(|member| named.iter().any(|peer| peer.id == member.id)).collect())
 }

@@ -100,7 +100,7 @@ async fn converse(server: Arc<Server>, socket: impl Duplex) {
     if let Err(error) = received
         && error.kind() == io::ErrorKind::InvalidData
     {
-        tracing::info!(%error, "a connection for streams is closed");
+        tracing::info!(%error, "data stream connection closed");
     }
 }
 
@@ -149,7 +149,7 @@ impl Connection {
             u32::try_from(header.data_length).ok().filter(|bytes| *bytes <= DATA_BYTES_MAX)
         else {
             let text = format!(
-                "a packet has at most {DATA_BYTES_MAX} bytes: lower ozone.client.datastream.min.packet.size"
+                "the packet exceeds {DATA_BYTES_MAX} bytes: lower ozone.client.datastream.min.packet.size"
             );
             self.answer(&header, Err(Exception::io(&text))).await;
             return Err(packet::malformed(text));
@@ -175,18 +175,18 @@ impl Connection {
         let mut open = self.server.open.lock();
         if open.len() >= STREAMS_MAX {
             return Err(Exception::io(format!(
-                "{STREAMS_MAX} streams are open here: try again later"
+                "the limit of {STREAMS_MAX} open streams is reached: retry later"
             )));
         }
         if !open.insert(id.clone()) {
-            return Err(Exception::io("this stream is open here already"));
+            return Err(Exception::io("this stream is already open"));
         }
         Ok(Claim(self.server.clone(), id.clone()))
     }
 
     async fn answer(&self, packet: &Header, outcome: Result<u64, Exception>) {
         if let Err(error) = &outcome {
-            tracing::debug!(stream = packet.stream_id, %error, "a packet is refused");
+            tracing::debug!(stream = packet.stream_id, %error, "rejected a data stream packet");
         }
         // A client that has gone needs none.
         let _ = self
@@ -211,13 +211,13 @@ impl Connection {
     async fn open(&self, first: &Packet) -> Result<(Box<dyn StreamSink>, Vec<Relay>), Exception> {
         let Server { handler, dialer, .. } = &*self.server;
         let request = RaftClientRequestProto::decode(first.data.clone()).map_err(|error| {
-            Exception::illegal_argument(format!("the header of a stream: {error}"))
+            Exception::illegal_argument(format!("invalid stream header: {error}"))
         })?;
         let call = request.rpc_request.unwrap_or_default();
         let group = ids::group_of(Some(&call)).unwrap_or_default();
         let members = handler
             .members(group)
-            .ok_or_else(|| Exception::GroupMismatch(format!("group {group} is not here")))?;
+            .ok_or_else(|| Exception::GroupMismatch(format!("group {group} not found")))?;
         let successors = relay::successors(&call, &handler.server_id(), &members)?;
         let sink = handler.open(group, request.message.unwrap_or_default().content).await?;
         let relays = successors.into_iter().map(|member| async {
@@ -265,7 +265,7 @@ impl Connection {
             Ok::<_, Exception>(())
         };
         if let Err(error) = tokio::try_join!(write, confirm) {
-            tracing::info!(%error, "a stream is broken off");
+            tracing::info!(%error, "data stream aborted");
         }
     }
 }
@@ -282,5 +282,5 @@ async fn store(sink: &mut dyn StreamSink, packet: &Packet, offset: u64) -> Resul
 }
 
 fn not_open() -> Exception {
-    Exception::io("this stream is not open: begin another one")
+    Exception::io("this stream is not open: start a new one")
 }

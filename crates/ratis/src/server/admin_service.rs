@@ -63,7 +63,7 @@ fn header_of(header: Option<RaftRpcRequestProto>) -> Result<(RaftRpcRequestProto
     match ids::group_of(Some(&header)) {
         Some(group) => Ok((header, group)),
         None => {
-            let refusal = Exception::illegal_argument("the request names no group");
+            let refusal = Exception::illegal_argument("the request has no group id");
             Err(refusal.to_status(Some(header.call_id)))
         }
     }
@@ -96,12 +96,15 @@ impl<H: AdminHandler> AdminProtocolService for AdminService<H> {
             }
             Some(Op::GroupRemove(remove)) => match ids::group_from(remove.group_id.as_ref()) {
                 Some(named) if named != group => {
-                    let message = format!("the header names {group}, the request {named}");
+                    let message =
+                        format!("group mismatch: {group} in the header, {named} in the request");
                     Err(Exception::GroupMismatch(message))
                 }
                 _ => self.handler.remove_group(group, !remove.rename_directory).await,
             },
-            None => Err(Exception::illegal_argument("neither add nor remove")),
+            None => Err(Exception::illegal_argument(
+                "the group management request must be add or remove",
+            )),
         };
         self.answer(&header, done.map(|()| Answer::default()))
     }

@@ -153,7 +153,7 @@ impl Ordered {
         match self.window.receive(entry.seq_num, entry.is_first, request) {
             Ok(ready) => ready.into_iter().map(Ok).collect(),
             Err(_) => {
-                let message = "too many requests wait for one that is missing";
+                let message = "too many out-of-order requests are pending";
                 vec![Err(Exception::ResourceUnavailable(message.to_owned()).to_status(call))]
             }
         }

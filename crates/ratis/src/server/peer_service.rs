@@ -120,7 +120,7 @@ impl<H: PeerHandler> RaftServerProtocolService for PeerService<H> {
         &self,
         _: Request<Streaming<AppendEntriesRequestProto>>,
     ) -> Result<Response<Self::appendEntriesStream>, Status> {
-        Err(Status::internal("append streams do not come here"))
+        Err(Status::internal("append streams are not supported by this handler"))
     }
 
     async fn install_snapshot(

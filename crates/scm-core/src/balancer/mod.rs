@@ -102,9 +102,7 @@ impl Balancing {
             );
         }
         if self.iterations == Some(0) {
-            return Some(
-                "Number of iterations must be positive, or -1 for as many as it takes".to_owned(),
-            );
+            return Some("Number of iterations must be positive, or -1 for unlimited".to_owned());
         }
         if self.copy_timeout_ms >= self.move_timeout_ms {
             return Some("Move replication timeout should be less than move timeout".to_owned());

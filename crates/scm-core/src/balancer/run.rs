@@ -112,7 +112,7 @@ impl Core {
         }
         let named = rules.only_nodes.iter().chain(&rules.other_nodes);
         if let Some(name) = named.into_iter().find(|name| self.nodes.by_address(name).is_none()) {
-            return Err(format!("There is no datanode {name}"));
+            return Err(format!("Datanode {name} not found"));
         }
         self.save_balancing(&rules, true, 0);
         self.begin_run(rules, 0, now);
@@ -186,7 +186,7 @@ impl Core {
         };
         if run.is_over() {
             let number = run.iterations.front().map_or(0, |iteration| iteration.number);
-            self.note(format!("the container balancer is done after {number} iterations"));
+            self.note(format!("the container balancer finished after {number} iterations"));
             self.save_balancing(&run.rules, false, 0);
         } else {
             self.balancer.run = Some(run);

@@ -95,7 +95,7 @@ impl Core {
                 Err(outcome) => return outcome,
             };
             let Some(local) = self.next_id(sequence::LOCAL_ID) else {
-                return Allocation::Wait("block ids are being fetched".to_owned());
+                return Allocation::Wait("allocating block ids".to_owned());
             };
             let (container, pipeline) = container;
             if let Some(record) = self.ledger.container_mut(container) {
@@ -142,7 +142,7 @@ impl Core {
             }
         }
         if coming {
-            return Err(Allocation::Wait("a container is being made".to_owned()));
+            return Err(Allocation::Wait("creating a container".to_owned()));
         }
         Err(self.order_pipeline(request, now))
     }
@@ -214,10 +214,10 @@ impl Core {
                 pipeline.state == PipelineState::Allocated && pipeline.replication == replication
             });
         if underway {
-            return Allocation::Wait(format!("a {replication} pipeline is being made"));
+            return Allocation::Wait(format!("creating a {replication} pipeline"));
         }
         match self.create_pipeline(replication, now) {
-            Ok(_) => Allocation::Wait(format!("a {replication} pipeline is being made")),
+            Ok(_) => Allocation::Wait(format!("creating a {replication} pipeline")),
             Err(error @ PlacementError::Unsupported(_)) => Allocation::Refused((&error).into()),
             Err(error) => Allocation::NoPipeline(no_container(request, (&error).into())),
         }

@@ -94,8 +94,7 @@ impl Core {
             self.deletion.reclaim.waiting.remove(&id);
             if self.deletion.reclaim.allows(waiting.bytes, self.rules.container_bytes, now) {
                 self.note(format!(
-                    "closing container {id}: {} of its {held} blocks are deleted ({} bytes), and datanodes give back \
-                     the space of closed containers only",
+                    "closing container {id} to reclaim space: {} of its {held} blocks are deleted ({} bytes)",
                     waiting.blocks, waiting.bytes
                 ));
                 self.close_container(id, now);

@@ -149,8 +149,7 @@ impl Core {
             );
         } else if self.strangers.len() < STRANGERS_MAX && self.strangers.insert(container) {
             self.note(format!(
-                "datanode {node} holds container {container}, which is not in scm.db; it is left alone. If there \
-                 are many, scm.db may be lost or older than the data: see docs/recovery.md"
+                "datanode {node} reported unknown container {container}, which is not in scm.db; the replica is kept. If there are many, scm.db may be lost or older than the data: see docs/recovery.md"
             ));
         }
     }

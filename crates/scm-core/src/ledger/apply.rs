@@ -180,7 +180,7 @@ impl Ledger {
         let is_gone = matches!(container.state, ContainerState::Deleting | ContainerState::Deleted);
         if !is_gone || !matches!(to, ContainerState::Closed | ContainerState::QuasiClosed) {
             return Err(Refusal::scm(format!(
-                "container {id} cannot go back from {} to {to}",
+                "container {id} cannot be restored from {} to {to}",
                 container.state
             )));
         }

@@ -22,31 +22,31 @@ impl Ledger {
     /// Why a committed call cannot be carried out by this version; an SCM that meets one must stop there.
     pub fn obstacle(&self, call: &Call) -> Option<String> {
         let kept = |id: &ContainerId| {
-            let text = || format!("container {id} has a row that this version does not understand");
+            let text = || format!("container {id} has a record that this version does not support");
             self.kept.containers.contains(id).then(text)
         };
         match call {
             Call::AddContainer(info) => (!Container::is_understood(info)).then(|| {
                 format!(
-                    "container {} has a state or replication that this version does not know",
+                    "container {} has a state or replication config that this version does not support",
                     info.container_id
                 )
             }),
             Call::AddPipeline(wire) => Pipeline::from_proto(wire, 0)
                 .is_none()
-                .then(|| "a pipeline is of a kind that this version does not know".to_owned()),
+                .then(|| "a pipeline has a type that this version does not support".to_owned()),
             Call::UpdateContainerState { id, .. } | Call::RestoreContainer { id, .. } => kept(id),
             Call::UpdateContainerInfo(info) => kept(&Container::id_of(info)?),
             Call::UpdatePipelineState { id, .. } | Call::RemovePipeline(id) => {
                 self.kept.pipelines.contains(id).then(|| {
-                    format!("pipeline {id} has a row that this version does not understand")
+                    format!("pipeline {id} has a record that this version does not support")
                 })
             }
             Call::FinalizeLayoutFeature(version) => {
                 let newest = LAYOUT_VERSION.cast_signed();
                 (*version > newest).then(|| {
                     format!(
-                        "layout version {version} is newer than {newest}, the newest known here"
+                        "layout version {version} is newer than {newest}, the latest that this release supports"
                     )
                 })
             }

@@ -131,6 +131,6 @@ pub fn local_id_start(now: Millis) -> i64 {
 }
 
 fn broken(table: &'static str, key: impl ToString, what: &str) -> DbError {
-    let source = CodecError(format!("{what} missing or not understood"));
+    let source = CodecError(format!("{what} missing or invalid"));
     DbError::Codec { table, key: key.to_string(), source }
 }

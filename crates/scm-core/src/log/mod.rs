@@ -121,7 +121,7 @@ pub enum Call {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum LogError {
     /// Not a message.
-    #[error("entry does not decode: {0}")]
+    #[error("failed to decode the entry: {0}")]
     Malformed(String),
     /// A call that this software does not know.
     #[error("unknown call {kind}.{method} with {arguments} arguments; newer software wrote it")]
@@ -134,7 +134,7 @@ pub enum LogError {
         arguments: usize,
     },
     /// A call of a feature that is not here yet, and that others rely on.
-    #[error("{method} is about {feature}, which this version does not support yet")]
+    #[error("{method} requires {feature}, which this version does not support yet")]
     NotYet {
         /// Method.
         method: String,

@@ -24,10 +24,10 @@ const WITHOUT_EFFECT: [(RequestType, &str, usize); 5] = [
 /// Calls that must not be passed over, though they cannot be carried out, and what they belong to.
 const NOT_YET: [(RequestType, &str, &str); 5] = [
     (RequestType::CertStore, "revokeCertificates", "revoked certificates"),
-    (RequestType::CertRotate, "rotationPrepare", "a new root certificate"),
-    (RequestType::CertRotate, "rotationPrepareAck", "a new root certificate"),
-    (RequestType::CertRotate, "rotationCommit", "a new root certificate"),
-    (RequestType::CertRotate, "rotationCommitted", "a new root certificate"),
+    (RequestType::CertRotate, "rotationPrepare", "root CA rotation"),
+    (RequestType::CertRotate, "rotationPrepareAck", "root CA rotation"),
+    (RequestType::CertRotate, "rotationCommit", "root CA rotation"),
+    (RequestType::CertRotate, "rotationCommitted", "root CA rotation"),
 ];
 
 /// The method of a call without effect, for logs.

@@ -41,19 +41,20 @@ impl Core {
         let Some(leaving) = self.leaving.get(&id) else { return Some(lines) };
         let taken = self.ledger.wall(now).saturating_sub(leaving.since_ms) / 1000;
         lines.push(format!(
-            "It leaves since {taken} s: {} of {} containers can do without it, {} of {} bytes",
+            "Draining for {taken} s: {} of {} containers are sufficiently replicated, {} of {} bytes",
             leaving.ready,
             leaving.ready + leaving.lacking.len() + leaving.unclosed.len(),
             leaving.bytes_ready,
             leaving.bytes
         ));
         lines.push(match self.rest_ms(leaving, now) {
-            Some(rest) => format!("At this rate it is done in {} s", rest.div_ceil(1000)),
-            None => "How long it takes can be told when the first container is done".to_owned(),
+            Some(rest) => format!("Estimated time remaining: {} s", rest.div_ceil(1000)),
+            None => "Estimated time remaining: unknown until the first container is replicated"
+                .to_owned(),
         });
         if leaving.pipelines > 0 {
             lines.push(format!(
-                "{} pipelines still have to go: their members get {} s to end them",
+                "{} pipelines are not removed yet: their members have {} s to close them",
                 leaving.pipelines,
                 self.rules.pipeline_destroy_timeout_ms / 1000
             ));
@@ -72,13 +73,13 @@ impl Core {
 
     fn why_it_stays(&self, id: ContainerId, now: Millis) -> String {
         let Some(container) = self.ledger.container(id) else {
-            return format!("  container {id} is gone by now");
+            return format!("  container {id} no longer exists");
         };
         let plan = self.examine(container, &[], now);
         let orders = self.replication.under_way(id);
         let why = match plan.obstacle {
             Some(obstacle) => obstacle.to_string(),
-            None if orders > 0 => format!("{orders} orders for it are under way"),
+            None if orders > 0 => format!("{orders} commands in progress"),
             None => plan.health.name().to_owned(),
         };
         format!("  container {id}, {}, {} bytes: {why}", container.state, container.used_bytes)

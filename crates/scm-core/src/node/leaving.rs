@@ -266,7 +266,7 @@ impl Core {
         }
         let (index, before, health) = (node.index, node.operational, node.health);
         (node.operational, node.operational_expiry) = (state, expiry);
-        self.note(format!("datanode {id} goes from {before} to {state}"));
+        self.note(format!("datanode {id} changed from {before} to {state}"));
         self.send(id, Command::SetOperationalState { state, expiry });
         self.task_has_changed(index);
         if state == OperationalState::InService {

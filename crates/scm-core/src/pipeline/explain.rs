@@ -19,12 +19,12 @@ impl Core {
             let why = if !node.is_usable() {
                 format!(": none, it is {} and {}", node.health, node.operational)
             } else if limit == 0 {
-                ": none, it has no room for a container".to_owned()
+                ": none, it has no free space for a container".to_owned()
             } else {
                 format!(" of {limit}, leads {led}")
             };
             lines.push(format!(
-                "  {} ({}) in {}, {} disks for data, {} for logs: {carried}{why}",
+                "  {} ({}) in {}, {} data volumes, {} Raft log volumes: {carried}{why}",
                 node.details.host_name,
                 node.id,
                 node.location(),
@@ -36,10 +36,10 @@ impl Core {
             let why = match error {
                 // Its text is Java Ozone's, and blames the health of datanodes that only carry enough.
                 PlacementError::Nodes { required, found } if found < required => format!(
-                    "a pipeline needs {required} datanodes that may carry one more, and there are {found}"
+                    "a pipeline needs {required} datanodes below their pipeline limit, and there are {found}"
                 ),
                 PlacementError::Nodes { .. } => {
-                    "the datanodes that may carry one more do not stand in two racks".to_owned()
+                    "the datanodes below their pipeline limit do not span two racks".to_owned()
                 }
                 error => error.to_string(),
             };
@@ -72,7 +72,7 @@ mod tests {
         world.core.rules.pipeline_limit = PipelineLimit::Automatic;
         let lines = world.core.explain_pipelines();
         assert!(
-            lines.last().unwrap().ends_with("may carry one more, and there are 0"),
+            lines.last().unwrap().ends_with("below their pipeline limit, and there are 0"),
             "{lines:?}"
         );
     }

@@ -62,7 +62,7 @@ impl Core {
         });
         let lost: Vec<PipelineId> = lost.map(|pipeline| pipeline.id).collect();
         for id in lost {
-            self.note(format!("closing pipeline {id}: datanode {node} has lost it"));
+            self.note(format!("closing pipeline {id}: datanode {node} no longer reports it"));
             self.close_pipeline(id, now);
         }
     }

@@ -185,7 +185,7 @@ impl Core {
             tuning.share = (tuning.share * tuning.busy / BUSY).min(SHARE.1);
             tuning.grown = now;
             let text = format!(
-                "the writers of Raft logs work {:.0} % of their time: up to {:.1} pipelines for each disk",
+                "Raft log writer utilization is {:.0} %: the limit is now {:.1} pipelines per disk",
                 100.0 * self.tuning.busy,
                 self.tuning.share
             );
@@ -197,17 +197,16 @@ impl Core {
     pub(super) fn explain_limit(&self) -> String {
         match self.limits().rule {
             PipelineLimit::Fixed(limit) => format!(
-                "A datanode carries up to {limit} of RATIS/THREE (ozone.scm.datanode.pipeline.limit); with 0 SCM chooses"
+                "The limit is {limit} RATIS/THREE pipelines per datanode (ozone.scm.datanode.pipeline.limit); 0 makes it automatic"
             ),
             PipelineLimit::PerLogDisk(count) => format!(
-                "A datanode carries {count} of RATIS/THREE for each disk with Raft logs (ozone.scm.pipeline.per.metadata.disk)"
+                "The limit is {count} RATIS/THREE pipelines per Raft log volume (ozone.scm.pipeline.per.metadata.disk)"
             ),
             PipelineLimit::Usual => format!(
-                "A datanode carries up to {USUAL} of RATIS/THREE, as ever in this cluster; with ozone.scm.datanode.pipeline.limit=0 SCM chooses"
+                "The limit is {USUAL} RATIS/THREE pipelines per datanode, the default of this cluster; ozone.scm.datanode.pipeline.limit=0 makes it automatic"
             ),
             PipelineLimit::Automatic => format!(
-                "A datanode carries {USUAL} of RATIS/THREE, or about {:.1} for each disk with Raft logs if that is more. It grows, up to {:.1}, while the \
-                 writers of logs work more than {:.0} % of their time; now it is {:.0} %",
+                "The limit is {USUAL} RATIS/THREE pipelines per datanode, or about {:.1} per Raft log volume if that is more. It grows, up to {:.1}, while Raft log writer utilization exceeds {:.0} %; now it is {:.0} %",
                 self.tuning.share,
                 SHARE.1,
                 100.0 * BUSY,
@@ -278,7 +277,9 @@ impl Core {
         let command = CreatePipelineCommandProto { priority, ..command };
         self.send(from, Command::CreatePipeline(Box::new(command)));
         self.tuning.leaders.insert(id, to);
-        self.note(format!("pipeline {id} is to be led by {to}: {from} leads more than its share"));
+        self.note(format!(
+            "transferring leadership of pipeline {id} to {to}: {from} leads too many pipelines"
+        ));
     }
 }
 
@@ -434,7 +435,7 @@ mod tests {
         old.core.rules.pipeline_limit = PipelineLimit::Usual;
         old = old.restart();
         assert!(!old.core.tuning.is_automatic);
-        assert!(old.core.explain_pipelines()[1].contains("as ever"));
+        assert!(old.core.explain_pipelines()[1].contains("default of this cluster"));
         assert_eq!(large(PipelineLimit::PerLogDisk(1)).core.limits().common(), None);
     }
 

@@ -22,7 +22,7 @@ impl Core {
                 false => container.was_reported(),
             };
             plan.health = if is_missing { Health::Missing } else { Health::Empty };
-            plan.obstacle = is_missing.then_some("no datanode has a copy");
+            plan.obstacle = is_missing.then_some("no datanode has a replica");
             return;
         }
         // Where nothing better is left, corrupt and stale replicas are kept in number.
@@ -47,8 +47,8 @@ impl Core {
                 if planted!(self, ComingCopiesDoNotCount) { 0 } else { coming.len() };
             let count = lacking.saturating_sub(on_their_way);
             let because = match copies.iter().any(|copy| !copy.serves() && copy.good) {
-                true => "a datanode that has a copy is leaving or will be away",
-                false => "copies are missing",
+                true => "a datanode with a replica is decommissioning or entering maintenance",
+                false => "the container is under-replicated",
             };
             self.copy(container, copies, (count, racks), because, plan);
         } else if let Some(source) = self.irreplaceable(container, copies) {
@@ -58,13 +58,13 @@ impl Core {
                 let copying = Copying { sources, index: 0, count: 1, beside: racks, spare: None };
                 plan.add(
                     Step::Copy(copying),
-                    "a leaving datanode may have blocks that no other has",
+                    "a datanode going out of service may have blocks that no other has",
                 );
             }
         } else if !placement::is_spread(&racks, self.usable_racks()) {
             plan.health = Health::MisReplicated;
             let count = usize::from(coming.is_empty());
-            self.copy(container, copies, (count, racks), "all copies are in one rack", plan);
+            self.copy(container, copies, (count, racks), "all replicas are in one rack", plan);
         } else {
             if only_damaged {
                 plan.health = Health::Unhealthy;
@@ -100,13 +100,13 @@ impl Core {
         plan: &mut Plan,
     ) {
         if count == 0 {
-            plan.obstacle = Some("copies are on their way");
+            plan.obstacle = Some("replication is in progress");
             return;
         }
         let sources = sources(copies);
         if sources.is_empty() {
             plan.obstacle = Some(
-                "no copy can be sent: they are not closed yet, or their datanodes do not answer",
+                "no source replica is available: the replicas are not closed yet, or their datanodes are unreachable",
             );
             return;
         }
@@ -199,7 +199,7 @@ impl Core {
             right -= usize::from(is_right(&copy));
             surplus -= 1;
             left = stay;
-            plan.add(Step::Delete(reason), "there are more copies than needed");
+            plan.add(Step::Delete(reason), "the container is over-replicated");
         }
     }
 }

@@ -48,7 +48,7 @@ impl Core {
         };
         if lost > 0 {
             plan.obstacle = Some(
-                "a part of the erasure coded group is lost, and this version cannot rebuild it yet",
+                "an erasure-coded replica is missing, and this version does not support reconstruction yet",
             );
         }
         // Enough of them stay to read it while the others are away, and one more.
@@ -72,6 +72,9 @@ impl Core {
         let stay = copies.iter().filter(|copy| copy.serves());
         let beside: SmallVec<[Rack; 4]> = stay.map(|copy| copy.node.rack).collect();
         let copying = Copying { sources, index, count: 1, beside, spare: None };
-        plan.add(Step::Copy(copying), "a datanode that has this part is leaving or will be away");
+        plan.add(
+            Step::Copy(copying),
+            "the datanode with this replica index is decommissioning or entering maintenance",
+        );
     }
 }

@@ -176,7 +176,7 @@ impl Core {
         if needs_good
             && !copies.iter().any(|copy| copy.good && copy.can_send() && copy.replica.node != node)
         {
-            return Err("no good replica can take its place");
+            return Err("no healthy replica can replace it");
         }
         let supersedes = |copy: &Held<'_>| {
             let may_vouch = copy.good || copy.replica.is_sound() || !needs_good;

@@ -170,7 +170,10 @@ impl Core {
             }
         }
         if let Some(pipeline) = self.pipeline_that_fails_to_close(container, &copies, now) {
-            plan.add(Step::ClosePipeline(pipeline), "a replica does not close through it");
+            plan.add(
+                Step::ClosePipeline(pipeline),
+                "a replica failed to close through the pipeline",
+            );
         }
         plan
     }
@@ -284,7 +287,7 @@ impl Core {
                     if everybody_knows || fresh.contains(&node) =>
                 {
                     let force = !matches!(container.replication, ReplicationConfig::Ratis(_));
-                    plan.add_at_once(Step::Close { node, force }, "it was left open");
+                    plan.add_at_once(Step::Close { node, force }, "the replica is still open");
                 }
                 ReplicaState::QuasiClosed
                     if container.state == ContainerState::Closed
@@ -293,7 +296,7 @@ impl Core {
                                 && container.sequence == copy.replica.sequence) =>
                 {
                     let step = Step::Close { node, force: true };
-                    plan.add_at_once(step, "it has all that the closed copies have");
+                    plan.add_at_once(step, "it has all blocks of the closed replicas");
                 }
                 _ => {}
             }

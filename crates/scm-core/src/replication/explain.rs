@@ -22,24 +22,24 @@ impl Core {
         lines.extend(self.explain_copies(container, now));
         let plan = self.examine(container, &[], now);
         lines.push(format!("It is {}", plan.health.name()));
-        lines.extend(plan.obstacle.map(|obstacle| format!("What stops it: {obstacle}")));
+        lines.extend(plan.obstacle.map(|obstacle| format!("Blocked: {obstacle}")));
         for order in self.replication.pending.of(id) {
             let (node, seconds) = (self.name(order.node), now.saturating_sub(order.since) / 1000);
             let rest = order.until.saturating_sub(now) / 1000;
             let what = match (order.kind, order.source) {
                 (Kind::Copy, Some(source)) => {
-                    format!("a copy from {} to {node}", self.name(source))
+                    format!("replicating from {} to {node}", self.name(source))
                 }
-                (Kind::Copy, None) => format!("a copy to {node}"),
-                (Kind::Delete, _) => format!("the copy on {node} is being deleted"),
-                (Kind::Reconcile, _) => format!("the replica on {node} is being reconciled"),
-                (Kind::Close { .. }, _) => format!("the copy on {node} is being closed"),
+                (Kind::Copy, None) => format!("replicating to {node}"),
+                (Kind::Delete, _) => format!("deleting the replica on {node}"),
+                (Kind::Reconcile, _) => format!("reconciling the replica on {node}"),
+                (Kind::Close { .. }, _) => format!("closing the replica on {node}"),
             };
-            lines.push(format!("Under way since {seconds} s, given up in {rest} s: {what}"));
+            lines.push(format!("In progress for {seconds} s, times out in {rest} s: {what}"));
         }
         for planned in &plan.steps {
             lines.push(format!(
-                "Next: {}, since {}",
+                "Next: {}, because {}",
                 self.explain_step(&planned.step),
                 planned.because
             ));
@@ -49,9 +49,9 @@ impl Core {
         } else if plan.health == Health::Healthy && plan.steps.is_empty() {
             let line = match container.state {
                 ContainerState::Closing => {
-                    "It waits for its replicas to report that they are closed"
+                    "Waiting for the replicas to report that they are closed"
                 }
-                _ => "Nothing has to be done",
+                _ => "No action is needed",
             };
             lines.push(line.to_owned());
         }
@@ -86,7 +86,7 @@ impl Core {
                 }
             }
             format!(
-                "  copy on {} in {}, {} {}: {}, sequence id {}, {} bytes in {facts}{note}",
+                "  replica on {} in {}, {} {}: {}, sequence id {}, {} bytes in {facts}{note}",
                 self.name(node.index),
                 node.location(),
                 node.operational,
@@ -101,18 +101,18 @@ impl Core {
 
     fn explain_step(&self, step: &Step) -> String {
         match step {
-            Step::Advance(event) => format!("the event {event:?}"),
-            Step::Close { node, .. } => format!("close the copy on {}", self.name(*node)),
+            Step::Advance(event) => format!("apply the lifecycle event {event:?}"),
+            Step::Close { node, .. } => format!("close the replica on {}", self.name(*node)),
             Step::ClosePipeline(id) => format!("close pipeline {id}"),
             Step::Restore(state) => format!("restore the container as {state}"),
-            Step::Delete(DeleteReason::Empty) => "the event Delete".to_owned(),
-            Step::Delete(DeleteReason::NoReplicaLeft) => "the event Cleanup".to_owned(),
+            Step::Delete(DeleteReason::Empty) => "mark the container DELETING".to_owned(),
+            Step::Delete(DeleteReason::NoReplicaLeft) => "mark the container DELETED".to_owned(),
             Step::Delete(
                 DeleteReason::Surplus(node)
                 | DeleteReason::MakesRoom(node)
                 | DeleteReason::ContainerDeleted(node)
                 | DeleteReason::ContainerUnknown(node, _),
-            ) => format!("delete the copy on {}", self.name(*node)),
+            ) => format!("delete the replica on {}", self.name(*node)),
             Step::Reconcile(reconciliation) => {
                 let targets: Vec<String> =
                     reconciliation.targets.iter().map(|node| self.name(*node)).collect();
@@ -121,7 +121,7 @@ impl Core {
             Step::Copy(copying) => {
                 let sources: Vec<String> =
                     copying.sources.iter().map(|node| self.name(*node)).collect();
-                format!("make {} more from {}", copying.count, sources.join(" or "))
+                format!("create {} more replica(s) from {}", copying.count, sources.join(" or "))
             }
         }
     }
@@ -135,13 +135,13 @@ impl Core {
         } else if self.safe_mode.is_active() {
             "SCM is in safe mode".to_owned()
         } else if !self.replicates(now) {
-            format!("SCM waits {rest} s more, so that every datanode can report")
+            format!("replication starts in {rest} s, so that every datanode can report first")
         } else if self.replication.copies_under_way() >= self.copies_max() {
-            "as many copies are under way as the cluster may make at a time".to_owned()
+            "replication is throttled by the cluster's in-flight limit".to_owned()
         } else {
             return None;
         };
-        Some(format!("It waits: {text}"))
+        Some(format!("Waiting: {text}"))
     }
 
     fn name(&self, node: NodeIndex) -> String {
@@ -163,7 +163,9 @@ mod tests {
         let id = world.container();
         let lines = world.core.explain_container(id, world.now).unwrap();
         assert!(lines[0].starts_with(&format!("Container {id} is OPEN, RATIS/THREE")), "{lines:?}");
-        assert!(lines[1].contains("copy on dn") && lines.last().unwrap().starts_with("Nothing"));
+        assert!(
+            lines[1].contains("replica on dn") && lines.last().unwrap().starts_with("No action")
+        );
         assert_eq!(world.core.explain_container(ContainerId(77), world.now), None);
     }
 }

@@ -80,11 +80,14 @@ impl Core {
                 plan.add_at_once(Step::Delete(reason(replica)), "the container is deleted");
             } else if replica.is_open() && !is_coded {
                 let step = Step::Close { node: replica.node, force: false };
-                plan.add_at_once(step, "it was left open");
+                plan.add_at_once(step, "the replica is still open");
             }
         }
         if self.check_deletion(container, copies, DeleteReason::NoReplicaLeft).is_ok() {
-            plan.add_at_once(Step::Delete(DeleteReason::NoReplicaLeft), "its last replica is gone");
+            plan.add_at_once(
+                Step::Delete(DeleteReason::NoReplicaLeft),
+                "its last replica was deleted",
+            );
         }
     }
 }

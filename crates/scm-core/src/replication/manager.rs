@@ -506,7 +506,7 @@ impl Core {
                 self.order(id, Order::on(node, kind, now, until), node, command, now)
             }
             Step::ClosePipeline(pipeline) => {
-                self.note(format!("closing pipeline {pipeline}: container {id} does not close"));
+                self.note(format!("closing pipeline {pipeline}: container {id} failed to close"));
                 self.close_pipeline(pipeline, now);
                 Outcome::Done
             }

@@ -178,7 +178,7 @@ impl Cluster {
                 if is_needed(self, &id) {
                     return;
                 }
-                self.tell(format!("dn{number} finds its copy of {id} damaged"));
+                self.tell(format!("dn{number} finds its replica of {id} corrupt"));
                 if let Some(node) = self.nodes.get_mut(&number) {
                     node.copies.insert(id, State::Unhealthy);
                     node.changes.push(copy(id, State::Unhealthy));

@@ -151,7 +151,7 @@ impl Core {
             if !sources.is_empty() {
                 let beside = serving().map(|copy| copy.node.rack).collect();
                 let copying = Copying { sources, index: 0, count, beside, spare: None };
-                plan.add(Step::Copy(copying), "what an origin wrote has too few replicas");
+                plan.add(Step::Copy(copying), "the data of an origin are under-replicated");
             }
             return true;
         }
@@ -216,7 +216,7 @@ impl Core {
             surplus -= 1;
             left.retain(|other| other.replica.node != copy.replica.node);
             plan.health = Health::QuasiClosedStuckOverReplicated;
-            plan.add(Step::Delete(reason), "what an origin wrote has more replicas than needed");
+            plan.add(Step::Delete(reason), "the data of an origin are over-replicated");
         }
     }
 }

@@ -381,10 +381,10 @@ fn the_end_of_a_decommission_is_foretold_by_the_bytes_that_were_sent() {
     while world.core.follow_leaving(world.now) {}
     let told =
         |world: &World| world.core.explain_datanode(node_id(1), world.now).unwrap().join("\n");
-    assert!(told(&world).contains("when the first container is done"), "{}", told(&world));
+    assert!(told(&world).contains("unknown until the first container"), "{}", told(&world));
     // All five are on their way, half of their bytes are there.
     tell(&mut world, 1_000_250);
-    assert!(told(&world).contains("At this rate it is done in 200 s"), "{}", told(&world));
+    assert!(told(&world).contains("Estimated time remaining: 200 s"), "{}", told(&world));
 }
 
 #[test]

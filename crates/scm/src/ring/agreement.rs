@@ -32,7 +32,7 @@ pub async fn watch(
     let compared = digests::outvoted(pages, || machine.digests(), others, Ours::default());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     if let Err(error) = outvoted::note(machine.directory(), "scm", &reason) {
-        tracing::error!(%error, "a later start will not know that the rows differ");
+        tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");
     }
-    machine.stop(format!("the others agree on other rows: {reason}"));
+    machine.stop(format!("scm.db has diverged from the majority: {reason}"));
 }

@@ -30,7 +30,7 @@ impl Ring {
         }
         peers.retain(|peer| peer.id != id.as_bytes() && peer.address != address);
         peers.push(peer(id, address));
-        tracing::info!(scm = id, address, "taking an SCM into the ring");
+        tracing::info!(scm = id, address, "adding an SCM to the Raft group");
         self.set(peers).await
     }
 
@@ -49,7 +49,7 @@ impl Ring {
         if peers.len() == before {
             return Err(format!("ScmId {id} supplied for scm removal not in Ratis Peer list"));
         }
-        tracing::info!(scm = id, "letting an SCM go");
+        tracing::info!(scm = id, "removing an SCM from the Raft group");
         self.set(peers).await
     }
 
@@ -94,11 +94,11 @@ impl Ring {
             };
             match asked {
                 Ok(_) => {
-                    tracing::info!("taken into the ring of SCMs");
+                    tracing::info!("joined the SCM Raft group");
                     return;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "not taken into the ring of SCMs yet; trying again");
+                    tracing::warn!(%error, "failed to join the SCM Raft group; retrying");
                 }
             }
             tokio::time::sleep(JOIN_PAUSE).await;

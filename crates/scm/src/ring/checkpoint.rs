@@ -47,13 +47,14 @@ impl InterScmProtocolService for Checkpoints {
         let machine = self.machine.clone();
         let copied = tokio::task::spawn_blocking(move || checkpoint(&machine));
         let copy = copied.await.map_err(anyhow::Error::from).flatten();
-        let copy =
-            copy.map_err(|error| Status::internal(format!("no copy of scm.db: {error:#}")))?;
+        let copy = copy.map_err(|error| {
+            Status::internal(format!("failed to create a checkpoint of scm.db: {error:#}"))
+        })?;
         let (pieces, rest) = mpsc::channel(PIECES_MAX);
         tokio::task::spawn_blocking(move || {
             let failed = pieces.clone();
             if let Err(error) = send(copy.path(), Outgoing::new(pieces)) {
-                tracing::warn!(%error, "the tables of this SCM were not sent to their end");
+                tracing::warn!(%error, "failed to send a checkpoint of scm.db");
                 let _ = failed.blocking_send(Err(error));
             }
         });
@@ -131,7 +132,7 @@ pub async fn serve(
     let listener = match bound {
         Ok(listener) => listener,
         Err(error) if is_alone => {
-            tracing::warn!("{error:#}; no other SCM can join this one until then");
+            tracing::warn!("{error:#}; until then no other SCM can bootstrap from this one");
             return Ok(Box::pin(std::future::ready(())));
         }
         Err(error) => return Err(error),
@@ -144,7 +145,7 @@ pub async fn serve(
         );
     Ok(Box::pin(async move {
         if let Err(error) = served.await {
-            tracing::error!(%error, "the port for other SCMs is closed");
+            tracing::error!(%error, "the inter-SCM gRPC server failed");
         }
     }))
 }

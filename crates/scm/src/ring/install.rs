@@ -66,7 +66,7 @@ async fn try_install(machine: Arc<Machine>, ring: Ring, leader: &str) -> anyhow:
         anyhow::Ok(at)
     });
     let at = at.await??;
-    tracing::info!(leader, %at, took = ?begun.elapsed(), "the state of the leader is installed");
+    tracing::info!(leader, %at, took = ?begun.elapsed(), "installed the leader's checkpoint");
     Ok(at)
 }
 
@@ -78,23 +78,19 @@ async fn source(ring: &Ring, leader: &str) -> anyhow::Result<HostPort> {
         if let Some(peer) = peer {
             return ring.at(&peer.address).map(|member| member.grpc.clone()).with_context(|| {
                 format!(
-                    "no SCM of ozone.scm.nodes has its Raft port at {}, where the leader is; correct its address, or \
-                     ozone.scm.ratis.port",
+                    "no SCM in ozone.scm.nodes matches the leader's Raft address {}; correct its address, or ozone.scm.ratis.port",
                     peer.address
                 )
             });
         }
-        ensure!(
-            Instant::now() < end,
-            "the leader {leader} is not in the configuration of the ring"
-        );
+        ensure!(Instant::now() < end, "the leader {leader} is not in the Raft configuration");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Result<()> {
     std::fs::create_dir_all(folder)?;
-    let broken = || format!("fetching the tables of the SCM at {source}");
+    let broken = || format!("failed to download a checkpoint from the SCM at {source}");
     let endpoint = Endpoint::from_shared(format!("http://{source}"))?;
     let channel =
         timeout(SILENCE_TIMEOUT, dialer.connect(&endpoint)).await?.with_context(broken)?;
@@ -113,7 +109,7 @@ async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Res
             Ok(Ok(None)) => break,
             Ok(Ok(Some(part))) => Ok(part.data),
             Ok(Err(status)) => Err(io::Error::other(status)),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "it is silent")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the download timed out")),
         };
         let is_end = part.is_err();
         if pieces.send(part).await.is_err() || is_end {
@@ -135,7 +131,7 @@ fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<()> {
             save(&mut entry, &folder.join(name))?;
         }
     }
-    ensure!(is_complete, "it did not arrive whole");
+    ensure!(is_complete, "the checkpoint is incomplete");
     Ok(sync_directory(folder)?)
 }
 
@@ -146,6 +142,6 @@ fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<()> {
 pub fn inspect(path: &Path, now: Millis) -> anyhow::Result<(Ledger, TermIndex)> {
     let store = database::look(path)?;
     let ledger = Ledger::load(&store, now)?;
-    let at = tables::transaction_info(&store)?.context("it does not say how far it has come")?;
+    let at = tables::transaction_info(&store)?.context("the checkpoint has no transaction info")?;
     Ok((ledger, TermIndex::new(at.0, at.1)))
 }

@@ -33,18 +33,18 @@ impl LocationProtocol {
             None if what == "pipelines" => Ok(shared.with(|core, _| core.explain_pipelines())),
             Some(("container", id)) => {
                 let id = ContainerId(
-                    id.parse().map_err(|_| refused("the id of a container is a number"))?,
+                    id.parse().map_err(|_| refused("the container id must be a number"))?,
                 );
                 let lines = shared.with(|core, now| core.explain_container(id, now));
                 lines.ok_or_else(|| no_container(id))
             }
             Some(("datanode", id)) => {
-                let id = id.parse().map_err(|_| refused("the id of a datanode is a UUID"))?;
+                let id = id.parse().map_err(|_| refused("the datanode id must be a UUID"))?;
                 let lines = shared.with(|core, now| core.explain_datanode(id, now));
-                lines.ok_or_else(|| refused(format!("SCM knows no datanode {id}")))
+                lines.ok_or_else(|| refused(format!("datanode {id} not found")))
             }
             _ => Err(refused(format!(
-                "SCM explains containers, datanodes and pipelines, not '{what}'"
+                "cannot explain '{what}': only containers, datanodes and pipelines are supported"
             ))),
         }
     }

@@ -141,8 +141,10 @@ impl BlockProtocol {
                 let new = need(request.add_scm_request_proto)?;
                 let cluster = self.0.shared.read(|core| core.identity.cluster_id.clone());
                 if new.cluster_id != cluster {
-                    let text =
-                        format!("the SCM is of cluster {}, these are of {cluster}", new.cluster_id);
+                    let text = format!(
+                        "cluster id mismatch: the joining SCM has {}, this service has {cluster}",
+                        new.cluster_id
+                    );
                     return Err(ScmError::new(Status::IoException, text).into());
                 }
                 let taken = self.0.ring.take_in(&new.scm_id, &new.ratis_addr).await;
@@ -216,7 +218,7 @@ impl BlockProtocol {
                 break call;
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {
-                let text = "ids for deletions could not be fetched in time";
+                let text = "timed out allocating ids for deletion transactions";
                 return Err(ScmError::new(Status::IoException, text).into());
             }
         };
@@ -243,7 +245,10 @@ fn block_request(
         return Err(refused(text).into());
     };
     if request.num_blocks > BLOCKS_PER_REQUEST_MAX {
-        let text = format!("{} blocks; at most {BLOCKS_PER_REQUEST_MAX}", request.num_blocks);
+        let text = format!(
+            "{} blocks requested; at most {BLOCKS_PER_REQUEST_MAX} are allowed",
+            request.num_blocks
+        );
         return Err(ScmError::new(Status::FailedToAllocateEnoughBlocks, text).into());
     }
     let excluded = request.exclude_list.unwrap_or_default();

@@ -105,7 +105,7 @@ impl DatanodeProtocol {
             tracing::warn!(
                 host,
                 rack,
-                "its rack does not have the layers of ozone.scm.network.topology.schema.file: it is taken as it is, but a Java SCM would refuse it"
+                "the datanode's network location does not match ozone.scm.network.topology.schema.file; it is accepted, but a Java SCM would reject it"
             );
         }
         let registration =
@@ -119,7 +119,7 @@ impl DatanodeProtocol {
         }
         match registration.refused {
             Some(reason) => {
-                tracing::warn!(datanode = %registration.response.datanode_uuid, reason, "registration refused")
+                tracing::warn!(datanode = %registration.response.datanode_uuid, reason, "datanode registration rejected")
             }
             None => {
                 tracing::info!(datanode = %registration.response.datanode_uuid, address = peer, "datanode registered")
@@ -183,5 +183,5 @@ impl DatanodeProtocol {
 }
 
 fn no_datanode() -> RpcError {
-    refused("the request names no datanode")
+    refused("the request has no datanode id")
 }

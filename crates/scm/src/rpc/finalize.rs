@@ -46,7 +46,7 @@ pub async fn run(service: &Service) -> Result<UpgradeFinalizationStatus, RpcErro
         service.submit(Call::FinalizeLayoutFeature(version.cast_signed())).await?;
     }
     service.submit(Call::RemoveFinalizingMark).await?;
-    tracing::info!(from = layout, to = LAYOUT_VERSION, "the upgrade is final");
+    tracing::info!(from = layout, to = LAYOUT_VERSION, "upgrade finalized");
     Ok(UpgradeFinalizationStatus {
         status: Status::StartingFinalization.into(),
         messages: vec!["Starting Finalization".to_owned()],

@@ -398,7 +398,8 @@ impl LocationProtocol {
                 Some(planned) => break planned,
                 None => {
                     if tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
-                        let text = format!("no {replication} pipeline opened in time");
+                        let text =
+                            format!("timed out waiting for a {replication} pipeline to open");
                         return Err(refused(text));
                     }
                 }
@@ -439,7 +440,7 @@ impl LocationProtocol {
                 });
             }
             if tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
-                return Err(refused("the pipeline was not agreed on in time"));
+                return Err(refused("timed out committing the new pipeline"));
             }
         }
     }
@@ -461,7 +462,7 @@ fn container_id(id: i64) -> ContainerId {
 }
 
 fn pipeline_id(proto: &PipelineIdProto) -> Result<PipelineId, RpcError> {
-    convert::pipeline_id(proto).ok_or_else(|| refused("the pipeline id is no UUID"))
+    convert::pipeline_id(proto).ok_or_else(|| refused("the pipeline id must be a UUID"))
 }
 
 pub(super) fn no_container(id: ContainerId) -> RpcError {

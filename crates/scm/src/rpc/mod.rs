@@ -168,7 +168,7 @@ fn command_type<T: TryFrom<i32>>(number: i32) -> Result<T, RpcError> {
 /// A sub-request that the command type promises.
 fn need<T>(part: Option<Box<T>>) -> Result<T, RpcError> {
     let part = part.map(|part| *part);
-    part.ok_or_else(|| RpcError::missing_fields("the part that belongs to cmdType"))
+    part.ok_or_else(|| RpcError::missing_fields("the request body for cmdType"))
 }
 
 /// A request that no retry can heal.

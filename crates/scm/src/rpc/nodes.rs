@@ -42,7 +42,7 @@ impl LocationProtocol {
                 let hours = part.end_in_hours.unwrap_or(0);
                 if !(0..=HOURS_MAX).contains(&hours) {
                     return Err(refused(format!(
-                        "maintenance cannot end in {hours} hours; name 0 to {HOURS_MAX}, 0 for no end"
+                        "the maintenance duration must be 0 to {HOURS_MAX} hours (0: unlimited), got {hours}"
                     )));
                 }
                 let failed = shared.with(|core, now| {

@@ -56,7 +56,7 @@ impl Service {
                 return Ok((expected + 1).cast_unsigned());
             }
         }
-        Err(RpcError::io("no number for the certificate; try again"))
+        Err(RpcError::io("failed to allocate a certificate serial number; retry"))
     }
 
     /// Has every SCM write a certificate down.
@@ -139,7 +139,10 @@ impl CertificateProtocol {
             // A denied signing request is reported in the envelope, where daemons of Java Ozone expect it.
             Ok(callers @ Callers::AdministratorsOr(_)) => {
                 if self.security.authorize(callers, context).is_err() {
-                    let message = format!("{} is no daemon of this kind", context.principal);
+                    let message = format!(
+                        "access denied: {} is not the principal of this type of daemon",
+                        context.principal
+                    );
                     return Ok(Err((Status::UnableToIssueCertificate, message)));
                 }
             }
@@ -198,7 +201,7 @@ impl CertificateProtocol {
                 });
                 return Ok(Ok(()));
             }
-            _ => Err((Status::InternalError, "this request is not served".to_owned())),
+            _ => Err((Status::InternalError, "this request is not supported".to_owned())),
         };
         Ok(signed.map(|chain| {
             let root = chain.last().cloned().into_iter().collect::<Vec<_>>();
@@ -251,7 +254,7 @@ impl CertificateProtocol {
     }
 
     fn stored(&self, serial: &str) -> Result<Vec<CertificateDer<'static>>, Refused> {
-        let unknown = || (Status::CertificateNotFound, format!("no certificate {serial}"));
+        let unknown = || (Status::CertificateNotFound, format!("certificate {serial} not found"));
         let number: u64 = serial.parse().map_err(|_| unknown())?;
         let row = tables::VALID_CERTIFICATES.get(&*self.machine.store(), &big_integer(number));
         let row = row.ok().flatten().ok_or_else(unknown)?;

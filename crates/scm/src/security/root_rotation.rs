@@ -42,7 +42,7 @@ pub(super) async fn run(service: &Service, security: &Arc<Security>) {
         if let Err(error) = rotation.step().await {
             tracing::warn!(
                 error = format!("{error:#}"),
-                "the certificates of this SCM are not renewed yet"
+                "failed to renew the certificates of this SCM; retrying"
             );
         }
         tokio::time::sleep(look).await;
@@ -55,7 +55,7 @@ impl Rotation<'_> {
         if !signers.own.others.is_empty() {
             match signers.own.leader.roots().await {
                 Ok(roots) => self.on_disk(move |signers| signers.trust(&roots)).await?,
-                Err(error) => tracing::debug!(%error, "the root certificates are not known anew"),
+                Err(error) => tracing::debug!(%error, "failed to refresh the root CA certificates"),
             }
         }
         let ends = first_end(signers.keys().own.chain());
@@ -66,7 +66,7 @@ impl Rotation<'_> {
         let days = ends.saturating_sub(wall_now()) / DAY_MS;
         ensure!(
             self.security.rotates_root,
-            "they end in {days} days, and all TLS of the cluster with them: set {ENABLED} to true"
+            "the certificates expire in {days} days, and TLS will then fail in the whole cluster: set {ENABLED} to true"
         );
         let new_ends =
             wall_now().saturating_add(self.security.settings.authority_life.as_millis() as u64);
@@ -103,7 +103,7 @@ impl Rotation<'_> {
         ) {
             ensure!(
                 lacking.is_empty(),
-                "the new root is not trusted yet at {}: away, or of Java Ozone",
+                "the new root CA is not trusted yet by {}: they are unreachable, or run Java Ozone",
                 lacking.join(", ")
             );
             return Ok(());
@@ -114,7 +114,7 @@ impl Rotation<'_> {
             self.service.note_certificate(serial(certificate), certificate, NodeType::Scm).await?;
         }
         self.on_disk(move |signers| signers.replace(key, chain, Some(root))).await?;
-        tracing::info!("this SCM signs by the new root certificate");
+        tracing::info!("this SCM now issues certificates under the new root CA");
         Ok(())
     }
 
@@ -127,7 +127,7 @@ impl Rotation<'_> {
             Ok(root)
         });
         self.announced = Some((Arc::new(made.await?), wall_now()));
-        tracing::info!(serial, "a new root certificate is announced");
+        tracing::info!(serial, "published a new root CA certificate");
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Rotation<'_> {
         let key = self.on_disk(Signers::next_key).await?;
         let chain = own.leader.for_scm(own.details.clone(), own.request(&key)?).await?;
         self.on_disk(move |signers| signers.replace(key, chain, None)).await?;
-        tracing::info!("the leader signed a new certificate of this SCM");
+        tracing::info!("the leader issued a new certificate for this SCM");
         Ok(())
     }
 

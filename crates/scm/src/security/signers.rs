@@ -80,7 +80,9 @@ pub struct Signers {
 impl Signers {
     /// Gets keys and certificates if there are none yet: from the root, which a new cluster gets first.
     pub(super) async fn open(own: Own, origin: &RootOrigin) -> anyhow::Result<Self> {
-        recover(&own.folder.join(IN_USE), || own.store(IN_USE).key()?.context("it has no key"))?;
+        recover(&own.folder.join(IN_USE), || {
+            own.store(IN_USE).key()?.context("the private key is missing")
+        })?;
         let has_root = origin.is_first
             || own.store(ROOT).key()?.is_some()
             || origin.stands_in && own.store(IN_USE).chain(CERTIFICATE)?.is_none();
@@ -160,7 +162,7 @@ impl Signers {
 
     fn note_serial(&self) -> anyhow::Result<()> {
         let serial =
-            about(self.keys().own.chain().first().context("an SCM without a certificate")?)?.serial;
+            about(self.keys().own.chain().first().context("this SCM has no certificate")?)?.serial;
         let mut pairs = properties::read(&self.own.version_file)?.unwrap_or_default();
         if pairs.get(SERIAL) != Some(&serial) {
             pairs.insert(SERIAL.to_owned(), serial);
@@ -261,11 +263,11 @@ impl Own {
                 let root =
                     self.root(store.key_or_new(self.settings.key_bits)?, origin.root_serial)?;
                 store.write(CERTIFICATE, root.chain())?;
-                tracing::info!("this cluster has a root certificate now");
+                tracing::info!("created the root CA certificate");
                 Ok(root)
             }
             (key, _) => bail!(
-                "{} has no {} of the cluster's root any more: restore it from a copy",
+                "{} lacks the {} of the root CA: restore it from a backup",
                 self.folder.join(ROOT).display(),
                 if key.is_some() { "certificate" } else { "private key" }
             ),
@@ -295,13 +297,13 @@ impl Own {
     async fn ask_leader(&self, csr: String) -> anyhow::Result<Chain> {
         anyhow::ensure!(
             !self.others.is_empty(),
-            "no other SCM is there to sign the certificate of this one"
+            "no other SCM is available to sign the certificate of this one"
         );
         loop {
             match self.leader.for_scm(self.details.clone(), csr.clone()).await {
                 Ok(chain) => return Ok(chain),
                 Err(error) => {
-                    tracing::warn!(%error, "no SCM signs the certificate of this one yet")
+                    tracing::warn!(%error, "failed to get a certificate from another SCM; retrying")
                 }
             }
             tokio::time::sleep(PAUSE).await;
