@@ -10,6 +10,7 @@ from typing import TypeVar
 import cluster
 import environment
 from admin import Admin
+from hosts import Unavailable
 
 DISK_BYTES = 16 << 30
 BUCKET = "/vol1/bucket1"
@@ -34,10 +35,6 @@ class Failed(Exception):
     """The cluster did not do what the scenario requires."""
 
 
-class Unavailable(Exception):
-    """This machine lacks something that the scenario needs."""
-
-
 @dataclasses.dataclass(frozen=True)
 class Options:
     binary: pathlib.Path
@@ -48,6 +45,7 @@ class Options:
     patience: int
     seed: int
     settings: dict[str, str]
+    on_hosts: bool = False
 
 
 # Returns what it saw, in a line.
@@ -55,8 +53,8 @@ Scenario = Callable[[Options], str]
 
 
 @contextlib.contextmanager
-def mounted(root: pathlib.Path, names: list[str]) -> Iterator[environment.Disks]:
-    disks = environment.Disks(root, names, DISK_BYTES)
+def mounted(root: pathlib.Path, names: list[str], size_bytes: int = DISK_BYTES) -> Iterator[environment.Disks]:
+    disks = environment.Disks(root, names, size_bytes)
     try:
         try:
             disks.create()
@@ -69,9 +67,12 @@ def mounted(root: pathlib.Path, names: list[str]) -> Iterator[environment.Disks]
 
 
 class Machines(cluster.Separate):
+    BASE_SETTINGS = SETTINGS
+    POLL_SECONDS = 0.5
+
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
         members = 3 if options.ha else 1
-        super().__init__(options.binary, options.root, SETTINGS | settings | options.settings, members, members, datanodes)
+        super().__init__(options.binary, options.root, self.BASE_SETTINGS | settings | options.settings, members, members, datanodes)
         self.options = options
         self.admin = Admin(self)
         self.managers = [*self.scms, *self.oms]
@@ -84,12 +85,18 @@ class Machines(cluster.Separate):
 
     def begin(self, datanodes: int = 3) -> None:
         """Starts a new cluster with the first `datanodes`, and creates the bucket."""
+        self.start_new(datanodes)
+        self.create_bucket()
+
+    def start_new(self, datanodes: int = 3) -> None:
         for name in self.managers:
             self.format_now(name, name.rstrip("123"))
             self.start_daemon(name)
             if name in self.scms:
                 self.wait_for(name, lambda name=name: cluster.listens(self.scm_address(name)), self.processes[name])
         self.up(*self.datanodes[:datanodes])
+
+    def create_bucket(self) -> None:
         self.until("a pipeline opens", lambda: self.admin.pipelines("OPEN"))
         self.until("SCM leaves safe mode", self.is_out_of_safe_mode)
         self.admin.run("sh", "volume", "create", BUCKET.rsplit("/", 1)[0])
@@ -138,7 +145,7 @@ class Machines(cluster.Separate):
                 last = str(error)
             if time.monotonic() > end:
                 raise Failed(f"timed out waiting until {what}: {describe() or last}")
-            time.sleep(0.5)
+            time.sleep(self.POLL_SECONDS)
 
     def await_removal(self, pipelines: dict[str, list[str]]) -> None:
         self.until("SCM removes the pipelines", lambda: not pipelines.keys() & self.admin.pipelines().keys(), self.admin.pipelines)

@@ -38,6 +38,7 @@ class Objects:
         self.files: dict[str, str] = {}
         self.s3_objects: dict[str, str] = {}
         self.s3_address = ""
+        self.s3_credentials = ["tester", "secret"]
 
     def __len__(self) -> int:
         return len(self.files) + len(self.s3_objects)
@@ -82,7 +83,7 @@ class Objects:
     def s3(self, method: str, path: str, body: bytes = b"") -> bytes:
         try:
             status, answer = signed.request(
-                self.s3_address, method, S3_BUCKET + path, "tester", "secret", body, seconds=self.machines.options.patience
+                self.s3_address, method, S3_BUCKET + path, *self.s3_credentials, body, seconds=self.machines.options.patience
             )
         except (OSError, http.client.HTTPException) as error:
             raise RuntimeError(f"S3 {method} {path} failed: {error!r}") from None

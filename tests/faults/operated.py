@@ -10,7 +10,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Self
 
 import manual
 from machines import Failed, Machines, Options, mounted
@@ -20,6 +20,10 @@ COMMAND_SECONDS_MAX = 120
 SIZES = [1, 10_000, 10_000, 300_000]
 KINDS = {"o": "om", "s": "scm", "d": "datanode"}
 GUARDS = ("ozone.security.enabled", "ozone.acl.enabled", "hdds.grpc.tls.enabled", "hdds.block.token.enabled", "hdds.container.token.enabled")
+SECURE = dict.fromkeys(GUARDS, "true") | {
+    "ozone.acl.authorizer.class": "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer",
+    "ozone.administrators": "admin,om,scm,s3g",
+}
 
 
 def require(holds: object, message: str) -> None:
@@ -27,9 +31,19 @@ def require(holds: object, message: str) -> None:
         raise Failed(message)
 
 
+def remove(paths: list[pathlib.Path]) -> None:
+    for path in paths:
+        if path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
+
+
 class Operated(Machines):
-    def __init__(self, options: Options) -> None:
-        super().__init__(dataclasses.replace(options, ha=True), 3, {"ozonide.login.principal": "admin", "hdds.pipeline.report.interval": "3s"})
+    BASE_SETTINGS = Machines.BASE_SETTINGS | {"hdds.pipeline.report.interval": "3s"}
+
+    def __init__(self, options: Options, settings: dict[str, object] | None = None) -> None:
+        super().__init__(dataclasses.replace(options, ha=True), 3, settings or {})
         self.objects = Objects(self)
         self.backup = self.root / "backup"
         self.key_file = self.root / "cluster.keys"
@@ -37,17 +51,15 @@ class Operated(Machines):
     def make_secure(self) -> None:
         """From the next start of each daemon on."""
         self.admin.run("keys", "new", self.key_file)
-        settings = dict.fromkeys(GUARDS, "true") | {
-            "ozonide.security.key.file": self.key_file,
-            "ozone.acl.authorizer.class": "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer",
-            "ozone.administrators": "admin,om,scm",
-        }
-        for name in ["client", *self.managers, *self.datanodes]:
-            self.configure(name, settings)
+        self.configure_all(SECURE | {"ozonide.security.key.file": self.key_file, "ozonide.login.principal": "admin"})
+
+    def configure_all(self, settings: dict[str, object]) -> None:
+        for conf in (self.root / "conf").iterdir():
+            self.configure(conf.name, settings)
 
     def on(self, name: str, *words: object, fails: bool = False) -> str:
         """Runs a command on the machine of a daemon."""
-        command = [self.binary, *self.config(name), *map(str, words)]
+        command = [*self.launcher(name), self.binary, *self.config(name), *map(str, words)]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX, check=False)
         require(bool(done.returncode) == fails, f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
@@ -73,8 +85,20 @@ class Operated(Machines):
     def replace(self, *names: str) -> None:
         self.follow("Replace a member", *names, block=1)
 
+    def disk(self, name: str) -> str:
+        """The disk that holds a daemon's directories."""
+        return name
+
     def data(self, name: str) -> pathlib.Path:
+        """The metadata directory of an OM or SCM, or the parent of a datanode's directories."""
         return self.root / "data" / name
+
+    def files(self, name: str) -> list[pathlib.Path]:
+        """The directories and files that belong to one daemon."""
+        return [self.data(name)]
+
+    def log(self, name: str) -> str:
+        return (self.root / f"{name}.log").read_text(errors="replace")
 
     def crash(self, *names: str) -> None:
         for name in names:
@@ -84,7 +108,7 @@ class Operated(Machines):
         """They lose their disks."""
         self.crash(*names)
         for name in names:
-            shutil.rmtree(self.data(name))
+            remove(self.files(name))
 
     def restart(self, *names: str) -> None:
         self.down(*names)
@@ -142,17 +166,17 @@ class Operated(Machines):
         require(report["complete"] and not report["summary"]["missingKeys"], f"fsck: {report}")
         return read
 
-
-@contextlib.contextmanager
-def operated(options: Options, secure: bool = True, on_images: bool = False) -> Iterator[Operated]:
-    made = Operated(options)
-    with mounted(options.root, made.managers + made.datanodes) if on_images else contextlib.nullcontext() as made.disks:
-        try:
-            if secure:
-                made.make_secure()
-            made.begin()
-            made.objects.put(SIZES)
-            yield made
-            made.check_alive()
-        finally:
-            made.kill()
+    @contextlib.contextmanager
+    def running(self, secure: bool = True, disk_bytes: int | None = None) -> Iterator[Self]:
+        """Starts the cluster and writes some objects. With `disk_bytes`, each disk is a file system of that size."""
+        disks = sorted({self.disk(name) for name in self.managers + self.datanodes})
+        with mounted(self.root, disks, disk_bytes) if disk_bytes else contextlib.nullcontext() as self.disks:
+            try:
+                if secure:
+                    self.make_secure()
+                self.begin()
+                self.objects.put(SIZES)
+                yield self
+                self.check_alive()
+            finally:
+                self.kill()

@@ -1,17 +1,35 @@
 """The scenarios of `recovery`."""
 
+import contextlib
+import dataclasses
 import itertools
 import json
 import pathlib
 import stat
 import time
+from collections.abc import Iterator
 
-from machines import BUCKET, Options
-from operated import KINDS, SIZES, Operated, operated, require
+from deployed import deployed
+from machines import BUCKET, DISK_BYTES, Options
+from operated import KINDS, SIZES, Operated, require
 
 STOP_SECONDS_MAX = 10
+# The defaults of ozone.scm.dead.node.interval and hdds.scm.wait.time.after.safemode.exit.
+DEAD_NODE_SECONDS = 600
+AFTER_SAFE_MODE_SECONDS = 300
 CHECKSUM_BYTES = 4
 NO_SPACE = "No space left on device"
+
+
+@contextlib.contextmanager
+def operated(options: Options, secure: bool = True, disk_bytes: int | None = None, default_wait: int = 0) -> Iterator[Operated]:
+    """`default_wait`: the seconds that a step of the scenario waits for a timer, with default timings."""
+    if options.on_hosts:
+        made = deployed(dataclasses.replace(options, patience=options.patience + default_wait))
+    else:
+        made = contextlib.nullcontext(Operated(options))
+    with made as it, it.running(secure, disk_bytes):
+        yield it
 
 
 def start_as_new(it: Operated, *names: str) -> None:
@@ -91,18 +109,19 @@ def two_oms_lost(options: Options) -> str:
 
 def all_oms_lost(options: Options) -> str:
     """The namespace comes back from a backup, and fsck names what has changed since."""
-    with operated(options) as it:
+    with operated(options, default_wait=AFTER_SAFE_MODE_SECONDS) as it:
         it.follow("Backup", "om1")
         it.objects.put(SIZES)
         it.follow("Backup", "om1")
         saved = dict(it.objects.files)
         deleted = max(saved, key=lambda name: int(name.rsplit("-", 1)[1]))
         write_to_new_containers(it)
-        for name in it.datanodes:
-            it.configure(name, {"hdds.datanode.block.deleting.service.interval": "1s"})
-        for name in it.managers:
-            it.configure(name, {"ozone.block.deleting.service.interval": "1s", "hdds.scm.block.deleting.service.interval": "1s"})
-        it.restart(*it.managers, *it.datanodes)
+        if not options.on_hosts:
+            for name in it.datanodes:
+                it.configure(name, {"hdds.datanode.block.deleting.service.interval": "1s"})
+            for name in it.managers:
+                it.configure(name, {"ozone.block.deleting.service.interval": "1s", "hdds.scm.block.deleting.service.interval": "1s"})
+            it.restart(*it.managers, *it.datanodes)
         it.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/{deleted}")
         it.until("its block is pending deletion", lambda: it.fsck()["summary"]["pendingDeletionBlocks"])
         it.until("its block is deleted", lambda: not it.fsck()["summary"]["pendingDeletionBlocks"])
@@ -194,7 +213,7 @@ def torn_log(options: Options) -> str:
         machine = ("scm1", "om1", "dn1")
         it.crash(*machine)
         for name in machine:
-            segments = list(it.data(name).rglob("log_inprogress_*"))
+            segments = [segment for path in it.files(name) for segment in path.rglob("log_inprogress_*")]
             require(segments, f"{name} has no open segment")
             for segment in segments:
                 tear(segment)
@@ -207,11 +226,14 @@ def torn_log(options: Options) -> str:
 
 
 def full_disk(options: Options) -> str:
-    """The disks of both leaders and of a datanode fill up. Reads go on, and status names all three."""
-    with operated(options, on_images=True) as it:
-        om, scm = it.leader("ozoneManagers"), it.leader("scms")
-        for name in (om, scm, "dn1"):
-            it.disks.fill(name, 0)
+    """The disks of the leading OM, an SCM and a datanode fill up. Reads go on, and status names all three."""
+    with operated(options, disk_bytes=DISK_BYTES) as it:
+        om = it.leader("ozoneManagers")
+        # The daemons of a machine share its disk.
+        scm = f"scm{om[-1]}" if options.on_hosts else it.leader("scms")
+        full = {it.disk(name) for name in (om, scm, f"dn{om[-1]}")}
+        for disk in full:
+            it.disks.fill(disk, 0)
         it.await_problem("datanode", "full")
         # A Raft log has preallocated space. The OM's is used up by writes, none of which may fail; SCM gets too few for that.
         ended = it.processes.pop(om)
@@ -225,15 +247,15 @@ def full_disk(options: Options) -> str:
             require(NO_SPACE in it.on(name, KINDS[name[0]], fails=True), f"the start of {name} did not name the cause")
             it.await_problem(name, "down")
         it.objects.verify()
-        for name in (om, scm, "dn1"):
-            it.disks.empty(name)
+        for disk in full:
+            it.disks.empty(disk)
         it.follow("A full disk", scm, om)
         return it.verify()
 
 
 def lost_disk(options: Options) -> str:
     """A machine loses the disk of all its daemons, with the only replica of some keys. fsck names exactly those."""
-    with operated(options) as it:
+    with operated(options, default_wait=DEAD_NODE_SECONDS) as it:
         source = it.root / "single"
         source.write_text("one replica")
         paths = [f"{BUCKET}/single-{number}" for number in range(6)]
@@ -244,9 +266,10 @@ def lost_disk(options: Options) -> str:
         datanode = holders[containers[paths[0]]]
         lost = [path for path in paths if holders[containers[path]] == datanode]
         former_id = it.admin.datanodes()[datanode]["id"]
-        it.wipe("scm1", "om1", datanode)
+        machine = (f"scm{datanode[-1]}", f"om{datanode[-1]}", datanode)
+        it.wipe(*machine)
         it.await_problem(former_id)
-        it.follow("A lost disk", "scm1", "om1", datanode)
+        it.follow("A lost disk", *machine)
 
         def findings() -> list[tuple[str, str]]:
             return sorted((key["path"], key["status"]) for key in it.fsck()["keys"])
@@ -279,7 +302,8 @@ def becomes_secure(options: Options) -> str:
         it.make_secure()
         it.up(*it.datanodes, *it.oms, *reversed(it.scms))
         read = it.verify()
-        for path in [it.data("om1"), it.data("scm1"), *(it.data("dn1") / folder for folder in ("meta", "hdds/hdds", "ratis"))]:
+        folders = ["meta", "hdds/hdds"] if options.on_hosts else ["meta", "hdds/hdds", "ratis"]
+        for path in [it.data("om1"), it.data("scm1"), *(it.data("dn1") / folder for folder in folders)]:
             require(stat.S_IMODE(path.stat().st_mode) == 0o700, f"{path} is open to others")
         return read
 

@@ -10,7 +10,8 @@ import time
 from collections.abc import Callable, Iterator
 
 import environment
-from machines import BUCKET, Failed, Machines, Options, Unavailable, machines
+from hosts import Unavailable
+from machines import BUCKET, Failed, Machines, Options, machines
 from objects import Objects
 
 PACKED = "ozonide.datanode.small.blocks.packed"

@@ -1,22 +1,25 @@
 """The command line of a program that runs scenarios."""
 
 import argparse
+import multiprocessing
 import os
 import pathlib
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterable
 
 import cluster
-from machines import Failed, Options, Scenario, Unavailable
+from hosts import Unavailable
+from machines import Failed, Options, Scenario
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 UNAVAILABLE = 69
 
 
-def arguments(description: str, scenarios: dict[str, Scenario]) -> argparse.Namespace:
+def arguments(description: str, scenarios: dict[str, Scenario], on_hosts: bool | None) -> argparse.Namespace:
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", TESTS.parent / "target"))
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help="default: all")
@@ -25,20 +28,26 @@ def arguments(description: str, scenarios: dict[str, Scenario]) -> argparse.Name
     parser.add_argument("--ha", action="store_true", help="three OMs and three SCMs")
     parser.add_argument("--java", action="store_true", help="also write with the Java client, including a file that is only hsynced")
     parser.add_argument("--bytes-max", type=int, default=100_000_000, metavar="BYTES", help="size of the largest object")
-    parser.add_argument("--patience", type=int, default=120, metavar="SECONDS", help="how long the cluster may take for each step")
+    parser.add_argument("--patience", type=int, metavar="SECONDS", help="time limit of each step; default: 120, or 300 with default timings")
     parser.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(4), "little"), help="decides contents and the moment of a cut")
     parser.add_argument("--keep", action="store_true", help="keep images and logs of scenarios that pass, too")
     parser.add_argument("-D", dest="set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the cluster")
+    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="how many scenarios run at a time")
+    if on_hosts is None:
+        parser.add_argument("--hosts", action="store_true", help="three machines in namespaces, with host names and default timings; needs root")
+    parser.set_defaults(hosts=bool(on_hosts))
     given = parser.parse_args()
+    given.patience = given.patience or (300 if given.hosts else 120)
     if unknown := [name for name in given.scenarios if name not in scenarios]:
         parser.error(f"no such scenario: {', '.join(unknown)}; see --list")
     return given
 
 
-def passes(name: str, scenario: Scenario, given: argparse.Namespace) -> bool:
+def passes(name: str, scenario: Scenario, given: argparse.Namespace) -> bool | None:
+    """`None` if the scenario cannot run here."""
     root, began = pathlib.Path(tempfile.mkdtemp(prefix=f"ozonide-{name}-")), time.monotonic()
     settings = dict(word.split("=", 1) for word in given.set)
-    options = Options(given.bin.resolve(), root, given.ha, given.java, given.bytes_max, given.patience, given.seed, settings)
+    options = Options(given.bin.resolve(), root, given.ha, given.java, given.bytes_max, given.patience, given.seed, settings, given.hosts)
     try:
         result = scenario(options)
         panics = [
@@ -46,10 +55,11 @@ def passes(name: str, scenario: Scenario, given: argparse.Namespace) -> bool:
         ]
         if panics:
             raise Failed(panics[0])
-    except Unavailable:
+    except Unavailable as reason:
         shutil.rmtree(root)
-        raise
-    except (Failed, RuntimeError) as failure:
+        print(f"NOT RUN {name}: {reason}", flush=True)
+        return None
+    except (Failed, RuntimeError, subprocess.SubprocessError) as failure:
         print(f"FAILED  {name} ({time.monotonic() - began:.0f} s): {failure}\n        evidence: {root}", flush=True)
         return False
     print(f"passed  {name} ({time.monotonic() - began:.0f} s): {result}" + (f"\n        kept: {root}" if given.keep else ""), flush=True)
@@ -58,9 +68,10 @@ def passes(name: str, scenario: Scenario, given: argparse.Namespace) -> bool:
     return True
 
 
-def main(description: str, functions: Iterable[Scenario]) -> int:
+def main(description: str, functions: Iterable[Scenario], on_hosts: bool | None = False) -> int:
+    """`on_hosts`: whether the scenarios run in namespaces; `None` leaves that to `--hosts`."""
     scenarios = {scenario.__name__.replace("_", "-"): scenario for scenario in functions}
-    given = arguments(description, scenarios)
+    given = arguments(description, scenarios, on_hosts)
     if given.list:
         print("\n".join(f"{name:28}{scenario.__doc__}" for name, scenario in scenarios.items()))
         return 0
@@ -68,11 +79,10 @@ def main(description: str, functions: Iterable[Scenario]) -> int:
         sys.exit(f"{given.bin} does not exist: build it with `cargo build --release`, or name another with --bin")
     cluster.end_on_sigterm()
     print(f"seed {given.seed}", flush=True)
-    results = []
-    for name in given.scenarios or scenarios:
-        try:
-            results.append(passes(name, scenarios[name], given))
-        except Unavailable as reason:
-            print(f"NOT RUN {name}: {reason}", flush=True)
-            results.append(None)
+    runs = [(name, scenarios[name], given) for name in given.scenarios or scenarios]
+    if given.jobs == 1:
+        results = [passes(*run) for run in runs]
+    else:
+        with multiprocessing.get_context("fork").Pool(given.jobs) as pool:
+            results = pool.starmap(passes, runs, chunksize=1)
     return 1 if False in results else UNAVAILABLE if None in results else 0

@@ -21,9 +21,11 @@ def is_installed():
 
 
 class Realm:
-    """`services` have a principal `NAME/127.0.0.1`, and one of HTTP in the same keytab; `people` have `NAME`."""
+    """`services` have a principal `NAME/HOST`, and one of HTTP in the same keytab; `people` have `NAME`."""
 
-    def __init__(self, root, services, people):
+    def __init__(self, root, services, people, name=REALM, host=HOST):
+        self.name = name
+        self.host = host
         self.root = root
         self.services = services
         self.people = people
@@ -40,14 +42,14 @@ class Realm:
         self.make_principals()
 
     def write_configuration(self):
-        place = f"{HOST}:{self.port}"
+        place = f"{self.host}:{self.port}"
         (self.root / "krb5.conf").write_text(
-            f"[libdefaults]\ndefault_realm = {REALM}\ndns_lookup_kdc = false\ndns_canonicalize_hostname = false\nrdns = false\n"
-            f"udp_preference_limit = 1\nforwardable = true\n[realms]\n{REALM} = {{\n kdc = {place}\n}}\n"
-            f"[domain_realm]\n{HOST} = {REALM}\n"
+            f"[libdefaults]\ndefault_realm = {self.name}\ndns_lookup_kdc = false\ndns_canonicalize_hostname = false\nrdns = false\n"
+            f"udp_preference_limit = 1\nforwardable = true\n[realms]\n{self.name} = {{\n kdc = {place}\n}}\n"
+            f"[domain_realm]\n{self.host} = {self.name}\n"
         )
         (self.root / "kdc.conf").write_text(
-            f"[kdcdefaults]\nkdc_listen = {place}\nkdc_tcp_listen = {place}\n[realms]\n{REALM} = {{\n"
+            f"[kdcdefaults]\nkdc_listen = {place}\nkdc_tcp_listen = {place}\n[realms]\n{self.name} = {{\n"
             f" database_name = {self.root}/principals\n key_stash_file = {self.root}/stash\n acl_file = {self.root}/acl\n}}\n"
         )
 
@@ -58,23 +60,26 @@ class Realm:
         return self.root / f"{name}.keytab"
 
     def principal(self, name):
-        return f"{name}/{HOST}@{REALM}" if name in self.services else f"{name}@{REALM}"
+        return f"{name}/{self.host}@{self.name}" if name in self.services else f"{name}@{self.name}"
 
     def make_principals(self):
-        self.run("kdb5_util", "create", "-s", "-r", REALM, "-P", secrets.token_hex(16))
-        web = f"HTTP/{HOST}@{REALM}"
+        self.run("kdb5_util", "create", "-s", "-r", self.name, "-P", secrets.token_hex(16))
+        web = f"HTTP/{self.host}@{self.name}"
         orders = [f"addprinc -randkey {web}"]
         for name in (*self.services, *self.people):
             orders += [f"addprinc -randkey {self.principal(name)}", f"ktadd -norandkey -k {self.keytab(name)} {self.principal(name)}"]
             if name in self.services:
                 orders.append(f"ktadd -norandkey -k {self.keytab(name)} {web}")
-        self.run("kadmin.local", "-r", REALM, input="\n".join(orders))
+        self.administer(*orders)
+
+    def administer(self, *commands: str) -> None:
+        self.run("kadmin.local", "-r", self.name, input="\n".join(commands))
 
     def start(self):
         os.environ["PATH"] = TOOLS
         os.environ.update({name: self.environment[name] for name in ("KRB5_CONFIG", "KRB5_KDC_PROFILE")})
-        self.process = Process(["krb5kdc", "-n", "-r", REALM], pathlib.Path(self.root / "kdc.log"))
-        while not listens(f"{HOST}:{self.port}"):
+        self.process = Process(["krb5kdc", "-n", "-r", self.name], pathlib.Path(self.root / "kdc.log"))
+        while not listens(f"{self.host}:{self.port}"):
             if not self.process.alive():
                 raise RuntimeError(f"krb5kdc ended, see {self.process.log}")
 
