@@ -104,3 +104,39 @@ fn the_map_has_every_crate() {
     let missing: Vec<_> = names.filter(|name| !words.contains(&name.as_str())).collect();
     assert!(missing.is_empty(), "ARCHITECTURE.md says nothing of {missing:?}");
 }
+
+/// The lines of a source file without comments and unit tests. A string literal that is continued with `\` becomes one line.
+fn product_lines(source: &str) -> Vec<String> {
+    let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let joined: String = product.split("\\\n").map(str::trim_start).collect();
+    let code = joined.lines().filter(|line| !line.trim_start().starts_with("//"));
+    code.map(str::to_owned).collect()
+}
+
+/// Whether a string literal on the line contains the message, in which `…` matches any text.
+fn has_message(line: &str, message: &str) -> bool {
+    line.split_once('"').is_some_and(|(_, literal)| {
+        message.split('…').try_fold(literal, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+    })
+}
+
+#[test]
+fn every_message_in_the_troubleshooting_tables_is_in_the_source() {
+    let root = root();
+    let mut sources = Vec::new();
+    files(&root.join("crates"), "rs", &mut sources);
+    sources.retain(|path| {
+        !path.strip_prefix(&root).expect("in the repository").to_string_lossy().contains("tests")
+    });
+    let texts = sources.iter().map(|path| fs::read_to_string(path).expect("UTF-8"));
+    let lines = texts.flat_map(|text| product_lines(&text));
+    let lines: Vec<String> = lines.filter(|line| line.contains('"')).collect();
+
+    let page = fs::read_to_string(root.join("docs/troubleshooting.md")).expect("UTF-8");
+    let first_cells = page.lines().filter_map(|row| row.strip_prefix('|')?.split('|').next());
+    let mut messages: Vec<&str> =
+        first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    assert!(messages.len() > 40, "only {} messages found", messages.len());
+    messages.retain(|message| !lines.iter().any(|line| has_message(line, message)));
+    assert!(messages.is_empty(), "docs/troubleshooting.md quotes unknown messages: {messages:#?}");
+}
