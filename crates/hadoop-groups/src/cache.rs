@@ -4,7 +4,7 @@
 //! slow is not waited for again until it has had time to recover.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ozone_config::{ConfigError, Configuration};
@@ -25,6 +25,13 @@ const STALE_FACTOR: u32 = 10;
 pub type Names = Arc<[Arc<str>]>;
 
 type LookUp = Box<dyn Fn(&str) -> anyhow::Result<Vec<String>> + Send + Sync>;
+
+/// The resolved settings of a mapping.
+type Settings = Vec<(String, Option<String>)>;
+
+/// The LDAP mappings in use. Each RPC port and list of administrators reads the configuration itself; with equal settings
+/// they share a cache, so that they agree during an outage and wait for a slow server only once.
+static IN_USE: Mutex<Vec<(Settings, Weak<Shared>)>> = Mutex::new(Vec::new());
 
 /// Looks up the groups of users, and caches them. Clones share the cache.
 #[derive(Clone)]
@@ -75,7 +82,24 @@ impl Groups {
         let ldap = Ldap::read(conf).map_err(|error| {
             conf.malformed(MAPPING, ldap::CLASS, &format!("usable LDAP settings ({error:#})"))
         })?;
-        Self::new(conf, Some(Box::new(move |user: &str| ldap.groups_of(user))), WAIT_MAX)
+        let keys = conf.written().filter(|(key, _)| key.starts_with("hadoop.security.group"));
+        let settings: Settings =
+            keys.map(|(key, _)| (key.to_owned(), conf.get(key).ok().flatten())).collect();
+        let mut in_use = IN_USE.lock();
+        in_use.retain(|(_, shared)| shared.strong_count() > 0);
+        let found = in_use.iter().find(|(other, _)| *other == settings);
+        if let Some(shared) = found.and_then(|(_, shared)| shared.upgrade()) {
+            return Ok(Self(shared));
+        }
+        let groups =
+            Self::new(conf, Some(Box::new(move |user: &str| ldap.groups_of(user))), WAIT_MAX)?;
+        in_use.push((settings, Arc::downgrade(&groups.0)));
+        Ok(groups)
+    }
+
+    /// Whether lookups go to LDAP.
+    pub fn is_remote(&self) -> bool {
+        self.0.remote.is_some()
     }
 
     /// From the system's accounts, whatever the mapping is.
@@ -106,7 +130,7 @@ impl Groups {
         })))
     }
 
-    /// The groups of a user, by the short name; none if the lookup fails.
+    /// The groups of a user, by the short name; none if the lookup fails. A rule that denies must use [`Self::try_of`].
     pub fn of(&self, user: &str) -> Names {
         self.try_of(user).unwrap_or_default()
     }
@@ -114,6 +138,18 @@ impl Groups {
     /// The groups of a user; `None` if the lookup fails, which is logged.
     pub fn try_of(&self, user: &str) -> Option<Names> {
         self.at(Instant::now(), user)
+    }
+
+    /// The groups of a user, however long it takes; `on_failure` is called before each retry. Not for request handlers.
+    pub fn wait_for(&self, user: &str, on_failure: impl Fn()) -> Names {
+        loop {
+            if let Some(names) = self.try_of(user) {
+                return names;
+            }
+            on_failure();
+            std::thread::sleep(self.0.wait_max);
+            self.0.state.lock().retry_at = None;
+        }
     }
 
     /// Whether a user is in one of `groups`.
@@ -243,5 +279,26 @@ mod tests {
         let (groups, _results) = scripted(Duration::from_millis(1));
         assert!(["alice", "alice", "bob"].iter().all(|user| groups.try_of(user).is_none()));
         assert_eq!(groups.0.state.lock().pending.len(), 1);
+    }
+
+    #[test]
+    fn readers_of_equal_ldap_settings_share_one_cache() {
+        let read = |base: &str| {
+            let mut conf = Configuration::default();
+            conf.set(MAPPING, ldap::CLASS);
+            conf.set(format!("{MAPPING}.ldap.url"), "ldap://ldap.invalid");
+            conf.set(format!("{MAPPING}.ldap.base"), base);
+            Groups::read(&conf).unwrap().0
+        };
+        let first = read("dc=a");
+        assert!(Arc::ptr_eq(&first, &read("dc=a")));
+        assert!(!Arc::ptr_eq(&first, &read("dc=b")));
+    }
+
+    #[test]
+    fn a_caller_that_waits_does_not_take_a_failure_for_having_no_groups() {
+        let (groups, results) = scripted(Duration::from_millis(5));
+        [None, None, Some("staff")].into_iter().for_each(|it| results.send(it).unwrap());
+        assert_eq!(groups.wait_for("alice", || ()).join(" "), "staff");
     }
 }

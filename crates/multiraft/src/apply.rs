@@ -144,7 +144,7 @@ impl Applier {
                     queue.running = false;
                     break;
                 };
-                if briefly && !self.is_brief(&job) {
+                if briefly && !self.is_brief(&group, &job) {
                     queue.jobs.push_front(job);
                     done = false;
                     break;
@@ -161,9 +161,14 @@ impl Applier {
     }
 
     /// Whether a job may be worked off on a thread that others wait for.
-    fn is_brief(&self, job: &Job) -> bool {
+    fn is_brief(&self, group: &Group, job: &Job) -> bool {
         match job {
-            Job::Entries(..) => true,
+            Job::Entries(entries, _) => entries.iter().all(|entry| match &entry.log_entry_body {
+                Some(LogEntryBody::StateMachineLogEntry(body)) => {
+                    !group.machine.may_block(&body.log_data)
+                }
+                _ => true,
+            }),
             Job::Snapshot(..) => self.snapshots.beside,
             Job::Stored(..) | Job::Reset(_) | Job::Stop { .. } => false,
         }

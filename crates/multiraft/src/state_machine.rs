@@ -156,6 +156,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The log is kept.
     fn take_snapshot(&self) -> Result<Option<TermIndex>, StateMachineError>;
 
+    /// Whether applying this entry may wait for another service. It is then never applied on the thread of the group's loop.
+    fn may_block(&self, _log_data: &[u8]) -> bool {
+        false
+    }
+
     /// Whether [`Self::take_snapshot`] may run while entries are applied, so that nobody who writes
     /// waits for it. Otherwise entries wait until it has ended.
     fn snapshots_beside_apply(&self) -> bool {

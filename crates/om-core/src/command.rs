@@ -88,6 +88,11 @@ pub trait Groups: Sync {
     fn include(&self, user: &str, group: &str) -> bool {
         self.primary(user).is_some_and(|primary| *primary == *group)
     }
+
+    /// As [`Self::include`], but `None` if the lookup failed. For rules that deny.
+    fn try_include(&self, user: &str, group: &str) -> Option<bool> {
+        Some(self.include(user, group))
+    }
 }
 
 /// Blocks that a request needs before it can be logged.

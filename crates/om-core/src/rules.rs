@@ -28,13 +28,21 @@ pub struct Admins {
 impl Admins {
     /// Whether the caller is one of them, or everybody is.
     pub fn include(&self, caller: &Caller<'_>) -> bool {
-        self.users.iter().any(|user| user == "*") || self.name(caller)
+        self.users.iter().any(|user| user == "*") || self.lists(caller) == Some(true)
     }
 
-    /// Whether the caller is named, himself or by one of his groups.
-    pub fn name(&self, caller: &Caller<'_>) -> bool {
-        self.users.iter().any(|user| user == caller.user)
-            || self.groups.iter().any(|group| caller.groups.include(caller.user, group))
+    /// Whether this blacklist applies to the caller. It does if it names groups and the caller's cannot be looked up.
+    pub fn blocks(&self, caller: &Caller<'_>) -> bool {
+        self.lists(caller) != Some(false)
+    }
+
+    /// Whether the caller is listed by name or by a group; `None` if the group lookup failed.
+    pub(crate) fn lists(&self, caller: &Caller<'_>) -> Option<bool> {
+        if self.users.iter().any(|user| user == caller.user) {
+            return Some(true);
+        }
+        let mut found = self.groups.iter().map(|it| caller.groups.try_include(caller.user, it));
+        found.find(|found| *found != Some(false)).unwrap_or(Some(false))
     }
 }
 

@@ -17,7 +17,7 @@ macro_rules! fields {
 }
 
 fields! {
-    om_request "OMRequest" { CMD_TYPE = 1 }
+    om_request "OMRequest" { CMD_TYPE = 1, AGREED = 1000 }
     om_response "OMResponse" {
         CMD_TYPE = 1,
         TRACE_ID = 2,
@@ -78,5 +78,7 @@ fields! {
     }
     key_location_list "KeyLocationList" { KEY_LOCATIONS = 2 }
     key_location "KeyLocation" { BLOCK_ID = 1, PIPELINE = 7 }
+    bucket_info "BucketInfo" { SNAPSHOT_USED_NAMESPACE = 22 }
+    directory_info "DirectoryInfo" { OWNER_NAME = 9 }
     key_value "KeyValue" { KEY = 1, VALUE = 2 }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hdds_proto::common::TokenProto;
 use hdds_proto::hdds::BlockId;
 use prost::Message;
-use prost::encoding::{WireType, decode_key, decode_varint};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use crate::fields::{om_request, om_response};
 use crate::{Status, Type};
@@ -15,6 +15,20 @@ pub fn request_type(mut request: &[u8]) -> Option<Type> {
         return None;
     }
     Type::try_from(i32::try_from(decode_varint(&mut request).ok()?).ok()?).ok()
+}
+
+/// The position of the first field `number` in an encoded message, with its key.
+pub fn find_field(message: &[u8], number: u32) -> Option<std::ops::Range<usize>> {
+    let mut rest = message;
+    while !rest.is_empty() {
+        let start = message.len() - rest.len();
+        let (found, wire_type) = decode_key(&mut rest).ok()?;
+        skip_field(wire_type, found, &mut rest, DecodeContext::default()).ok()?;
+        if found == number {
+            return Some(start..message.len() - rest.len());
+        }
+    }
+    None
 }
 
 /// Whether an `OMResponse`, encoded in the order of its field numbers, has `success = false`.

@@ -22,14 +22,14 @@ use crate::double_buffer::DoubleBuffer;
 use crate::ring::install::Installer;
 use crate::takeover;
 use crate::upgrade::Upgrade;
-use crate::users::Groups;
+use crate::users::{Groups, RetryingGroups};
 
 /// Applies the log to the table cache.
 pub struct OmStateMachine {
     tables: CurrentTables,
     /// What this replica is configured for.
     agreed: Agreed,
-    groups: Arc<Groups>,
+    groups: RetryingGroups,
     buffer: Arc<DoubleBuffer>,
     upgrade: Arc<Upgrade>,
     installer: Arc<Installer>,
@@ -49,7 +49,16 @@ impl OmStateMachine {
     ) -> Self {
         let (tables, upgrade) = (installer.tables.clone(), installer.upgrade.clone());
         let left = watch::Sender::new(false);
-        Self { tables, agreed, groups, buffer, upgrade, installer, node, left }
+        Self {
+            tables,
+            agreed,
+            groups: RetryingGroups(groups),
+            buffer,
+            upgrade,
+            installer,
+            node,
+            left,
+        }
     }
 
     /// Ends when this node is no member any more.
@@ -71,7 +80,7 @@ impl OmStateMachine {
             None => match takeover::served(&committed.entry.log_data) {
                 Ok((request, Some(agreed))) => (request, agreed),
                 Ok((mut request, None)) => {
-                    command::adopt(&mut request, &*self.groups);
+                    command::adopt(&mut request, &self.groups);
                     // Java keeps no versions, and all members do the same.
                     (request, Agreed { versions: false, level: FeatureLevel::BASE, ..self.agreed })
                 }
@@ -164,6 +173,10 @@ impl StateMachine for OmStateMachine {
         drop((place, tables));
         self.buffer.applied();
         replies
+    }
+
+    fn may_block(&self, log_data: &[u8]) -> bool {
+        self.groups.may_block(log_data)
     }
 
     fn advance(&self, at: TermIndex) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use nix::unistd::{Group, User, geteuid};
+use om_proto::{fields, partial};
 use ozone_config::{ConfigError, Configuration};
 
 /// The groups of users, from the configured group mapping.
@@ -31,7 +32,34 @@ impl om_core::command::Groups for Groups {
     }
 
     fn include(&self, user: &str, group: &str) -> bool {
-        self.0.of(user).iter().any(|other| **other == *group)
+        self.try_include(user, group) == Some(true)
+    }
+
+    fn try_include(&self, user: &str, group: &str) -> Option<bool> {
+        Some(self.0.try_of(user)?.iter().any(|other| **other == *group))
+    }
+}
+
+/// The groups with which the entries of a Java leader are applied: it leaves the ACL of the primary group to each member. A
+/// failed lookup is retried until it succeeds, or this member would store other ACLs than the rest.
+pub(crate) struct RetryingGroups(pub Arc<Groups>);
+
+impl RetryingGroups {
+    /// Whether applying this log entry may wait for LDAP. The entries of an Ozonide leader are stamped, and never do.
+    pub fn may_block(&self, entry: &[u8]) -> bool {
+        self.0.0.is_remote() && partial::find_field(entry, fields::om_request::AGREED).is_none()
+    }
+}
+
+impl om_core::command::Groups for RetryingGroups {
+    fn primary(&self, user: &str) -> Option<Arc<str>> {
+        let warn = || {
+            tracing::error!(
+                user,
+                "failed to look up groups for a Raft log entry of a Java leader; no entry is applied until LDAP responds"
+            )
+        };
+        self.0.0.wait_for(user, warn).first().cloned()
     }
 }
 
@@ -74,5 +102,20 @@ mod tests {
         assert!(printed.split_whitespace().all(|group| groups.include(&user, group)), "{printed}");
         assert_eq!(groups.0.of(&user).len(), printed.split_whitespace().count());
         assert!(!groups.include(&user, "no such group") && !groups.include("no such user", "root"));
+    }
+
+    #[test]
+    fn only_entries_of_a_java_leader_may_wait_for_ldap() {
+        let entry = |agreed| {
+            prost::Message::encode_to_vec(&om_proto::OmRequest { agreed, ..Default::default() })
+        };
+        let (java, own) = (entry(None), entry(Some(om_core::Agreed::default().stamp())));
+        assert!(!RetryingGroups(groups().into()).may_block(&java));
+
+        let (mut conf, key) = (Configuration::default(), "hadoop.security.group.mapping");
+        conf.set(key, "org.apache.hadoop.security.LdapGroupsMapping");
+        conf.set(format!("{key}.ldap.url"), "ldap://ldap.invalid");
+        let ldap = RetryingGroups(Groups::read(&conf).unwrap().into());
+        assert!(ldap.may_block(&java) && !ldap.may_block(&own));
     }
 }

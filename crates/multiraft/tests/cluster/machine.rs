@@ -190,6 +190,10 @@ impl StateMachine for Machine {
         Ok(Some(at))
     }
 
+    fn may_block(&self, log_data: &[u8]) -> bool {
+        log_data == b"blocking"
+    }
+
     fn snapshots_beside_apply(&self) -> bool {
         self.beside
     }

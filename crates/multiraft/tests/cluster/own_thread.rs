@@ -128,3 +128,26 @@ async fn a_stop_waits_for_the_snapshot_under_way() {
     assert_eq!(node.applied(BESIDE).len(), 40);
     node.raft.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_acknowledges_appends_while_an_entry_that_may_block_is_applied() {
+    let root = tempfile::tempdir().unwrap();
+    let leader = Node::start("a", root.path(), own_thread).await;
+    let follower = Node::start("b", root.path(), own_thread).await;
+    for node in [&leader, &follower] {
+        node.raft.add_group(GROUP, vec![leader.peer(1), follower.peer(0)]).await.unwrap();
+    }
+    leader.lead(GROUP).await;
+    let applying = follower.machines.seen(GROUP).lock().applying.clone();
+    applying.hold(true);
+    leader.write(GROUP, 100, "blocking").await.unwrap();
+    until("the follower is in apply", || applying.waiting() == 1).await;
+    let written =
+        tokio::time::timeout(Duration::from_secs(20), leader.write(GROUP, 101, "next")).await;
+    applying.hold(false);
+    written.unwrap().unwrap();
+    until("the follower has applied both", || follower.applied(GROUP).len() == 2).await;
+    for node in [leader, follower] {
+        node.raft.shutdown().await;
+    }
+}

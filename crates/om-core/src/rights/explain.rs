@@ -9,7 +9,7 @@ use om_proto::{AclVerdict, GetAclRequest, OzoneAclInfo, OzoneObj, Status};
 use s3_policy::Verdict;
 
 use super::Right;
-use super::gate::Gate;
+use super::gate::{GROUPS_UNKNOWN, Gate};
 use super::needs::{Follow, Need, on_object};
 use crate::command::{Caller, Groups};
 use crate::error::Failure;
@@ -154,7 +154,10 @@ fn judge(
         let reason = match allowed {
             true if rules.is_admin(caller) => administers,
             true => "read-only administrator (ozone.readonly.administrators)",
-            false if rules.blacklist.name(caller) => "on the list ozone.blacklist.users or groups",
+            false if gate.lacks_groups(need.right) => GROUPS_UNKNOWN,
+            false if rules.blacklist.blocks(caller) => {
+                "on the list ozone.blacklist.users or groups"
+            }
             false => UNREAD,
         };
         return Ok((allowed, reason.to_owned()));
@@ -174,7 +177,8 @@ fn judge(
     let reason = match allowed {
         true => granting(&gate, need)?,
         // To write something, one has to read what is above.
-        false if rules.read_blacklist.name(caller) => UNREAD.to_owned(),
+        false if gate.lacks_groups(Right::Read) => GROUPS_UNKNOWN.to_owned(),
+        false if rules.read_blacklist.blocks(caller) => UNREAD.to_owned(),
         false => gate.lacking(need)?.join(", "),
     };
     Ok((allowed, reason))

@@ -23,6 +23,9 @@ use crate::tables::{self, Table};
 use crate::tenants::{self, Member};
 use crate::versions;
 
+pub(super) const GROUPS_UNKNOWN: &str =
+    "failed to look up the user's groups, which a blacklist requires; check the LDAP server";
+
 /// One caller before the namespace.
 pub(super) struct Gate<'a> {
     ns: &'a Namespace<'a>,
@@ -37,7 +40,7 @@ impl<'a> Gate<'a> {
     /// `None` for those who may do everything, and where no ACL is asked.
     pub(super) fn new(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
         let rules = caller.rules;
-        let is_listed = rules.blacklist.name(caller) || rules.read_blacklist.name(caller);
+        let is_listed = rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller);
         let asked = rules.acls_enforced && rules.native_authorizer;
         let passes = !asked || rules.is_admin(caller) && !is_listed;
         (!passes).then(|| Self {
@@ -52,8 +55,8 @@ impl<'a> Gate<'a> {
     /// What lists of users say before any ACL is asked; nothing about most users.
     pub(super) fn standing(&self, right: Right) -> Option<bool> {
         let rules = self.rules;
-        if rules.blacklist.name(self.caller)
-            || right.reads() && rules.read_blacklist.name(self.caller)
+        if rules.blacklist.blocks(self.caller)
+            || right.reads() && rules.read_blacklist.blocks(self.caller)
         {
             return Some(false);
         }
@@ -290,11 +293,22 @@ impl<'a> Gate<'a> {
         let (kind, volume) = (object.kind.as_str_name().to_lowercase(), object.volume);
         let bucket = object.bucket.map(|name| format!("Bucket:{name} ")).unwrap_or_default();
         let key = object.key.as_ref().map(|name| format!("Key:{name}")).unwrap_or_default();
-        format!(
+        let denial = format!(
             "User {} doesn't have {} permission to access {kind} Volume:{volume} {bucket}{key}",
             self.caller.user,
             right.name()
-        )
+        );
+        if self.lacks_groups(*right) {
+            format!("{} ({GROUPS_UNKNOWN})", denial.trim_end())
+        } else {
+            denial
+        }
+    }
+
+    /// Whether a blacklist denies this right because the group lookup failed.
+    pub(super) fn lacks_groups(&self, right: Right) -> bool {
+        self.rules.blacklist.lists(self.caller).is_none()
+            || right.reads() && self.rules.read_blacklist.lists(self.caller).is_none()
     }
 
     fn allows(&self, need: &Need<'_>, is_owner: bool) -> Result<bool, Failure> {

@@ -35,6 +35,7 @@ struct State {
     leaving_safe_mode: AtomicBool,
     deleted: Mutex<Vec<BlockId>>,
     refused_deletions: AtomicI64,
+    denies_listing: AtomicBool,
 }
 
 /// A running stand-in.
@@ -95,6 +96,10 @@ impl FakeScm {
 
     pub fn fail_allocations(&self, status: block::Status, message: &str) {
         *self.state.allocation_error.lock() = Some((status, message.to_owned()));
+    }
+
+    pub fn deny_listing_containers(&self) {
+        self.state.denies_listing.store(true, Ordering::SeqCst);
     }
 
     pub fn set_safe_mode(&self, on: bool) {
@@ -190,6 +195,15 @@ impl Protocol for Containers {
             status: scm_container_location_response::Status::Ok.into(),
             ..Default::default()
         };
+        if request.scm_list_container_request.is_some() {
+            if self.0.denies_listing.load(Ordering::SeqCst) {
+                return Err(RpcError::new(
+                    "org.apache.hadoop.security.AccessControlException",
+                    "Access denied",
+                ));
+            }
+            reply.scm_list_container_response = Some(Box::default());
+        }
         if request.in_safe_mode_request.is_some() {
             let response = InSafeModeResponseProto { in_safe_mode: false };
             reply.in_safe_mode_response = Some(Box::new(response));
