@@ -59,6 +59,7 @@ mod upgrade;
 mod user_names;
 mod users;
 mod vault;
+mod write_metrics;
 
 pub use init::{Initialized, init};
 pub use ring::empty::choose_start;

@@ -7,10 +7,11 @@ use multiraft::Role;
 use om_core::tables;
 use om_proto::Type;
 use ozone_daemon::audit::AuditLog;
-use ozone_metrics::{CallTable, Counter, Rate, Record, Records, Registry};
+use ozone_metrics::{CallTable, Counter, Gauge, Rate, Record, Records, Registry};
 
 use crate::service::Context;
 use crate::service::deleting_metrics::DeletingMetrics;
+use crate::write_metrics::WriteMetrics;
 
 /// Counts of one OM.
 pub(crate) struct OmMetrics {
@@ -20,6 +21,7 @@ pub(crate) struct OmMetrics {
     pub prepare: Rate,
     /// Through the log and back (`SubmitToRatisLatencyNs`).
     pub submit: Rate,
+    pub writes: WriteMetrics,
     pub deleting: DeletingMetrics,
     pub open_keys: OpenKeyMetrics,
     pub uploads: UploadMetrics,
@@ -34,6 +36,7 @@ pub(crate) struct OpenKeyMetrics {
     pub deleted: Counter,
     pub cleaned: Counter,
     pub hsync_cleaned: Counter,
+    pub last_round_ms: Gauge,
     pub fails: Counter,
 }
 
@@ -109,6 +112,7 @@ impl Default for OmMetrics {
             calls: CallTable::of("OmClientProtocol", name),
             prepare: Rate::default(),
             submit: Rate::default(),
+            writes: WriteMetrics::default(),
             deleting: DeletingMetrics::default(),
             open_keys: OpenKeyMetrics::default(),
             uploads: UploadMetrics::default(),
@@ -207,6 +211,10 @@ impl Context {
         let mut performance = records.record("OMPerformanceMetrics");
         performance.rate_ns("PreExecuteLatencyNs", &self.metrics.prepare);
         performance.rate_ns("SubmitToRatisLatencyNs", &self.metrics.submit);
+        performance.rate_ns("DeleteKeyFailureLatencyNs", &self.metrics.writes.failed_deletes);
+        performance
+            .gauge("OpenKeyCleanupServiceLatencyMs", self.metrics.open_keys.last_round_ms.get());
+        self.metrics.deleting.collect_latencies(&mut performance);
         for (name, kinds) in LATENCIES {
             let (mut count, mut nanos) = (0, 0);
             for kind in kinds {
@@ -233,6 +241,7 @@ impl Context {
                 let quota = bucket.quota_in_bytes();
                 let free = if quota > 0 { quota.saturating_sub_unsigned(used) } else { -1 };
                 record.gauge("BucketUsedBytes", used).gauge("BucketQuotaBytes", quota);
+                record.gauge("BucketSnapshotUsedBytes", bucket.snapshot_used_bytes());
                 record.gauge("BucketAvailableBytes", free);
                 record.gauge("BucketQuotaNamespace", bucket.quota_in_namespace());
             }
@@ -266,6 +275,7 @@ impl Context {
         for ((name, _), sum) in GROUPS.into_iter().zip(sums) {
             om.counter(name, sum);
         }
+        self.metrics.writes.collect(om);
         self.metrics.open_keys.collect(om);
         self.metrics.uploads.collect(om);
         self.metrics.trash.collect(om);

@@ -17,6 +17,7 @@ use crate::allocator::{session_that_ends, session_that_opens};
 use crate::parts::Service;
 use crate::raft_handle::Call;
 use crate::small_keys;
+use crate::write_metrics::Counted;
 
 impl Service {
     /// A client's write.
@@ -53,11 +54,17 @@ impl Service {
         {
             return Ok(reply.message);
         }
-        if small_keys::is_more(&request) {
+        let counted = Counted::of(&request, &self.tables);
+        let reply = if small_keys::is_more(&request) {
             // Boxed, as all that few writes do: the others do not pay for its size.
-            return Box::pin(self.commit_more(context, (client, call), request)).await;
+            Box::pin(self.commit_more(context, (client, call), request)).await
+        } else {
+            self.prepare_and_propose(context, (client, call), request).await
+        };
+        if let Some(counted) = counted {
+            self.metrics.writes.count(counted, reply.as_ref().is_ok_and(|it| !is_rejection(it)));
         }
-        self.prepare_and_propose(context, (client, call), request).await
+        reply
     }
 
     pub(crate) async fn prepare_and_propose(

@@ -1,7 +1,7 @@
 //! What the services count that take deleted keys and trees away (`DeletingServiceMetrics`), as the leader
 //! sees it.
 
-use ozone_metrics::{Counter, Records};
+use ozone_metrics::{Counter, Record, Records};
 use parking_lot::Mutex;
 
 use crate::ids::now_ms;
@@ -36,6 +36,14 @@ pub(crate) struct DirectoryRound {
 struct Runs {
     last: u64,
     current: u64,
+    /// The duration of the last run.
+    took_ms: u64,
+}
+
+impl Runs {
+    fn end(&mut self) {
+        (self.last, self.took_ms) = (self.current, now_ms().saturating_sub(self.current));
+    }
 }
 
 #[derive(Default)]
@@ -79,7 +87,7 @@ impl DeletingMetrics {
     pub(crate) fn keys_end(&self, round: KeyRound) {
         let mut rounds = self.rounds.lock();
         rounds.add(round, now_ms() / 1000);
-        rounds.key_runs.last = rounds.key_runs.current;
+        rounds.key_runs.end();
     }
 
     pub(crate) fn directories_begin(&self) {
@@ -96,7 +104,14 @@ impl DeletingMetrics {
     pub(crate) fn directories_end(&self, round: DirectoryRound) {
         let mut rounds = self.rounds.lock();
         rounds.directories = round;
-        rounds.directory_runs.last = rounds.directory_runs.current;
+        rounds.directory_runs.end();
+    }
+
+    /// Adds those of `OMPerformanceMetrics`.
+    pub(crate) fn collect_latencies(&self, performance: &mut Record<'_>) {
+        let rounds = self.rounds.lock();
+        performance.gauge("KeyDeletingServiceLatencyMs", rounds.key_runs.took_ms);
+        performance.gauge("DirectoryDeletingServiceLatencyMs", rounds.directory_runs.took_ms);
     }
 
     pub(crate) fn collect(&self, records: &mut Records) {

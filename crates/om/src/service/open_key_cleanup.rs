@@ -1,6 +1,6 @@
 //! Gives up keys that were opened long ago and never committed (`OpenKeyCleanupService`).
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use om_core::deletion;
 use om_proto::{OmRequest, Type};
@@ -13,10 +13,12 @@ use crate::ids::now_ms;
 /// Works until stopped.
 pub async fn run(context: Context, leases: LeaseRecovery, stop: CancellationToken) {
     while context.next_round(context.settings.open_key_cleanup_interval, &stop).await {
+        let begun = Instant::now();
         // Datanodes that do not answer must not hold up a shutdown.
         let Some(outcome) = stop.run_until_cancelled(round(&context, &leases)).await else {
             return;
         };
+        context.metrics.open_keys.last_round_ms.set(begun.elapsed().as_millis() as i64);
         match outcome {
             Ok(0) => {}
             Ok(keys) => tracing::info!(keys, "deleted expired open keys"),
