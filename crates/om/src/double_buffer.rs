@@ -157,16 +157,25 @@ impl DoubleBuffer {
         }
     }
 
+    /// Writes everything that is applied now to the database, without flushing its memtables.
+    ///
+    /// # Errors
+    /// RocksDB failed.
+    pub fn write_applied(&self) -> Result<(), DbError> {
+        // A batch that could not be written before comes first.
+        for _ in 0..2 {
+            self.shared.flush()?;
+        }
+        Ok(())
+    }
+
     /// Writes everything that is applied now, and makes it survive a crash of the machine; what is
     /// applied meanwhile may be left. Says up to where.
     ///
     /// # Errors
     /// RocksDB failed.
     pub fn flush_all(&self) -> Result<Option<Applied>, DbError> {
-        // A batch that could not be written before comes first.
-        for _ in 0..2 {
-            self.shared.flush()?;
-        }
+        self.write_applied()?;
         // Batches that are written during the flush below are not part of it.
         let tables = self.shared.tables.get();
         let at = tables.flushed()?;

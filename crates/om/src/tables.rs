@@ -47,7 +47,8 @@ impl Tables {
 
     /// A checkpoint of `om.db` with every write that was acknowledged before the call. Blocks on the disk.
     pub fn checkpoint(&self) -> anyhow::Result<Copy> {
-        self.buffer.flush_all()?;
+        // RocksDB flushes the memtables for the checkpoint.
+        self.buffer.write_applied()?;
         let tables =
             self.current.open().context("a Raft snapshot from the leader is being installed")?;
         Copy::make(&database::path(&self.directory), |path| Ok(tables.store().checkpoint(path)?))

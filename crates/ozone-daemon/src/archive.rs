@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use bytes::{Buf, Bytes};
@@ -15,6 +16,8 @@ use crate::discard::{Reason, discard};
 pub const COMPLETE: &str = "OZONE_RATIS_SNAPSHOT_COMPLETE";
 /// Bytes that are sent at once.
 const PIECE_BYTES: usize = 1 << 20;
+/// Bytes of a database that are sent, or written to the disk, at once: a sync of a Raft log may have to wait behind them.
+const BURST_BYTES: usize = 128 << 10;
 /// Pieces that wait for a slow reader.
 pub const PIECES_MAX: usize = 4;
 /// Where copies are made; as in Java Ozone, with names of their own.
@@ -78,7 +81,7 @@ pub struct Outgoing(Builder<BufWriter<Sender>>);
 impl Outgoing {
     /// Whoever reads the pieces sets the pace.
     pub fn new(pieces: mpsc::Sender<io::Result<Bytes>>) -> Self {
-        Self(Builder::new(sender(pieces)))
+        Self(Builder::new(BufWriter::with_capacity(BURST_BYTES, Sender(pieces))))
     }
 
     /// Adds a file.
@@ -151,6 +154,36 @@ impl Read for Pieces {
     }
 }
 
+/// A reader with a bandwidth limit. Idle time earns no credit, so no burst follows a stall.
+pub struct Throttled<R> {
+    inner: R,
+    bytes_per_second: u64,
+    /// When the current burst began, and its bytes so far.
+    burst: (Instant, usize),
+}
+
+impl<R> Throttled<R> {
+    /// A limit of 0 means none.
+    pub fn new(inner: R, bytes_per_second: u64) -> Self {
+        Self { inner, bytes_per_second, burst: (Instant::now(), 0) }
+    }
+}
+
+impl<R: Read> Read for Throttled<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.burst.1 == BURST_BYTES {
+            let nanos = (BURST_BYTES as u64 * 1_000_000_000).checked_div(self.bytes_per_second);
+            let due = Duration::from_nanos(nanos.unwrap_or(0));
+            std::thread::sleep(due.saturating_sub(self.burst.0.elapsed()));
+            self.burst = (Instant::now(), 0);
+        }
+        let length = buffer.len().min(BURST_BYTES - self.burst.1);
+        let count = self.inner.read(&mut buffer[..length])?;
+        self.burst.1 += count;
+        Ok(count)
+    }
+}
+
 /// The name of a file in an archive, which cannot lead out of the folder that it is unpacked to.
 ///
 /// # Errors
@@ -168,9 +201,19 @@ pub fn is_file_name(name: &str) -> bool {
     matches!((parts.next(), parts.next()), (Some(Component::Normal(part)), None) if part == name)
 }
 
-/// What arrives goes to the disk in pieces of so many bytes: a sync of a whole file at once holds up those of
-/// everybody else.
+/// Bounds what waits in the disk's queue and cache when the network is faster than the disk.
 const BYTES_PER_SYNC: u64 = 4 << 20;
+
+/// Sends dirty pages to the disk now, so that the next sync has little to write. That sync reports any error.
+#[cfg(target_os = "linux")]
+fn start_writeback(file: &File) {
+    use std::os::fd::AsRawFd;
+    // SAFETY: the descriptor is open, and the call takes no pointer.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_writeback(_: &File) {}
 
 /// Writes a file of an archive, to stay after a power cut.
 ///
@@ -179,15 +222,31 @@ const BYTES_PER_SYNC: u64 = 4 << 20;
 pub fn save(entry: &mut Entry<'_, impl Read>, path: &Path) -> anyhow::Result<()> {
     let mut file =
         File::create(path).with_context(|| format!("failed to create {}", path.display()))?;
-    let mut bytes = 0;
-    loop {
-        let piece = io::copy(&mut entry.take(BYTES_PER_SYNC), &mut file)?;
-        if piece == 0 {
-            break;
+    let (mut bytes, mut piece) = (0_u64, Vec::with_capacity(BURST_BYTES));
+    while entry.take(BURST_BYTES as u64).read_to_end(&mut piece)? > 0 {
+        file.write_all(&piece)?;
+        start_writeback(&file);
+        bytes += piece.len() as u64;
+        piece.clear();
+        if bytes.is_multiple_of(BYTES_PER_SYNC) {
+            file.sync_data()?;
         }
-        bytes += piece;
-        file.sync_data()?;
     }
     ensure!(bytes == entry.size(), "{} is truncated after {bytes} bytes", path.display());
     Ok(file.sync_all()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_throttled_reader_returns_every_byte_and_keeps_its_limit() {
+        let data: Vec<u8> = (0..=250).cycle().take(4 * BURST_BYTES + 7).collect();
+        for (limit, millis_min) in [(0, 0), (40 * BURST_BYTES as u64, 100)] {
+            let (begun, mut read) = (Instant::now(), Vec::new());
+            Throttled::new(&data[..], limit).read_to_end(&mut read).unwrap();
+            assert!(read == data && begun.elapsed().as_millis() >= millis_min);
+        }
+    }
 }
