@@ -22,10 +22,10 @@ use ozone_db::{Batch, DbError, Range, Store};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 
-use crate::command::volume;
 use crate::reserved::Tracking;
 use crate::tables;
 
+mod compared;
 mod resident;
 mod vacancies;
 mod version_floors;
@@ -347,7 +347,8 @@ impl TableCache {
             let mut digests = self.digests.lock();
             digests.begin(at.index);
             for change in &changes {
-                let replicated = volume::without_local_times(change);
+                let replicated =
+                    change.value.as_deref().and_then(|row| compared::part(change.slot, row));
                 let value = replicated.as_deref().or(change.value.as_deref());
                 digests.add(tables::ALL[change.slot], &change.key, value);
             }

@@ -1,11 +1,13 @@
 //! The OM's HTTP port: `OzoneManagerInfo`, `/serviceList`, metrics.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use hadoop_rpc::server::RpcServer;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
 use ozone_http::axum::{Router, response::IntoResponse, routing::get};
+use ozone_http::diagnosis::{self, Check, Observation};
 use ozone_http::health::{self, Condition, Probe, Readiness};
 use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests};
 use serde_json::{Map, Value, json};
@@ -34,13 +36,31 @@ pub(crate) fn serve(
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![info(&seen, started_ms)]),
-        readiness: health::with_disks(
-            readiness(service),
-            [service.settings.directory.clone(), service.settings.ratis_directory.clone()],
-        ),
+        readiness: health::with_disks(readiness(service), disks(service)),
     };
     let settings = service.settings.http_server.clone();
     HttpServer::serve(ports, &settings, daemon, own_routes(service))
+}
+
+fn disks(service: &Service) -> [PathBuf; 2] {
+    [service.settings.directory.clone(), service.settings.ratis_directory.clone()]
+}
+
+fn diagnosis(service: &Service) -> Router {
+    let scms = service.service_list.scm_addresses.iter();
+    let scms = scms.map(|scm| Check::Connection(scm.to_string()));
+    let checks: Vec<Check> = scms.chain(disks(service).map(Check::Directory)).collect();
+    let (readiness, raft) = (readiness(service), service.raft.server.clone());
+    diagnosis::routes(move || {
+        let (readiness, raft, checks) = (readiness(), raft.clone(), checks.clone());
+        async move {
+            let mut seen = Observation::new(&readiness.await, checks);
+            for follower in raft.silent_followers().await {
+                seen.unreachable(follower.id, follower.silence);
+            }
+            seen
+        }
+    })
 }
 
 fn readiness(service: &Service) -> Probe {
@@ -51,7 +71,7 @@ fn readiness(service: &Service) -> Probe {
             return Err("its Raft group has stopped".to_owned()).into();
         };
         let database = buffer.check().map_err(|_| "om.db cannot be written".to_owned());
-        let state = database.and_then(|()| info.readiness(&node));
+        let state = raft.suspension.check().and(database).and_then(|()| info.readiness(&node));
         let condition = upgrade.finalization.is_required().then_some(Condition::NotFinalized);
         Readiness::from(state).of_member(info.applied, info.without_leader).with(condition)
     })
@@ -72,6 +92,7 @@ fn own_routes(service: &Service) -> Router {
             raft: service.raft.clone(),
             tables: service.tables.clone(),
         }))
+        .merge(diagnosis(service))
         .merge(feature_level::route(service.upgrade.clone()))
         .merge(digests::page(move || tables.get().digests()))
 }

@@ -9,6 +9,7 @@ use hadoop_rpc::server::RpcError;
 use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Reply, Role};
 use om_core::{OmError, command};
 use om_proto::{LayoutVersion, OmRequest, OmResponse, Status, Type};
+use ozone_http::suspension::Suspension;
 use prost::Message;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +35,7 @@ pub(crate) struct RaftHandle {
     pub leadership: watch::Receiver<Leadership>,
     /// The settings and the feature level that this OM stamps on its entries.
     pub levels: Arc<FeatureLevels>,
+    pub suspension: Suspension,
     node: String,
     upgrade: Arc<Upgrade>,
     buffer: Arc<DoubleBuffer>,
@@ -60,6 +62,7 @@ impl RaftHandle {
                 upgrade.clone(),
             )),
             node: settings.node.clone(),
+            suspension: settings.suspension.clone(),
             own_client: Uuid::new_v4(),
             own_calls: AtomicU64::new(1),
             server,
@@ -88,6 +91,12 @@ impl RaftHandle {
 
     /// Only the ready leader serves clients (`OzoneManagerRatisServer.checkLeaderStatus`).
     pub fn check_leader(&self) -> Result<(), RpcError> {
+        self.suspension.check().map_err(|reason| {
+            RpcError::new(
+                NOT_LEADER,
+                format!("{} It is {reason}", not_leader_message(&self.node, None)),
+            )
+        })?;
         let (role, leader) = {
             let leadership = self.leadership.borrow();
             (leadership.role, leadership.leader.clone())

@@ -225,7 +225,7 @@ impl Service {
         let allowed = hint.is_some_and(|hint| {
             hint.read_consistency() == ReadConsistencyProto::LinearizableAllowFollower
         });
-        if !allowed || is_administration(request) {
+        if !allowed || is_administration(request) || self.raft.suspension.check().is_err() {
             return Err(elsewhere);
         }
         self.raft

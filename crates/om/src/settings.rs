@@ -14,6 +14,7 @@ use om_core::{Agreed, Rules};
 use om_proto::BucketLayoutProto;
 use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::{Component, metadata_directory, ratis_directory};
+use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 use crate::encryption;
@@ -37,6 +38,8 @@ pub struct Settings {
     pub rpc: HostPort,
     /// The port for gRPC, if it is wanted.
     pub grpc: Option<GrpcSettings>,
+    /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
+    pub suspension: Suspension,
     /// The groups of users.
     pub groups: Arc<Groups>,
     /// `ozone.om.http-address[.<service>.<node>]`, default port 9874.
@@ -141,6 +144,7 @@ impl Settings {
             rpc,
             members,
             grpc: GrpcSettings::read(conf, own)?,
+            suspension: Suspension::read(conf)?,
             groups: Arc::new(Groups::read(conf)?),
             http,
             http_server: HttpSettings::read(

@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::PageClient;
 use crate::client::NotShown;
+use crate::suspension::Suspension;
 
 const PATH: &str = "/digests";
 /// Between two comparisons. It costs a small message for each member.
@@ -46,10 +47,9 @@ impl Ours {
 
     async fn ask(&self, client: &PageClient, other: &Other) -> anyhow::Result<Digests> {
         let answer = ask(client, other).await;
-        let refusal = answer.as_ref().err().and_then(|error| error.downcast_ref::<NotShown>());
         if answer.is_ok() {
             self.0.lock().insert(other.name.clone());
-        } else if refusal.is_some_and(|refusal| refusal.status == StatusCode::NOT_FOUND) {
+        } else if answer.as_ref().is_err_and(lacks_page) {
             self.0.lock().remove(&other.name);
         }
         answer
@@ -61,7 +61,7 @@ impl Ours {
 pub fn identify_program() {
     let read = || digest::identify(File::open(std::env::current_exe()?)?);
     if let Err(error) = read() {
-        tracing::warn!(%error, "this program cannot read its own file: rows are compared with members alone that cannot either");
+        tracing::warn!(%error, "failed to read this executable; divergence from other members may go undetected");
     }
 }
 
@@ -82,13 +82,9 @@ pub async fn outvoted(
     others: Vec<Other>,
     ours: Ours,
 ) -> String {
-    let mut comparison = Comparison::new(client, others, ours);
-    loop {
-        sleep(INTERVAL).await;
-        if let Some(reason) = comparison.compare(&own).await {
-            return reason;
-        }
-    }
+    Comparison::new(client, others, ours, Suspension::read(&Default::default()).unwrap())
+        .until_outvoted(own)
+        .await
 }
 
 /// Those that show no sums: they are of Java Ozone, or do not run.
@@ -102,18 +98,33 @@ pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &Ours) -> Vec
     silent
 }
 
-/// With the same others each time.
-pub(crate) struct Comparison {
+/// Compares the digests of this member with those of the others.
+pub struct Comparison {
     client: PageClient,
     others: Vec<Other>,
     ours: Ours,
     /// Differences that are in the log: with whom, and since when.
     named: HashSet<(String, u64)>,
+    /// Members that ran Java Ozone when they last responded.
+    java: HashSet<String>,
+    suspension: Suspension,
 }
 
 impl Comparison {
-    pub(crate) fn new(client: PageClient, others: Vec<Other>, ours: Ours) -> Self {
-        Self { client, others, ours, named: HashSet::new() }
+    /// `suspension` is set while there is a difference that no majority decides.
+    pub fn new(client: PageClient, others: Vec<Other>, ours: Ours, suspension: Suspension) -> Self {
+        Self { client, others, ours, named: HashSet::new(), java: HashSet::new(), suspension }
+    }
+
+    /// Compares periodically, and logs each difference. Returns the reason when a majority agrees on other rows than this
+    /// member has: it must stop.
+    pub async fn until_outvoted(mut self, own: impl Fn() -> Digests) -> String {
+        loop {
+            sleep(INTERVAL).await;
+            if let Some(reason) = self.compare(&own).await {
+                return reason;
+            }
+        }
     }
 
     /// Says what differs, if this member is outvoted.
@@ -122,10 +133,16 @@ impl Comparison {
         for other in &self.others {
             match self.ours.ask(&self.client, other).await {
                 Ok(answer) => {
+                    self.java.remove(&other.name);
                     names.push(&other.name);
                     digests.push(answer);
                 }
-                Err(error) => tracing::debug!(member = other.name, "not compared: {error:#}"),
+                Err(error) if lacks_page(&error) => {
+                    self.java.insert(other.name.clone());
+                }
+                Err(error) => {
+                    tracing::debug!(member = other.name, "failed to fetch digests: {error:#}")
+                }
             }
         }
         // Looked at last: it knows the places that the others have come to.
@@ -133,7 +150,7 @@ impl Comparison {
         let mut found = Vec::new();
         for (other, difference) in judgement.differing {
             let text = format!(
-                "rows of {} differ from those of {} since an entry of the log between {} and {}",
+                "rows of {} differ from those of {} since a Raft log entry between {} and {}",
                 difference.tables.join(", "),
                 names[other],
                 difference.after,
@@ -144,11 +161,18 @@ impl Comparison {
             }
             found.push(text);
         }
+        // Members that cannot be compared count in favour, so that neither an upgrade nor a migration suspends a service.
+        let in_favour = 1 + digests.len() - found.len() + self.java.len();
+        self.suspension.update(&found, 2 * in_favour > self.others.len() + 1);
         judgement.outvoted.then(|| found.join("; "))
     }
 }
 
+fn lacks_page(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<NotShown>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
+}
+
 async fn ask(client: &PageClient, other: &Other) -> anyhow::Result<Digests> {
     let answer = timeout(ANSWER_TIMEOUT, client.get(&other.address, PATH, ANSWER_BYTES_MAX)).await;
-    Ok(serde_json::from_slice(&answer.context("no answer")??)?)
+    Ok(serde_json::from_slice(&answer.context("timed out")??)?)
 }

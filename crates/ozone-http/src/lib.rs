@@ -4,7 +4,7 @@
 //!  listener (bounded connections, header timeout) ─► axum Router
 //!     /  /conf  /jmx  /prom  /logLevel  /stacks      the same on every daemon
 //!     /health/live  /health/ready                    likewise, without authentication
-//!     + routes of the daemon (OM: /serviceList)
+//!     + routes of the daemon (/health/diagnosis; OM: /serviceList)
 //! ```
 //! Paths, parameters, headers and shapes are those of Ozone's `BaseHttpServer` and its servlets, so that
 //! dashboards, `ozone daemonlog` and scripts work unchanged. Answers are made off the async runtime where
@@ -13,6 +13,7 @@
 pub mod checkpoint;
 mod client;
 mod conf;
+pub mod diagnosis;
 pub mod digests;
 mod guard;
 pub mod health;
@@ -26,6 +27,7 @@ mod redact;
 mod server;
 mod settings;
 mod stacks;
+pub mod suspension;
 #[cfg(test)]
 mod tests;
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use crate::digests::{self, Comparison, Other, Ours};
+use crate::suspension::Suspension;
 use crate::{Bean, Daemon, HttpKeys, HttpServer, HttpSettings, PageClient, Ports};
 
 /// Those of an Ozone Manager, without guard.
@@ -194,8 +195,12 @@ async fn only_who_holds_other_rows_than_the_majority_is_outvoted() {
         servers.push(HttpServer::serve(ports, &settings, daemon, page));
     }
     let conf = Configuration::default();
-    let mut comparison =
-        Comparison::new(PageClient::read(&conf, None).unwrap(), others, Ours::default());
+    let mut comparison = Comparison::new(
+        PageClient::read(&conf, None).unwrap(),
+        others,
+        Ours::default(),
+        Suspension::read(&conf).unwrap(),
+    );
     assert_eq!(comparison.compare(|| digests_of(b"right")).await, None);
     let reason = comparison.compare(|| digests_of(b"wrong")).await.unwrap();
     assert!(reason.contains("keyTable differ from those of om1"), "{reason}");
@@ -222,5 +227,36 @@ async fn a_member_counts_as_ours_until_another_program_answers_in_its_place() {
         server.shutdown().await;
         assert_eq!(digests::silent(&client, vec![other.clone()], &ours).await, ["om1"]);
         assert_eq!(ours.has(&other), is_ours, "that it is down says nothing");
+    }
+}
+
+#[tokio::test]
+async fn a_difference_suspends_only_if_the_third_member_is_known_to_differ_too() {
+    let other_release = || {
+        let text = digests_of(b"third").to_text().replace("\"program\":0", "\"program\":1");
+        serde_json::from_str(&text).unwrap()
+    };
+    for (third, page, serves) in [
+        ("agrees", digests::page(|| digests_of(b"own")), true),
+        ("runs Java Ozone", axum::Router::new(), true),
+        ("runs another release", digests::page(other_release), true),
+        ("differs from both", digests::page(|| digests_of(b"third")), false),
+    ] {
+        let (mut others, mut servers) = (Vec::new(), Vec::new());
+        for (name, page) in [("om2", digests::page(|| digests_of(b"second"))), ("om3", page)] {
+            let (daemon, settings) = daemon(&[("ozone.om.http-address", "127.0.0.1:0")]);
+            let ports = Ports::open(&settings).await.unwrap();
+            let address = format!("127.0.0.1:{}", ports.plain_address().unwrap().port());
+            others.push(Other { name: name.to_owned(), address });
+            servers.push(HttpServer::serve(ports, &settings, daemon, page));
+        }
+        let conf = Configuration::default();
+        let (client, suspension) =
+            (PageClient::read(&conf, None).unwrap(), Suspension::read(&conf).unwrap());
+        let mut comparison = Comparison::new(client, others, Ours::default(), suspension.clone());
+        for _ in 0..4 {
+            assert_eq!(comparison.compare(|| digests_of(b"own")).await, None);
+        }
+        assert_eq!(suspension.check().is_ok(), serves, "the third member {third}");
     }
 }

@@ -9,7 +9,6 @@ pub mod set_property;
 use om_proto::storage::PersistedUserVolumeInfo;
 use om_proto::{OmRequest, OzoneAclInfo, Status, VolumeInfo};
 use ozone_db::DbError;
-use prost::Message;
 
 use crate::acl;
 use crate::cache::{Change, TableCache};
@@ -91,15 +90,9 @@ pub fn s3_volume_rows(
     Ok(ns.into_edits())
 }
 
-/// The row of the S3 volume as all members have it; `None` for any other change. Each member creates that volume outside the
-/// log, with the time of its own first start, which must not make their digests differ.
-pub(crate) fn without_local_times(change: &Change) -> Option<Vec<u8>> {
-    let row = change.value.as_deref().filter(|_| change.slot == tables::VOLUME.slot)?;
-    let volume = VolumeInfo::decode(row).ok()?;
-    let is_local = volume.object_id == Some(At { term: 0, index: S3_VOLUME_INDEX }.object_id(0));
-    is_local.then(|| {
-        VolumeInfo { creation_time: None, modification_time: None, ..volume }.encode_to_vec()
-    })
+/// Whether this is the S3 volume that a member created outside the log.
+pub(crate) fn is_created_locally(volume: &VolumeInfo) -> bool {
+    volume.object_id == Some(At { term: 0, index: S3_VOLUME_INDEX }.object_id(0))
 }
 
 /// The owner's list with one volume more.

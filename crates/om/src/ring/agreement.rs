@@ -7,7 +7,7 @@ use om_core::request_type::{self, Members};
 use om_core::versions::Versioning;
 use om_proto::{OmRequest, Status};
 use ozone_daemon::outvoted;
-use ozone_http::digests::{self, Other};
+use ozone_http::digests::{self, Comparison, Other};
 use tokio_util::sync::CancellationToken;
 
 use super::change::Membership;
@@ -98,13 +98,15 @@ pub(crate) async fn watch(
         return;
     }
     let own = || tables.current.get().digests();
-    let compared =
-        digests::outvoted(membership.pages.clone(), own, others, membership.ours.clone());
+    let (pages, ours) = (membership.pages.clone(), membership.ours.clone());
+    let compared = Comparison::new(pages, others, ours, membership.raft.suspension.clone())
+        .until_outvoted(own);
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     let noted = outvoted::note(&membership.settings.directory, "om", &reason);
     tracing::error!(
         ?noted,
-        "this Ozone Manager stops, since the others agree on other rows: {reason}"
+        "this Ozone Manager has diverged from the majority and stops: {reason}. Run `ozone repair reset --om`, then \
+         `ozone om --bootstrap`"
     );
     std::process::abort();
 }

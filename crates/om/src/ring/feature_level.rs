@@ -29,10 +29,6 @@ use crate::upgrade::Upgrade;
 const PATH: &str = "/featureLevel";
 /// The last reports as JSON, beside `om.db`.
 const FILE: &str = "om.feature-levels";
-/// The report of a member that lacks the page.
-const OLDER_RELEASE: u32 = 0;
-/// That of a member that rejects the request, as during a key rotation: it lowers the level only while that lasts.
-const UNKNOWN_RELEASE: u32 = u32::MAX;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for the other members to start before they are named in the log.
 const WARNING_DELAY: Duration = Duration::from_secs(60);
@@ -48,6 +44,35 @@ pub(crate) struct FeatureLevels {
     upgrade: Arc<Upgrade>,
 }
 
+/// What a member responded when it was last asked for its level.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Report {
+    /// It lacks the page.
+    OlderRelease,
+    /// It rejected the request, as during a key rotation. That lowers the level only while it lasts.
+    Rejected,
+    Level(u32),
+}
+
+impl Report {
+    fn from_number(number: u32) -> Self {
+        match number {
+            0 => Self::OlderRelease,
+            u32::MAX => Self::Rejected,
+            level => Self::Level(level),
+        }
+    }
+
+    /// As stored in [`FILE`].
+    fn number(self) -> u32 {
+        match self {
+            Self::OlderRelease => 0,
+            Self::Rejected => u32::MAX,
+            Self::Level(level) => level,
+        }
+    }
+}
+
 struct Members {
     /// What this member reports.
     own: FeatureLevel,
@@ -55,7 +80,7 @@ struct Members {
     others: BTreeSet<String>,
     /// Nodes that are being added to the group.
     joining: Vec<String>,
-    reports: BTreeMap<String, u32>,
+    reports: BTreeMap<String, Report>,
 }
 
 impl Members {
@@ -64,8 +89,10 @@ impl Members {
     }
 
     fn reported_level(&self, node: &str) -> Option<u32> {
-        let report = self.reports.get(node).copied();
-        report.filter(|report| ![OLDER_RELEASE, UNKNOWN_RELEASE].contains(report))
+        match self.reports.get(node)? {
+            Report::Level(level) => Some(*level),
+            Report::OlderRelease | Report::Rejected => None,
+        }
     }
 
     fn level(&self) -> FeatureLevel {
@@ -74,7 +101,7 @@ impl Members {
     }
 
     fn has_older_release(&self) -> bool {
-        self.others.iter().any(|node| self.reports.get(node) == Some(&OLDER_RELEASE))
+        self.others.iter().any(|node| self.reports.get(node) == Some(&Report::OlderRelease))
     }
 
     fn awaits_finalization(&self) -> bool {
@@ -101,12 +128,17 @@ impl FeatureLevels {
     /// With the reports from before the start. `peers` are the node ids in the Raft configuration.
     pub fn restore(settings: &Settings, peers: Vec<String>, upgrade: Arc<Upgrade>) -> Self {
         let file = settings.directory.join(FILE);
-        let reports = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let stored: Option<BTreeMap<String, u32>> =
+            std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
         let members = Members {
             own: upgrade.finalization.hold.level(),
             others: others(settings, peers),
             joining: Vec::new(),
-            reports: reports.unwrap_or_default(),
+            reports: stored
+                .into_iter()
+                .flatten()
+                .map(|(node, number)| (node, Report::from_number(number)))
+                .collect(),
         };
         let agreed = Agreed { level: members.level(), ..settings.rules.agreed };
         Self {
@@ -177,8 +209,9 @@ impl FeatureLevels {
         Ok(())
     }
 
-    async fn save(&self, reports: &BTreeMap<String, u32>) -> anyhow::Result<()> {
-        let (file, text) = (self.file.clone(), serde_json::to_vec(reports)?);
+    async fn save(&self, reports: &BTreeMap<String, Report>) -> anyhow::Result<()> {
+        let stored: BTreeMap<_, _> = reports.iter().map(|(node, it)| (node, it.number())).collect();
+        let (file, text) = (self.file.clone(), serde_json::to_vec(&stored)?);
         Ok(tokio::task::spawn_blocking(move || durable::replace(&file, &text)).await??)
     }
 }
@@ -244,13 +277,18 @@ async fn poll(membership: &Membership) {
 }
 
 /// The member's report; `None` if it does not respond.
-async fn ask(pages: &PageClient, address: &str) -> Option<u32> {
+async fn ask(pages: &PageClient, address: &str) -> Option<Report> {
     let response = pages.send(address, PATH, Request::default()).await.ok()?;
     match response.status() {
         StatusCode::OK => {}
-        StatusCode::NOT_FOUND => return Some(OLDER_RELEASE),
-        _ => return Some(UNKNOWN_RELEASE),
+        StatusCode::NOT_FOUND => return Some(Report::OlderRelease),
+        _ => return Some(Report::Rejected),
     }
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.ok()?;
-    Some(String::from_utf8_lossy(&body.to_bytes()).trim().parse().unwrap_or(OLDER_RELEASE))
+    Some(
+        String::from_utf8_lossy(&body.to_bytes())
+            .trim()
+            .parse()
+            .map_or(Report::OlderRelease, Report::from_number),
+    )
 }

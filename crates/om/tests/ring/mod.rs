@@ -1,5 +1,7 @@
 //! Several Ozone Managers as one service.
 
+mod diverged;
+
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::ops::ControlFlow;
@@ -512,5 +514,33 @@ async fn the_feature_level_is_the_lowest_of_all_members_and_rises_after_an_upgra
     }
     for node in 0..3 {
         ring.stop(node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_are_counted_under_the_names_of_ozones_dashboards() {
+    let mut ring = Ring::of(1, &[]).await;
+    ring.start(0).await;
+    ring.ok(create_volume("vol")).await;
+    let create = create_bucket(BucketLayoutProto::FileSystemOptimized);
+    ring.ok(create.clone()).await;
+    let body = DeleteBucketRequest { volume_name: "vol".into(), bucket_name: "buck".into() };
+    ring.ok(OmRequest { delete_bucket_request: Some(Box::new(body)), ..kind(Type::DeleteBucket) })
+        .await;
+    ring.ok(create.clone()).await;
+    assert_eq!(ring.ask(0, &create).await.unwrap().status(), Status::BucketAlreadyExists);
+    ring.put("key").await;
+
+    let page = ring.page(0, "/prom").await;
+    let value = |name: &str| {
+        let line = page.lines().find(|line| line.starts_with(&format!("{name}{{")))?;
+        line.rsplit(' ').next()?.parse::<f64>().ok()
+    };
+    assert_eq!(value("om_metrics_num_fso_bucket_creates"), Some(2.0));
+    assert_eq!(value("om_metrics_num_fso_bucket_deletes"), Some(1.0));
+    assert_eq!(value("om_metrics_total_data_committed"), Some(5.0));
+    assert_eq!(value("om_metrics_num_key_h_syncs"), Some(0.0));
+    for service in ["key_deleting", "directory_deleting", "open_key_cleanup"] {
+        assert!(value(&format!("om_performance_metrics_{service}_service_latency_ms")).is_some());
     }
 }

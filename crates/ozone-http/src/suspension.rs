@@ -1,0 +1,103 @@
+//! A member whose rows differ from those of another serves nothing until a majority shows which of them is right.
+//!
+//! It stays in its Raft group and keeps showing its digests, so that a member that returns can decide.
+
+use ozone_config::{ConfigError, Configuration};
+use tokio::sync::watch;
+
+/// Consecutive comparisons that change the state. A single one may miss a member that is restarting, or find two members
+/// at different entries.
+const ROUNDS: u32 = 3;
+
+/// Whether this member is suspended. Clones share the state.
+#[derive(Clone, Debug)]
+pub struct Suspension {
+    is_enabled: bool,
+    state: watch::Sender<State>,
+}
+
+#[derive(Default, Debug)]
+struct State {
+    reason: Option<String>,
+    /// Consecutive comparisons that called for the other state.
+    rounds: u32,
+}
+
+impl Suspension {
+    /// Not suspended yet.
+    ///
+    /// # Errors
+    /// The setting is malformed.
+    pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
+        let is_enabled = conf.boolean("ozonide.ha.suspend.on.divergence", true)?;
+        Ok(Self { is_enabled, state: watch::Sender::default() })
+    }
+
+    /// Whether this member may serve.
+    ///
+    /// # Errors
+    /// The reason, and what to do.
+    pub fn check(&self) -> Result<(), String> {
+        self.state.borrow().reason.clone().map_or(Ok(()), Err)
+    }
+
+    /// Returns when the state is no longer `is_suspended`.
+    pub async fn changed_from(&self, is_suspended: bool) {
+        // The sender lives as long as `self`.
+        let _ = self.state.subscribe().wait_for(|it| it.reason.is_some() != is_suspended).await;
+    }
+
+    /// Takes the result of a comparison. `has_majority`: the members that do not contradict this one are a majority.
+    pub(crate) fn update(&self, differences: &[String], has_majority: bool) {
+        self.state.send_if_modified(|state| {
+            let should_change = match state.reason {
+                Some(_) => has_majority,
+                None => self.is_enabled && !has_majority && !differences.is_empty(),
+            };
+            state.rounds = if should_change { state.rounds + 1 } else { 0 };
+            if state.rounds < ROUNDS {
+                return false;
+            }
+            state.rounds = 0;
+            if state.reason.take().is_some() {
+                tracing::info!("a majority no longer contradicts this member; it serves again");
+            } else {
+                let reason = format!(
+                    "suspended: the members have diverged and no majority agrees ({}). Start the members that are down; \
+                     if that does not help, see \"Diverged members\" in docs/recovery.md",
+                    differences.join("; ")
+                );
+                tracing::error!("this member is {reason}");
+                state.reason = Some(reason);
+            }
+            true
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Rounds: `d` a difference without a majority, `m` one with a majority, `-` no other member responds.
+    fn serves_after(rounds: &str, enabled: &str) -> bool {
+        let mut conf = Configuration::default();
+        conf.set("ozonide.ha.suspend.on.divergence", enabled);
+        let suspension = Suspension::read(&conf).unwrap();
+        for round in rounds.chars() {
+            let difference = (round != '-').then(|| "keyTable".to_owned());
+            suspension.update(difference.as_slice(), round == 'm');
+        }
+        suspension.check().is_ok()
+    }
+
+    #[test]
+    fn a_lasting_difference_suspends_and_only_a_lasting_majority_resumes() {
+        for rounds in ["-----", "mmmmm", "ddmdd", "dddmmm"] {
+            assert!(serves_after(rounds, "true"), "{rounds}");
+        }
+        for rounds in ["ddd", "ddd-----", "dddmmdmm"] {
+            assert!(!serves_after(rounds, "true") && serves_after(rounds, "false"), "{rounds}");
+        }
+    }
+}
