@@ -57,6 +57,8 @@ impl Cluster {
             trial: false,
         };
         let settings = [
+            ("ozone.fs.hsync.enabled", "true"),
+            ("ozone.hbase.enhancements.allowed", "true"),
             ("ozonide.s3.access.control", "true"),
             ("ozonide.s3.lifecycle.day", DAY),
             ("ozonide.s3.encryption.keys.file", master_keys.to_str().unwrap()),

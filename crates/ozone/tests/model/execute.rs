@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use hadoop_auth::keys::KEY_FILE;
 use http::Method;
 use ozone_client::fs::FsError;
+use ozone_client::key::KeyWriter;
 
 use crate::cluster::{Session, VOLUME};
 use crate::model::Model;
@@ -82,6 +83,9 @@ impl Session<'_> {
                 return self.delete_objects(*caller, entries, model).await;
             }
             (Operation::SetBucketRights(rights), _) => self.set_bucket_rights(*rights).await?,
+            (&Operation::PutWithHsync(name, content), _) => {
+                Box::pin(self.put_with_hsync(step, name, content, model)).await?
+            }
             (_, Api::S3) => self.s3_call(*caller, operation, model).await?,
             (_, Api::Shell) => self.shell_command(*caller, operation).await?,
             (_, Api::FileSystem) => match self.file_system_call(*caller, operation).await {
@@ -276,6 +280,38 @@ impl Session<'_> {
             })
         };
         entries.iter().map(of_entry).collect()
+    }
+
+    async fn put_with_hsync(
+        &mut self,
+        step: &Step,
+        name: &'static str,
+        content: Content,
+        before: &Model,
+    ) -> anyhow::Result<Outcome> {
+        let mut writer = match self.create_and_hsync(step.caller, name, content.synced()).await {
+            Ok(writer) => writer,
+            Err(error) => return Ok(Err(error.to_string())),
+        };
+        let half = Step { operation: Operation::PutWithHsync(name, content.synced()), ..*step };
+        let synced = before.predict(&half).context("no prediction")?.next;
+        self.compare(before, &synced, step.variation).await.context("after the hsync")?;
+        writer.write(content.bytes().slice(content.synced().len..)).await?;
+        writer.close().await.context("closing after the hsync")?;
+        Ok(Ok(()))
+    }
+
+    async fn create_and_hsync(
+        &self,
+        caller: Caller,
+        name: &'static str,
+        content: Content,
+    ) -> Result<KeyWriter, FsError> {
+        let fs = &self.account(caller.user.unwrap()).fs;
+        let mut writer = fs.create(&self.path(caller, name), content.len as u64, true).await?;
+        writer.write(content.bytes()).await?;
+        writer.hsync().await?;
+        Ok(writer)
     }
 
     async fn file_system_call(

@@ -204,7 +204,8 @@ impl Draw {
     fn file_system_call(&mut self, model: &Model) -> Operation {
         let (name, used) = (self.any_name(model), self.used_name(model));
         match self.0.random_range(0..13) {
-            0..=2 => Operation::Put(name, self.content(), Properties::default()),
+            0 | 1 => Operation::Put(name, self.content(), Properties::default()),
+            2 => Operation::PutWithHsync(name, self.content()),
             3 => Operation::Delete(used),
             4 => Operation::DeleteRecursively(self.pick(&DIRECTORIES)),
             5 => Operation::MakeDirectory(self.pick(&DIRECTORIES)),

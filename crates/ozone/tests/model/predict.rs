@@ -76,6 +76,7 @@ impl Request {
         use Operation as O;
         match *operation {
             O::Put(name, content, properties) => self.put(name, content, properties),
+            O::PutWithHsync(name, content) => self.put(name, content, Properties::default()),
             O::BeginUpload(name, content, properties) => {
                 self.begin_upload(name, content, properties)
             }

@@ -118,7 +118,19 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (ALICE, Operation::SetBucketPolicy(vec![deny_acls])),
         (shell, Operation::Rewrite("a")),
     ];
+    let hsync = vec![
+        bob_writes(),
+        (files, Operation::PutWithHsync("d/x", DATA)),
+        (ALICE, Operation::SetVersioning(true)),
+        (files, Operation::PutWithHsync("d/x", Content { id: 2, len: 150_000 })),
+        (
+            Caller { user: BOB.user, ..files },
+            Operation::PutWithHsync("a", Content { id: 3, len: 1 }),
+        ),
+    ];
     vec![
+        ("an hsync and the close make one version", run(Layout::Legacy, hsync.clone())),
+        ("every API reads a file up to its hsync", run(Layout::FileSystemOptimized, hsync)),
         ("a rewrite of a private object sets no ACL", run(Layout::ObjectStore, private_again)),
         ("a copy onto itself gets a new Ozone ACL", run(Layout::ObjectStore, self_copy)),
         ("deleting a file takes no right on its siblings", run(Layout::Legacy, shared_directory)),

@@ -73,6 +73,11 @@ pub struct Content {
 }
 
 impl Content {
+    /// The part that is written before an hsync.
+    pub fn synced(self) -> Self {
+        Self { len: self.len / 2, ..self }
+    }
+
     /// A pattern whose period divides no block or segment size.
     pub fn bytes(self) -> Bytes {
         let period: String = (0..31).map(|at| format!("{:04x}.{at:02};", self.id)).collect();
@@ -136,6 +141,8 @@ pub type Age = usize;
 #[derive(Clone, Debug)]
 pub enum Operation {
     Put(&'static str, Content, Properties),
+    /// Writes half of a file and calls hsync; all APIs are compared. Then writes the rest, and closes it.
+    PutWithHsync(&'static str, Content),
     /// Creates a multipart upload and uploads its parts.
     BeginUpload(&'static str, Content, Properties),
     CompleteUpload(&'static str),
