@@ -55,7 +55,7 @@ pub struct PageClient {
 
 /// A daemon answers, but not with the page.
 #[derive(Debug, thiserror::Error)]
-#[error("{address} answers {status}")]
+#[error("request to {address} failed with HTTP status {status}")]
 pub(crate) struct NotShown {
     address: String,
     pub status: StatusCode,
@@ -114,7 +114,7 @@ impl PageClient {
         mut request: Request<Full<Bytes>>,
     ) -> anyhow::Result<Response<Incoming>> {
         let uri: Uri = format!("{}://{address}{path}", self.scheme()).parse()?;
-        let host = uri.host().context("no host is named")?.to_owned();
+        let host = uri.host().context("the address has no host")?.to_owned();
         if let Some(login) = self.login.clone() {
             let proof = tokio::task::spawn_blocking(move || login.authorization(&host)).await??;
             let proof = HeaderValue::try_from(proof)?;

@@ -122,9 +122,13 @@ impl Guard {
             return Err(Box::new(answer));
         };
         let refused = |error: hadoop_auth::AuthError| {
-            tracing::info!(%error, "somebody was not let in to the HTTP port");
+            tracing::info!(%error, "HTTP authentication failed");
             Box::new(
-                (StatusCode::FORBIDDEN, "the Kerberos ticket was not accepted\n").into_response(),
+                (
+                    StatusCode::FORBIDDEN,
+                    "authentication failed: the Kerberos ticket was rejected\n",
+                )
+                    .into_response(),
             )
         };
         let Negotiated { principal, answer } = acceptor.negotiate(token).map_err(refused)?;
@@ -151,7 +155,7 @@ impl Guard {
         let found = principal.and_then(|name| Some((self.names.short(&name).ok()?, name)));
         let Some((name, principal)) = found else {
             let told = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))];
-            let text = "ask with the header that `ozone keys header` prints\n";
+            let text = "authentication required: send the header that `ozone keys header` prints\n";
             return Err(Box::new((StatusCode::UNAUTHORIZED, told, text).into_response()));
         };
         Ok((Visitor { name, principal }, HeaderMap::new()))

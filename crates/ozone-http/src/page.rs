@@ -13,9 +13,9 @@ const PAGES: [(&str, &str); 6] = [
     ("/health/ready", "whether this daemon is ready, with the reason"),
     ("/prom", "metrics for Prometheus"),
     ("/jmx", "metrics and state as beans, in JSON"),
-    ("/conf", "settings in use, where each was written"),
-    ("/logLevel", "levels of the log, to read and to change"),
-    ("/stacks", "threads and what they wait for"),
+    ("/conf", "the configuration, with the source of each value"),
+    ("/logLevel", "get or set log levels"),
+    ("/stacks", "thread dump"),
 ];
 
 pub fn routes(daemon: &Daemon) -> Router {

@@ -22,7 +22,11 @@ pub fn routes(daemon: &Daemon, settings: &HttpSettings) -> Router {
         let (registry, token) = (Arc::clone(&registry), token.clone());
         async move {
             if !allowed(token.as_deref(), &headers) {
-                return typed(StatusCode::FORBIDDEN, KIND, "the token is missing or wrong\n");
+                return typed(
+                    StatusCode::FORBIDDEN,
+                    KIND,
+                    "authentication failed: the bearer token is missing or invalid\n",
+                );
             }
             let text = tokio::task::spawn_blocking(move || ozone_metrics::text(registry.collect()));
             answer(text.await)

@@ -197,14 +197,14 @@ impl Door {
                                     let router = this.router.clone().layer(Extension(OverTls));
                                     Self { router, ..this }.serve(stream, remote).await;
                                 }
-                                Err(error) => tracing::debug!(%error, "no TLS with an HTTP client"),
+                                Err(error) => tracing::debug!(%error, "TLS handshake with an HTTP client failed"),
                             },
                         }
                         drop(slot);
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept an HTTP connection");
+                    tracing::warn!(%error, "failed to accept an HTTP connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -87,7 +87,7 @@ impl HttpSettings {
         if enabled && policy != Policy::Http && https.is_none() {
             tracing::warn!(
                 ?policy,
-                "HTTPS is asked for, and stays closed: ssl-server.xml has to name ssl.server.keystore.location"
+                "failed to enable HTTPS: ssl-server.xml must set ssl.server.keystore.location"
             );
         }
         let text = conf.string(&keys.address, "")?;
@@ -126,10 +126,10 @@ impl Place {
     pub(crate) async fn listen(&self) -> anyhow::Result<TcpListener> {
         let Self { address, key } = self;
         let found = lookup_host(address).await.ok().and_then(|mut found| found.next());
-        let found = found.with_context(|| format!("{key}: {address} has no address"))?;
+        let found = found.with_context(|| format!("{key}: failed to resolve {address}"))?;
         TcpListener::bind(found)
             .await
-            .with_context(|| format!("cannot listen on {found} ({key}); is the port in use?"))
+            .with_context(|| format!("failed to listen on {found} ({key}); is the port in use?"))
     }
 }
 

@@ -62,7 +62,7 @@ impl Https {
         let trusted = match conf.boolean("ozone.https.client.need-auth", false)? {
             false => None,
             true => Some(Store::read(conf, &stores, "ssl.server.truststore")?.with_context(|| {
-                format!("ozone.https.client.need-auth is true; {file} has to name ssl.server.truststore.location")
+                format!("ozone.https.client.need-auth is true; {file} must set ssl.server.truststore.location")
             })?),
         };
         let https = Self { credentials: Credentials::default(), own, trusted };
@@ -73,7 +73,7 @@ impl Https {
     fn load(&self) -> anyhow::Result<()> {
         let own = self.own.open()?;
         let path = self.own.name();
-        let (chain, key) = own.own.with_context(|| format!("{path} holds no private key"))?;
+        let (chain, key) = own.own.with_context(|| format!("{path} contains no private key"))?;
         let shown = self.credentials.set_own(chain, key);
         shown.with_context(|| format!("the key in {path} cannot be used for TLS"))?;
         if let Some(trusted) = &self.trusted {
@@ -110,12 +110,14 @@ impl Https {
             let this = self.clone();
             match tokio::task::spawn_blocking(move || this.load()).await {
                 Ok(Ok(())) => {
-                    tracing::info!(keystore = self.own.name(), "new certificates for HTTPS");
+                    tracing::info!(keystore = self.own.name(), "reloaded the HTTPS certificates");
                     seen = changed;
                 }
                 // Perhaps it is being written: it is tried again.
                 Ok(Err(error)) => {
-                    tracing::warn!("certificates for HTTPS stay the old ones: {error:#}")
+                    tracing::warn!(
+                        "failed to reload the HTTPS certificates; keeping the old ones: {error:#}"
+                    )
                 }
                 Err(_) => return,
             }

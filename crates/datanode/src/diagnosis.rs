@@ -1,0 +1,55 @@
+//! What a datanode reports at `/health/diagnosis`.
+
+use std::sync::Arc;
+
+use ozone_http::axum::Router;
+use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
+
+use crate::heartbeat::reports;
+use crate::node::Node;
+
+/// The endpoint.
+pub fn routes(node: Arc<Node>) -> Router {
+    diagnosis::routes(move || {
+        let node = node.clone();
+        async move {
+            let raft = node.services().map(|services| services.raft.clone());
+            let seen = tokio::task::spawn_blocking(move || observe(&node));
+            let mut seen = seen.await.unwrap_or_default();
+            if let Some(raft) = raft {
+                for follower in raft.silent_followers().await {
+                    seen.unreachable(follower.id, follower.silence);
+                }
+            }
+            seen
+        }
+    })
+}
+
+/// Blocks: it reads the free space of the disks.
+fn observe(node: &Node) -> Observation {
+    let scms = node.settings.scms.iter().map(|scm| Check::Connection(scm.to_string()));
+    let checks = scms.chain([Check::Directory(node.settings.metadata.clone())]);
+    let mut seen = Observation::new(&crate::readiness::of(node).into(), checks.collect());
+    let Some(services) = node.services() else { return seen };
+    for volume in services.store.volumes().iter().filter(|volume| !volume.is_failed()) {
+        let directories = [Some(volume.root()), volume.database_path().parent()];
+        seen.checks.extend(directories.into_iter().flatten().map(|it| Check::Directory(it.into())));
+    }
+    let report = reports::node_report(node, &services);
+    for volume in report.storage_report {
+        if volume.failed() {
+            seen.findings.push(Finding::new(Kind::VolumeFailed, volume.storage_location));
+        } else if volume.remaining() <= volume.free_space_to_spare() {
+            seen.findings.push(Finding::new(Kind::VolumeFull, volume.storage_location));
+        }
+    }
+    for log in report.metadata_storage_report {
+        if log.failed() {
+            seen.findings.push(Finding::new(Kind::VolumeFailed, log.storage_location));
+        } else {
+            seen.checks.push(Check::Directory(log.storage_location.into()));
+        }
+    }
+    seen
+}

@@ -1,0 +1,112 @@
+//! `/health/diagnosis`: what a daemon finds wrong, and since when, for `ozone admin status`.
+//!
+//! ```text
+//!  the daemon's state, every 5 s ───────────────┐
+//!  write tests and connection tests, every 30 s ┴─► first seen ─► Diagnosis
+//! ```
+//! A request repeats both. It names directories and hosts, so it needs authentication, unlike `/health/ready`.
+
+mod checks;
+mod monitor;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+pub use checks::Check;
+pub use monitor::{Observation, routes};
+
+use crate::PageClient;
+
+const PATH: &str = "/health/diagnosis";
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// What is wrong, and what the object of such a [`Finding`] is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+#[non_exhaustive]
+pub enum Kind {
+    /// The daemon is not ready.
+    NotReady,
+    /// SCM is in safe mode.
+    SafeMode,
+    /// An upgrade waits for its finalization.
+    NotFinalized,
+    /// The write test failed in a directory.
+    DiskError,
+    /// The disk of a directory is nearly full.
+    DiskFull,
+    /// A datanode's volume has failed.
+    VolumeFailed,
+    /// A datanode's volume is down to the space that must stay free.
+    VolumeFull,
+    /// Another daemon does not respond: an SCM by its address, any other by its id.
+    Unreachable,
+    /// No pipeline is open with a replication factor.
+    NoPipeline,
+    /// The replication manager is stopped.
+    ReplicationStopped,
+    /// There are containers in a health state.
+    Containers,
+    /// Of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// One thing that a daemon finds wrong.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Finding {
+    /// What is wrong.
+    pub kind: Kind,
+    /// With what; empty for the daemon itself.
+    pub object: String,
+    /// The cause, if there is more to say.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub error: String,
+    /// For how long this process has seen it without interruption.
+    pub for_seconds: u64,
+}
+
+impl Finding {
+    /// One that begins now, unless it was already seen.
+    pub fn new(kind: Kind, object: impl Into<String>) -> Self {
+        Self { kind, object: object.into(), error: String::new(), for_seconds: 0 }
+    }
+
+    /// It is known to have begun this long ago.
+    #[must_use]
+    pub fn lasting(self, time: Duration) -> Self {
+        Self { for_seconds: time.as_secs(), ..self }
+    }
+}
+
+/// The response.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The daemon's clock, in seconds since 1970.
+    pub time_seconds: u64,
+    /// Since that clock last jumped, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds_since_clock_jump: Option<u64>,
+    /// Empty for a healthy daemon.
+    pub findings: Vec<Finding>,
+}
+
+impl Diagnosis {
+    /// That of the daemon at `address`. `None` if it does not respond within `timeout`, denies access or lacks the endpoint.
+    pub async fn fetch(client: &PageClient, address: &str, timeout: Duration) -> Option<Self> {
+        let body = tokio::time::timeout(timeout, client.get(address, PATH, RESPONSE_BYTES_MAX));
+        serde_json::from_slice(&body.await.ok()?.ok()?).ok()
+    }
+}
+
+/// This machine's clock, as in [`Diagnosis::time_seconds`].
+pub fn time_seconds() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs())
+}
