@@ -2,19 +2,22 @@
 //!
 //! ```text
 //!  members: every OM and SCM at once, one try each ─┐
+//!  findings: each daemon about itself ──────────────┤
 //!  storage: the leading SCM ────────────────────────┴─► problems (pure) ─► Report: text or JSON
 //! ```
 //! Nothing is retried, so that a report comes quickly when it is needed most. Start reading at [`report`].
 
+mod findings;
 mod members;
 mod problems;
 mod storage;
 mod text;
 
+use futures_util::future::try_join;
 use ozone_config::Configuration;
 use serde::Serialize;
 
-pub use members::{Member, Members, Role};
+pub use members::{Member, Members, Prober, Role};
 pub use problems::{Problem, Severity};
 pub use storage::{Datanode, Storage};
 
@@ -32,6 +35,8 @@ pub struct Report {
     pub members: Members,
     /// Datanodes and containers; `None` without a leading SCM.
     pub storage: Option<Storage>,
+    /// Running daemons whose HTTP port returned no diagnosis.
+    pub not_diagnosed: Vec<String>,
 }
 
 /// Examines the cluster, with the Ozone Managers of `om_service` or the only ones, as `user`.
@@ -43,12 +48,23 @@ pub async fn report(
     om_service: Option<&str>,
     user: &str,
 ) -> anyhow::Result<Report> {
-    let members = Members::probe(conf, om_service, user).await?;
-    let storage = match members.scms.iter().find(|scm| scm.role == Role::Leader) {
-        Some(leader) => Some(Storage::query(conf, &leader.rpc, user).await),
-        None => None,
+    let http = findings::client(conf)?;
+    let prober = Prober::new(conf, user)?.with_health(http.clone());
+    let block_layer = async {
+        let scms = prober.scms().await?;
+        let storage = match scms.iter().find(|scm| scm.role == Role::Leader) {
+            Some(leader) => Some(Storage::query(conf, &leader.rpc, user, &http).await),
+            None => None,
+        };
+        anyhow::Ok((scms, storage))
     };
+    let (ozone_managers, (scms, storage)) =
+        try_join(prober.ozone_managers(om_service), Box::pin(block_layer)).await?;
+    let members = Members { ozone_managers, scms };
     let problems = problems::of(&members, storage.as_ref());
     let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
-    Ok(Report { status, problems, members, storage: storage.and_then(Result::ok) })
+    let storage = storage.and_then(Result::ok);
+    let datanodes = storage.as_ref().map(|it| it.datanodes.as_slice()).unwrap_or_default();
+    let not_diagnosed = problems::Daemons::new(&members, datanodes).not_diagnosed();
+    Ok(Report { status, problems, members, storage, not_diagnosed })
 }

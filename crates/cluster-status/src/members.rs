@@ -3,21 +3,24 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, try_join};
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hdds_client::addresses::{self, HostPort, ScmPort};
 use hdds_proto::container::{self, ScmContainerLocationRequest};
 use hdds_proto::hdds::GetScmInfoRequestProto;
 use om_proto::{OmRequest, ServiceListRequest};
 use ozone_config::Configuration;
-use ozone_http::PageClient;
 use ozone_http::health::{Condition, Readiness};
+use ozone_http::{PageClient, Policy};
 use prost::Message;
 use serde::Serialize;
+
+use crate::findings::Findings;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const OM_PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
 const CLIENT_VERSION: u32 = 3;
+const SCM_RATIS_PORT: (&str, u16) = ("ozone.scm.ratis.port", 9894);
 /// The keys of HTTP and HTTPS, and the default port of the first.
 type HttpKeys = ([&'static str; 2], u16);
 const OM_HTTP: HttpKeys = (["ozone.om.http-address", "ozone.om.https-address"], 9874);
@@ -56,6 +59,11 @@ pub struct Member {
     pub error: Option<String>,
     /// `None` if its HTTP port does not report that.
     pub readiness: Option<Readiness>,
+    #[serde(skip)]
+    pub(crate) findings: Findings,
+    /// What the findings of other daemons call it.
+    #[serde(skip)]
+    pub(crate) peer_names: Vec<String>,
 }
 
 impl Member {
@@ -80,7 +88,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// Takes 2 s at most.
+    /// Their roles. Takes 2 s at most.
     ///
     /// # Errors
     /// The configuration is malformed.
@@ -89,8 +97,42 @@ impl Members {
         om_service: Option<&str>,
         user: &str,
     ) -> anyhow::Result<Self> {
-        let rpc = RpcClient::new(ClientSettings::read(conf)?, user);
-        let prober = Prober { conf, rpc, http: PageClient::read(conf, None)? };
+        let prober = Prober::new(conf, user)?;
+        let (ozone_managers, scms) =
+            try_join(prober.ozone_managers(om_service), prober.scms()).await?;
+        Ok(Self { ozone_managers, scms })
+    }
+}
+
+/// Probes all members of a service at once, for 2 s at most.
+pub struct Prober<'a> {
+    conf: &'a Configuration,
+    rpc: RpcClient,
+    http: Option<PageClient>,
+}
+
+impl<'a> Prober<'a> {
+    /// One that determines only the roles.
+    ///
+    /// # Errors
+    /// The configuration is malformed.
+    pub fn new(conf: &'a Configuration, user: &str) -> anyhow::Result<Self> {
+        Ok(Self { conf, rpc: RpcClient::new(ClientSettings::read(conf)?, user), http: None })
+    }
+
+    /// Also fetches readiness and findings.
+    pub(crate) fn with_health(self, http: PageClient) -> Self {
+        Self { http: Some(http), ..self }
+    }
+
+    /// Those of `om_service`, or the only ones.
+    ///
+    /// # Errors
+    /// The configuration is malformed.
+    pub async fn ozone_managers(&self, om_service: Option<&str>) -> anyhow::Result<Vec<Member>> {
+        let conf = self.conf;
+        let internal = conf.get("ozone.om.internal.service.id")?;
+        let om_service = om_service.or(internal.as_deref());
         let services = addresses::om_services(conf)?;
         let service = match (om_service, &services[..]) {
             (None, [_, _, ..]) => {
@@ -101,33 +143,36 @@ impl Members {
         let mut oms = Vec::new();
         for node in addresses::om_nodes(conf, service)? {
             let suffix = service.zip(node.node.as_deref());
-            oms.push(prober.member(suffix.map_or("om", |it| it.1), node.rpc, OM_HTTP, suffix)?);
+            let id = suffix.map_or("om", |it| it.1);
+            let om = self.member(id, node.rpc.clone(), OM_HTTP, suffix)?;
+            let om = Member { peer_names: vec![id.to_owned()], ..om };
+            oms.push(self.probe(om, OM_PROTOCOL, service_list()));
         }
-        let mut scms = Vec::new();
-        for node in addresses::scm_nodes(conf)? {
-            let suffix = Some((&*node.service, &*node.node));
-            scms.push(prober.member(
-                &node.node,
-                node.require(ScmPort::Client)?,
-                SCM_HTTP,
-                suffix,
-            )?);
-        }
-        let oms = oms.into_iter().map(|om| prober.probe(om, OM_PROTOCOL, service_list()));
-        let protocol = hdds_client::scm::location::PROTOCOL;
-        let scms = scms.into_iter().map(|scm| prober.probe(scm, protocol, scm_info()));
-        let (ozone_managers, scms) = join(join_all(oms), join_all(scms)).await;
-        Ok(Self { ozone_managers, scms })
+        Ok(join_all(oms).await)
     }
-}
 
-struct Prober<'a> {
-    conf: &'a Configuration,
-    rpc: RpcClient,
-    http: PageClient,
-}
+    /// The SCMs.
+    ///
+    /// # Errors
+    /// The configuration is malformed.
+    pub async fn scms(&self) -> anyhow::Result<Vec<Member>> {
+        let mut scms = Vec::new();
+        for node in addresses::scm_nodes(self.conf)? {
+            let rpc = node.require(ScmPort::Client)?;
+            let (key, default) = SCM_RATIS_PORT;
+            let own_key = addresses::suffixed(key, &node.service, &node.node);
+            let port = self.conf.integer(&own_key, self.conf.integer(key, default)?)?;
+            let ratis = HostPort { host: rpc.host.clone(), port };
+            let ports = [&rpc, &ratis].into_iter().chain(&node.datanode);
+            let peer_names = ports.map(HostPort::to_string).collect();
+            let scm =
+                self.member(&node.node, rpc, SCM_HTTP, Some((&*node.service, &*node.node)))?;
+            let protocol = hdds_client::scm::location::PROTOCOL;
+            scms.push(self.probe(Member { peer_names, ..scm }, protocol, scm_info()));
+        }
+        Ok(join_all(scms).await)
+    }
 
-impl Prober<'_> {
     /// `suffix` is its service id and node id.
     fn member(
         &self,
@@ -136,7 +181,7 @@ impl Prober<'_> {
         (keys, port): HttpKeys,
         suffix: Option<(&str, &str)>,
     ) -> anyhow::Result<Member> {
-        let is_secure = self.http.is_secure();
+        let is_secure = Policy::read(self.conf)? == Policy::Https;
         let (key, port) = (keys[usize::from(is_secure)], port + u16::from(is_secure));
         let own =
             suffix.map(|(service, node)| self.conf.get(&addresses::suffixed(key, service, node)));
@@ -149,7 +194,16 @@ impl Prober<'_> {
             }
         };
         let (id, http) = (id.to_owned(), http.to_string());
-        Ok(Member { id, rpc, http, role: Role::Down, error: None, readiness: None })
+        Ok(Member {
+            id,
+            rpc,
+            http,
+            role: Role::Down,
+            error: None,
+            readiness: None,
+            findings: Findings::default(),
+            peer_names: Vec::new(),
+        })
     }
 
     async fn probe(&self, member: Member, protocol: &'static str, request: Vec<u8>) -> Member {
@@ -166,10 +220,15 @@ impl Prober<'_> {
                 Err(error) => role_after(error),
             }
         };
-        let readiness = Readiness::fetch(&self.http, &member.http, PROBE_TIMEOUT);
-        let (called, readiness) = join(tokio::time::timeout(PROBE_TIMEOUT, call), readiness).await;
+        let health = async {
+            let Some(http) = &self.http else { return (None, Findings::default()) };
+            let readiness = Readiness::fetch(http, &member.http, PROBE_TIMEOUT);
+            join(readiness, Findings::fetch(http, &member.http, PROBE_TIMEOUT)).await
+        };
+        let (called, (readiness, findings)) =
+            join(tokio::time::timeout(PROBE_TIMEOUT, call), health).await;
         let (role, error) = called.unwrap_or_else(|_| (Role::Down, Some("timed out".to_owned())));
-        Member { role, error, readiness, ..member }
+        Member { role, error, readiness, findings, ..member }
     }
 }
 

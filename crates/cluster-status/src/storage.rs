@@ -4,15 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
-use futures_util::try_join;
+use futures_util::future::{join, join_all};
+use futures_util::{StreamExt, stream, try_join};
 use hdds_client::addresses::HostPort;
 use hdds_client::scm::{ScmClient, ScmClientSettings};
 use hdds_proto::container::DatanodeUsageInfoRequestProto;
-use hdds_proto::hdds::{Node, NodeOperationalState, NodeState, PipelineState};
+use hdds_proto::hdds::{
+    DatanodeDetailsProto, Node, NodeOperationalState, NodeState, PipelineState,
+};
+use hdds_types::ContainerId;
 use ozone_config::{Configuration, Unit};
+use ozone_http::PageClient;
 use serde::Serialize;
 
+use crate::findings::Findings;
+
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// For all datanodes together. The report does without the details that take longer.
+const DETAILS_TIMEOUT: Duration = Duration::from_millis(900);
+const CONNECTIONS_MAX: usize = 256;
+/// The replicas of so many under-replicated containers are looked up.
+const CONTAINERS_EXAMINED_MAX: usize = 10;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A datanode as SCM sees it.
@@ -36,10 +48,26 @@ pub struct Datanode {
     pub failed_volumes: Vec<String>,
     /// They are down to the space that must stay free.
     pub full_volumes: Vec<String>,
+    /// Some of the under-replicated containers whose replica here is unhealthy.
+    pub unhealthy_replicas: Vec<u64>,
+    #[serde(skip)]
+    pub(crate) http: Option<HostPort>,
+    #[serde(skip)]
+    pub(crate) findings: Findings,
 }
 
 impl Datanode {
-    fn of(node: Node, heartbeat: Duration) -> Self {
+    /// It sends heartbeats.
+    pub(crate) fn is_running(&self) -> bool {
+        !self.is_silent && self.health.starts_with("HEALTHY")
+    }
+
+    /// The operator has taken it out of service, and may stop it.
+    pub(crate) fn is_out_of_service(&self) -> bool {
+        matches!(self.operational_state, "DECOMMISSIONED" | "IN_MAINTENANCE")
+    }
+
+    fn of(http: Option<HostPort>, node: Node, heartbeat: Duration) -> Self {
         let health = node.node_states().next().unwrap_or(NodeState::Dead);
         let operational = node.node_operational_states().next();
         let silence = node.millis_since_heartbeat.map(Duration::from_millis);
@@ -54,8 +82,16 @@ impl Datanode {
             is_silent: silence.is_some_and(|silence| silence > overdue),
             failed_volumes: [node.failed_volumes, node.failed_log_volumes].concat(),
             full_volumes: node.full_volumes,
+            http,
+            ..Self::default()
         }
     }
+}
+
+fn http_address(node: &DatanodeDetailsProto, scheme: &str, by_name: bool) -> Option<HostPort> {
+    let port = node.ports.iter().find(|port| port.name.eq_ignore_ascii_case(scheme))?;
+    let host = if by_name { &node.host_name } else { &node.ip_address };
+    Some(HostPort { host: host.clone(), port: port.value.try_into().ok()? })
 }
 
 /// Leaves out dead datanodes whose ports another one has taken over, as after the loss of a disk: nothing can bring them
@@ -77,6 +113,8 @@ fn without_replaced(nodes: Vec<Node>) -> impl Iterator<Item = Node> {
 pub struct Storage {
     /// All that have registered since SCM started.
     pub datanodes: Vec<Datanode>,
+    /// Members of open pipelines that have not: the host name for each UUID.
+    pub unregistered_datanodes: BTreeMap<String, String>,
     /// Of all their volumes.
     pub capacity_bytes: u64,
     /// By containers.
@@ -100,7 +138,12 @@ impl Storage {
         conf: &Configuration,
         leader: &HostPort,
         user: &str,
+        http: &PageClient,
     ) -> anyhow::Result<Self> {
+        // Certificates and Kerberos principals are for host names.
+        let by_name = http.is_secure()
+            || hadoop_auth::method(conf)? == hadoop_auth::Method::Kerberos
+            || conf.boolean("hdds.datanode.use.datanode.hostname", false)?;
         let heartbeat =
             conf.duration("hdds.heartbeat.interval", HEARTBEAT_INTERVAL, Unit::Milliseconds)?;
         let once = ScmClientSettings {
@@ -131,15 +174,25 @@ impl Storage {
         let sum = |of: fn(&hdds_proto::hdds::DatanodeUsageInfoProto) -> i64| {
             usage.info.iter().map(|node| of(node).max(0).cast_unsigned()).sum()
         };
-        let mut open_pipelines = BTreeMap::new();
+        let (mut open_pipelines, mut unregistered_datanodes) = (BTreeMap::new(), BTreeMap::new());
         for open in pipelines.iter().filter(|it| it.state() == PipelineState::PipelineOpen) {
             *open_pipelines.entry(open.members.len()).or_default() += 1;
+            let members = open.members.iter();
+            unregistered_datanodes
+                .extend(members.map(|it| (it.uuid().to_owned(), it.host_name.clone())));
         }
+        for node in &nodes {
+            unregistered_datanodes.remove(node.node_id.uuid());
+        }
+        let datanode = |node: Node| {
+            Datanode::of(http_address(&node.node_id, http.scheme(), by_name), node, heartbeat)
+        };
         let counts = report.report.stat.into_iter().filter(|line| line.value() > 0);
         let samples = report.report.stat_sample.into_iter();
         let failing = rules.into_iter().filter(|rule| !rule.validate).map(|rule| rule.status_text);
-        Ok(Self {
-            datanodes: without_replaced(nodes).map(|node| Datanode::of(node, heartbeat)).collect(),
+        let mut storage = Self {
+            datanodes: without_replaced(nodes).map(datanode).collect(),
+            unregistered_datanodes,
             capacity_bytes: sum(|node| node.capacity()),
             used_bytes: sum(|node| node.used()),
             remaining_bytes: sum(|node| node.remaining()),
@@ -152,6 +205,35 @@ impl Storage {
                 .collect(),
             safe_mode: in_safe_mode.then(|| failing.collect()),
             replication_manager_running: is_running,
-        })
+        };
+        Box::pin(storage.add_details(&scm, http)).await;
+        Ok(storage)
+    }
+
+    /// Adds the findings of the datanodes, and their unhealthy replicas.
+    async fn add_details(&mut self, scm: &ScmClient, http: &PageClient) {
+        let running = self.datanodes.iter_mut().filter(|node| node.is_running());
+        let findings =
+            stream::iter(running).for_each_concurrent(CONNECTIONS_MAX, |node| async move {
+                if let Some(address) = node.http.as_ref().map(HostPort::to_string) {
+                    node.findings = Findings::fetch(http, &address, DETAILS_TIMEOUT).await;
+                }
+            });
+        let samples = self.container_samples.get("UNDER_REPLICATED").into_iter().flatten();
+        let replicas = samples
+            .take(CONTAINERS_EXAMINED_MAX)
+            .map(|id| scm.get_container_replicas(ContainerId(*id)));
+        let (_, replicas) = join(
+            tokio::time::timeout(DETAILS_TIMEOUT, findings),
+            tokio::time::timeout(DETAILS_TIMEOUT, join_all(replicas)),
+        )
+        .await;
+        let replicas = replicas.unwrap_or_default().into_iter().flatten().flatten();
+        for replica in replicas.filter(|replica| replica.state == "UNHEALTHY") {
+            let id = replica.datanode_details.uuid();
+            if let Some(node) = self.datanodes.iter_mut().find(|node| node.id == id) {
+                node.unhealthy_replicas.push(replica.container_id.cast_unsigned());
+            }
+        }
     }
 }

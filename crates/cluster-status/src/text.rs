@@ -36,6 +36,14 @@ impl Display for Report {
         if let more @ 1.. = self.problems.len().saturating_sub(PROBLEMS_MAX) {
             writeln!(f, "\n{more} more; --json lists all")?;
         }
+        if let Some(first) = self.not_diagnosed.first() {
+            writeln!(
+                f,
+                "\nNote: failed to get /health/diagnosis from {} of the daemons, such as {first}.\n\
+                 Their disks, clocks and connections were not checked.",
+                self.not_diagnosed.len()
+            )?;
+        }
         write!(f, "\nOzone Managers  {}", members(&self.members.ozone_managers))?;
         write!(f, "\nSCMs            {}", members(&self.members.scms))?;
         self.storage.iter().try_for_each(|storage| write!(f, "\n{storage}"))

@@ -1,0 +1,135 @@
+//! Problems that any kind of daemon can have: with its disks, its network and its clock.
+
+use std::path::Path;
+
+use ozone_http::diagnosis::{Finding, Kind};
+
+use super::{Problem, Severity, datanode_subject, member_subject, problem};
+use crate::findings::Findings;
+use crate::{Datanode, Members, Role};
+
+/// Well above the error of the measurement, which is the time of a response.
+const CLOCK_SKEW_SECONDS_MAX: u64 = 10;
+
+struct Daemon<'a> {
+    subject: String,
+    /// What the findings of other daemons call it.
+    peer_names: &'a [String],
+    findings: &'a Findings,
+    /// A full disk is already among its problems.
+    is_known_full: bool,
+}
+
+/// Those that are running and in service.
+#[derive(Default)]
+pub(crate) struct Daemons<'a>(Vec<Daemon<'a>>);
+
+impl<'a> Daemons<'a> {
+    pub fn new(members: &'a Members, datanodes: &'a [Datanode]) -> Self {
+        let mut all = Vec::new();
+        for (title, members) in [("Ozone Manager", &members.ozone_managers), ("SCM", &members.scms)]
+        {
+            all.extend(members.iter().filter(|it| it.role != Role::Down).map(|member| Daemon {
+                subject: member_subject(title, member),
+                peer_names: &member.peer_names,
+                findings: &member.findings,
+                is_known_full: false,
+            }));
+        }
+        let datanodes = datanodes.iter().filter(|it| it.is_running() && !it.is_out_of_service());
+        all.extend(datanodes.map(|node| Daemon {
+            subject: datanode_subject(&node.host, &node.id),
+            peer_names: std::slice::from_ref(&node.id),
+            findings: &node.findings,
+            is_known_full: !node.full_volumes.is_empty(),
+        }));
+        Self(all)
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        let disks = self.0.iter().flat_map(of_disks);
+        let network = self.0.iter().filter_map(|daemon| self.of_network(daemon));
+        disks.chain(network).chain(self.of_clocks()).collect()
+    }
+
+    pub fn not_diagnosed(&self) -> Vec<String> {
+        let silent = self.0.iter().filter(|it| it.findings.clock_ahead_seconds.is_none());
+        silent.map(|it| it.subject.clone()).collect()
+    }
+
+    /// The longest time for which any daemon has failed to reach the one with these names.
+    pub fn seconds_unreachable(&self, names: &[String]) -> Option<u64> {
+        self.0.iter().filter_map(|daemon| daemon.seconds_without(names)).max()
+    }
+
+    fn of_network(&self, daemon: &Daemon<'_>) -> Option<Problem> {
+        let mut others = self.0.iter().filter(|it| it.seconds_without(daemon.peer_names).is_some());
+        let first = &others.next()?.subject;
+        let message = match others.count() {
+            0 => format!("not reachable from {first}"),
+            more => format!("not reachable from {first} and {more} more"),
+        };
+        let advice = "check that it is running, and the network and firewall between them";
+        let found = daemon.warning(&message, "the connection is retried", advice);
+        Some(found.lasting(self.seconds_unreachable(daemon.peer_names)))
+    }
+
+    /// Compares each clock with the median. This machine's clock only breaks a tie.
+    fn of_clocks(&self) -> Vec<Problem> {
+        let mut clocks: Vec<i64> =
+            self.0.iter().filter_map(|it| it.findings.clock_ahead_seconds).collect();
+        if clocks.len().is_multiple_of(2) {
+            clocks.push(0);
+        }
+        clocks.sort_unstable();
+        let median = clocks[clocks.len() / 2];
+        let skewed = self.0.iter().filter_map(|daemon| {
+            let clock = daemon.findings.clock_ahead_seconds?;
+            let skew = Some(clock.abs_diff(median)).filter(|it| *it > CLOCK_SKEW_SECONDS_MAX)?;
+            let direction = if clock > median { "ahead of" } else { "behind" };
+            let found = daemon.warning(
+                &format!("clock skew: {skew} s {direction} the other daemons"),
+                "nothing; tokens, leases and commands may expire too early or too late",
+                "synchronize the clock of that machine with NTP",
+            );
+            Some(found.lasting(daemon.findings.diagnosis.seconds_since_clock_jump))
+        });
+        skewed.collect()
+    }
+}
+
+impl Daemon<'_> {
+    fn warning(&self, message: &str, action: &str, advice: &str) -> Problem {
+        problem(Severity::Warning, &self.subject, message, action, advice)
+    }
+
+    fn seconds_without(&self, names: &[String]) -> Option<u64> {
+        names.iter().filter_map(|name| self.findings.seconds(Kind::Unreachable, name)).max()
+    }
+
+    /// Leaves out a directory below another one with the same finding.
+    fn directories(&self, kind: Kind) -> Vec<&Finding> {
+        let is_nested = |inner: &Finding| {
+            let parent = Path::new(&inner.object).parent();
+            self.findings
+                .of(kind)
+                .any(|outer| parent.is_some_and(|it| it.starts_with(&outer.object)))
+        };
+        self.findings.of(kind).filter(|finding| !is_nested(finding)).collect()
+    }
+}
+
+fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
+    let errors = daemon.directories(Kind::DiskError).into_iter().map(|it| {
+        let found = daemon.warning(
+            &format!("failed to write to {}: {}", it.object, it.error),
+            "if the error lasts, the daemon stops using the disk, or exits",
+            "check the mount and `dmesg`; repair or replace the disk, and restart the daemon",
+        );
+        found.lasting(Some(it.for_seconds))
+    });
+    let full = daemon.directories(Kind::DiskFull).into_iter().filter(|_| !daemon.is_known_full);
+    let full =
+        full.map(|it| super::disk_full(&daemon.subject, &it.object).lasting(Some(it.for_seconds)));
+    errors.chain(full).collect()
+}

@@ -1,0 +1,189 @@
+use std::time::Duration;
+
+use hdds_client::addresses::HostPort;
+use ozone_http::diagnosis::Finding;
+
+use super::*;
+
+fn service(roles: &[Role]) -> Vec<Member> {
+    let member = |(role, n): (&Role, u16)| Member {
+        id: format!("m{n}"),
+        rpc: HostPort { host: "host".to_owned(), port: n },
+        http: String::new(),
+        role: *role,
+        error: None,
+        readiness: None,
+        findings: Findings::default(),
+        peer_names: vec![format!("m{n}")],
+    };
+    roles.iter().zip(1..).map(member).collect()
+}
+
+fn healthy() -> Storage {
+    let node =
+        Datanode { health: "HEALTHY", operational_state: "IN_SERVICE", ..Datanode::default() };
+    Storage {
+        datanodes: vec![node; 3],
+        open_pipelines: [(3, 1)].into(),
+        containers: [("CLOSED".to_owned(), 9), ("OVER_REPLICATED".to_owned(), 1)].into(),
+        replication_manager_running: true,
+        ..Storage::default()
+    }
+}
+
+fn found(oms: &[Role], storage: Storage) -> Vec<(Severity, String)> {
+    let members = Members { ozone_managers: service(oms), scms: service(&[Role::Leader]) };
+    of(&members, Some(&Ok(storage))).into_iter().map(|it| (it.severity, it.message)).collect()
+}
+
+#[test]
+fn a_healthy_cluster_has_no_problem() {
+    assert_eq!(found(&[Role::Follower, Role::Leader], healthy()), []);
+}
+
+#[test]
+fn a_member_that_is_down_is_critical_only_without_a_leader() {
+    assert_eq!(
+        found(&[Role::Leader, Role::Follower, Role::Down], healthy())[0].0,
+        Severity::Warning
+    );
+    let worst = &found(&[Role::Follower, Role::Down, Role::Down], healthy())[0];
+    assert_eq!(*worst, (Severity::Critical, "no leader; 1 of 3 members are running".to_owned()));
+}
+
+#[test]
+fn an_upgrade_that_is_not_finalized_is_one_warning_with_its_command() {
+    let mut members = service(&[Role::Leader, Role::Follower]);
+    for member in &mut members {
+        let ready = ozone_http::health::Readiness::from(Ok(String::new()));
+        member.readiness = Some(ready.with(Some(Condition::NotFinalized)));
+    }
+    let [problem] = &of_service("om", "Ozone Manager", &members, &Daemons::default())[..] else {
+        panic!()
+    };
+    assert_eq!(problem.advice, "`ozone admin om finalizeupgrade`");
+}
+
+#[test]
+fn a_dead_datanode_is_a_problem_unless_it_was_decommissioned() {
+    let mut storage = healthy();
+    storage.datanodes[0].health = "DEAD";
+    assert_eq!(found(&[Role::Leader], storage.clone()), [(Severity::Warning, "DEAD".to_owned())]);
+    storage.datanodes[0].operational_state = "DECOMMISSIONED";
+    assert_eq!(found(&[Role::Leader], storage), []);
+}
+
+#[test]
+fn missing_containers_come_before_a_failed_volume() {
+    let mut storage = healthy();
+    storage.datanodes[1].failed_volumes.push("/data/2".to_owned());
+    storage.containers.insert("MISSING".to_owned(), 2);
+    let messages: Vec<String> =
+        found(&[Role::Leader], storage).into_iter().map(|it| it.1).collect();
+    assert_eq!(messages, ["2 MISSING", "volume /data/2 has failed"]);
+}
+
+fn add(findings: &mut Findings, kind: Kind, object: &str, seconds: u64) {
+    findings
+        .diagnosis
+        .findings
+        .push(Finding::new(kind, object).lasting(Duration::from_secs(seconds)));
+}
+
+fn cluster() -> (Members, Storage) {
+    let ozone_managers = service(&[Role::Leader, Role::Follower, Role::Follower]);
+    let mut storage = healthy();
+    for (node, id) in storage.datanodes.iter_mut().zip(["a", "b", "c"]) {
+        (node.id, node.host) = (id.to_owned(), "host".to_owned());
+    }
+    (Members { ozone_managers, scms: service(&[Role::Leader]) }, storage)
+}
+
+fn lines(members: &Members, storage: &Storage) -> Vec<String> {
+    let line = |it: Problem| format!("{}: {} {:?}", it.subject, it.message, it.for_seconds);
+    of(members, Some(&Ok(storage.clone()))).into_iter().map(line).collect()
+}
+
+#[test]
+fn the_leader_reports_a_follower_that_is_cut_off_and_dates_one_that_is_down() {
+    let (mut members, storage) = cluster();
+    add(&mut members.ozone_managers[0].findings, Kind::Unreachable, "m2", 40);
+    assert_eq!(
+        lines(&members, &storage),
+        ["Ozone Manager m2 (host:2): not reachable from Ozone Manager m1 (host:1) Some(40)"]
+    );
+    members.ozone_managers[1].role = Role::Down;
+    assert_eq!(lines(&members, &storage), ["Ozone Manager m2 (host:2): down:  Some(40)"]);
+}
+
+#[test]
+fn a_datanode_in_maintenance_need_not_be_reachable() {
+    let (members, mut storage) = cluster();
+    add(&mut storage.datanodes[0].findings, Kind::Unreachable, "b", 9);
+    assert_eq!(
+        lines(&members, &storage),
+        ["datanode host (b): not reachable from datanode host (a) Some(9)"]
+    );
+    storage.datanodes[1].operational_state = "IN_MAINTENANCE";
+    assert!(lines(&members, &storage).is_empty());
+}
+
+#[test]
+fn a_wrong_clock_is_one_that_differs_from_most_and_not_from_that_of_the_operator() {
+    let (members, mut storage) = cluster();
+    for (node, ahead) in storage.datanodes.iter_mut().zip([3600, 3570, 3600]) {
+        node.findings.clock_ahead_seconds = Some(ahead);
+    }
+    storage.datanodes[1].findings.diagnosis.seconds_since_clock_jump = Some(7);
+    assert_eq!(
+        lines(&members, &storage),
+        ["datanode host (b): clock skew: 30 s behind the other daemons Some(7)"]
+    );
+}
+
+#[test]
+fn a_disk_error_is_reported_once_for_nested_directories() {
+    let (members, mut storage) = cluster();
+    for directory in ["/data/1", "/data/1/raft-log", "/data/10"] {
+        add(&mut storage.datanodes[2].findings, Kind::DiskError, directory, 3);
+    }
+    let expected = ["/data/1", "/data/10"]
+        .map(|it| format!("datanode host (c): failed to write to {it}:  Some(3)"));
+    assert_eq!(lines(&members, &storage), expected);
+}
+
+#[test]
+fn the_problems_of_the_block_layer_are_dated_by_scm_and_the_datanodes() {
+    let (mut members, mut storage) = cluster();
+    storage.open_pipelines.clear();
+    storage.replication_manager_running = false;
+    storage.containers.insert("MISSING".to_owned(), 1);
+    let (scm, node) = (&mut members.scms[0].findings, &mut storage.datanodes[0]);
+    (node.failed_volumes, node.full_volumes) = (vec!["/1".to_owned()], vec!["/2".to_owned()]);
+    add(scm, Kind::NoPipeline, "3", 1);
+    add(scm, Kind::Containers, "MISSING", 2);
+    add(scm, Kind::ReplicationStopped, "", 3);
+    add(&mut node.findings, Kind::VolumeFailed, "/1", 4);
+    add(&mut node.findings, Kind::VolumeFull, "/2", 5);
+    add(&mut node.findings, Kind::DiskFull, "/2", 6);
+    let seconds: Vec<_> =
+        of(&members, Some(&Ok(storage))).iter().map(|it| it.for_seconds).collect();
+    assert_eq!(seconds, [1, 2, 3, 4, 5].map(Some));
+}
+
+#[test]
+fn safe_mode_is_recognized_whatever_the_reason_says_and_names_the_missing_datanodes() {
+    let (mut members, mut storage) = cluster();
+    let unready = ozone_http::health::Readiness::from(Err("any text".to_owned()));
+    members.scms[0].readiness = Some(unready.with(Some(Condition::SafeMode)));
+    add(&mut members.scms[0].findings, Kind::SafeMode, "", 60);
+    storage.safe_mode = Some(vec!["a rule".to_owned()]);
+    storage.unregistered_datanodes.insert("d".to_owned(), "host".to_owned());
+    assert_eq!(
+        lines(&members, &storage),
+        [
+            "SCM: in safe mode, until: a rule Some(60)",
+            "datanode host (d): has not registered since SCM started Some(60)"
+        ]
+    );
+}
