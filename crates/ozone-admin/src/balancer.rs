@@ -28,11 +28,11 @@ pub struct BalancerArgs {
 /// Verbs of `ozone admin containerbalancer`.
 #[derive(Subcommand, Debug)]
 pub enum BalancerCommand {
-    /// Move containers from full datanodes to empty ones
+    /// Start moving containers from over-utilized to under-utilized datanodes
     Start(Box<StartArgs>),
-    /// End that; what is on its way arrives
+    /// Stop the balancer; moves in progress are completed
     Stop(ScmOption),
-    /// Whether it runs; with --verbose what it does
+    /// Show whether the balancer is running; with --verbose, its progress
     Status(StatusArgs),
 }
 
@@ -41,13 +41,13 @@ pub enum BalancerCommand {
 pub struct StartArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Leave datanodes alone whose fullness differs by less percent from that of all [default: 10]
+    /// A datanode is balanced within this many percent of the cluster's utilization [default: 10]
     #[arg(short, long)]
     threshold: Option<f64>,
-    /// Iterations, or -1 for as many as it takes [default: 10]
+    /// Maximum number of iterations, or -1 for no limit [default: 10]
     #[arg(short, long, allow_negative_numbers = true)]
     iterations: Option<i32>,
-    /// Percent of the datanodes that take part in one iteration [default: 20]
+    /// Maximum percentage of datanodes involved in one iteration [default: 20]
     #[arg(
         short = 'd',
         long,
@@ -55,22 +55,22 @@ pub struct StartArgs {
         value_name = "PERCENT"
     )]
     max_datanodes_percentage_to_involve_per_iteration: Option<i32>,
-    /// GB that move in one iteration [default: 500]
+    /// Maximum GB moved in one iteration [default: 500]
     #[arg(short = 's', long, alias = "maxSizeToMovePerIterationInGB", value_name = "GB")]
     max_size_to_move_per_iteration_in_gb: Option<i64>,
-    /// GB that one datanode takes in one iteration [default: 26]
+    /// Maximum GB moved to one datanode in one iteration [default: 26]
     #[arg(short = 'e', long, alias = "maxSizeEnteringTargetInGB", value_name = "GB")]
     max_size_entering_target_in_gb: Option<i64>,
-    /// GB that one datanode gives in one iteration [default: 26]
+    /// Maximum GB moved from one datanode in one iteration [default: 26]
     #[arg(short = 'l', long, alias = "maxSizeLeavingSourceInGB", value_name = "GB")]
     max_size_leaving_source_in_gb: Option<i64>,
     /// Minutes between two iterations [default: 70]
     #[arg(long, value_name = "MINUTES")]
     balancing_iteration_interval_minutes: Option<i32>,
-    /// Minutes that one container may take [default: 65]
+    /// Timeout for moving one container, in minutes [default: 65]
     #[arg(long, value_name = "MINUTES")]
     move_timeout_minutes: Option<i32>,
-    /// Of them, for its copy [default: 50]
+    /// Timeout for the replication step of a move, in minutes [default: 50]
     #[arg(long, value_name = "MINUTES")]
     move_replication_timeout_minutes: Option<i32>,
     /// Prefer datanodes in the same rack
@@ -79,13 +79,13 @@ pub struct StartArgs {
     /// Only these containers: 1,2,3
     #[arg(long, value_name = "IDS")]
     include_containers: Option<String>,
-    /// Not these containers
+    /// Exclude these containers
     #[arg(long, value_name = "IDS")]
     exclude_containers: Option<String>,
     /// Only these hosts or addresses: dn1,dn2
     #[arg(long, value_name = "HOSTS")]
     include_datanodes: Option<String>,
-    /// Not these hosts or addresses
+    /// Exclude these hosts or addresses
     #[arg(long, value_name = "HOSTS")]
     exclude_datanodes: Option<String>,
 }
@@ -95,7 +95,7 @@ pub struct StartArgs {
 pub struct StatusArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// With --verbose: earlier iterations, too
+    /// With --verbose, also show earlier iterations
     #[arg(short = 'H', long)]
     history: bool,
 }

@@ -31,6 +31,8 @@ pub struct CertArgs {
 enum CertCommand {
     /// List certificates
     List(ListArgs),
+    /// Remove expired certificates from SCM's database
+    Clean(ScmOption),
     /// Show one certificate
     Info {
         /// Its serial number, in decimal
@@ -66,6 +68,12 @@ struct ListArgs {
 pub(crate) fn run(session: &Session, args: &CertArgs) -> Result<(), Failure> {
     match &args.command {
         CertCommand::List(args) => list(session, args),
+        CertCommand::Clean(scm) => {
+            let client = scm.security_client(session)?;
+            let removed = async { client.remove_expired_certificates().await.map_err(failed) };
+            let removed = session.block_on(removed)?;
+            print_table(session, "List of removed expired certificates:", &removed)
+        }
         CertCommand::Info { serial, scm } => {
             let client = scm.security_client(session)?;
             let pem = async { client.certificate_of(serial).await.map_err(failed) };
@@ -102,12 +110,16 @@ fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
         tell!("{title}");
         return session.print_json(&Value::Array(each(&pems, to_json)));
     }
-    session.print(&title)?;
+    print_table(session, &title, &pems)
+}
+
+fn print_table(session: &Session, title: &str, pems: &[String]) -> Result<(), Failure> {
+    session.print(title)?;
     if pems.is_empty() {
         return session.print("No certificates to list");
     }
     session.print(&row(["SerialNumber", "Valid From", "Expiry", "Subject", "Issuer"]))?;
-    each(&pems, to_row).iter().try_for_each(|line| session.print(line))
+    each(pems, to_row).iter().try_for_each(|line| session.print(line))
 }
 
 /// Formats the certificates, and reports those that are malformed.

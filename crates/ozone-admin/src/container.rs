@@ -55,17 +55,17 @@ pub struct ContainerArgs {
 /// Verbs of `ozone admin container`.
 #[derive(Subcommand, Debug)]
 pub enum ContainerCommand {
-    /// Containers, in the order of their ids
+    /// List containers, ordered by ID
     List(ListArgs),
-    /// Where a container is; with --explain also why, and what happens next
+    /// Show the state and replicas of containers
     Info(InfoArgs),
-    /// Make an empty container
+    /// Create an empty container
     Create(CreateArgs),
-    /// Take no more data into containers
+    /// Close containers, so that they accept no more writes
     Close(CloseArgs),
-    /// What all containers lack
+    /// Count containers by state and health: missing, under-replicated and others
     Report(ReportArgs),
-    /// Let datanodes compare their copies, and take over what one lacks
+    /// Compare the replicas of containers, and repair them from each other
     Reconcile(ReconcileArgs),
 }
 
@@ -74,13 +74,13 @@ pub enum ContainerCommand {
 pub struct ListArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// First id
+    /// Container ID at which the list begins
     #[arg(short, long, default_value_t = 0)]
     start: u64,
-    /// How many
+    /// Maximum number of containers
     #[arg(short, long, default_value_t = 20)]
     count: u32,
-    /// All of them
+    /// List all containers
     #[arg(short, long)]
     all: bool,
     /// Only in this state: OPEN, CLOSING, QUASI_CLOSED, CLOSED, DELETING, DELETED
@@ -92,7 +92,7 @@ pub struct ListArgs {
     /// Only with this replication: ONE, THREE, rs-6-3-1024k
     #[arg(short, long, alias = "factor")]
     replication: Option<String>,
-    /// Only those left out of reports, or with `false` only the others
+    /// Only containers that are suppressed in reports; with `false`, only the others
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     suppressed: Option<bool>,
 }
@@ -105,11 +105,11 @@ pub struct InfoArgs {
     /// Print JSON
     #[arg(long, conflicts_with = "explain")]
     json: bool,
-    /// Why it is where it is, what SCM will do next, and what stops it
+    /// Explain the placement, what SCM will do next, and what blocks it
     #[arg(long)]
     explain: bool,
-    /// Ids, or - for those on standard input, one a line
-    #[arg(required = true, value_name = "container ID")]
+    /// Container IDs, or - to read them from standard input, one per line
+    #[arg(required = true, value_name = "container ID", allow_negative_numbers = true)]
     ids: Vec<String>,
 }
 
@@ -118,13 +118,13 @@ pub struct InfoArgs {
 pub struct CreateArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Who owns it
+    /// Owner of the container
     #[arg(short, long, default_value = "OZONE")]
     owner: String,
     /// RATIS or EC (default: STAND_ALONE)
     #[arg(short = 't', long = "type", visible_alias = "replication-type", value_name = "TYPE")]
     kind: Option<String>,
-    /// ONE or THREE; for EC rs-3-2-1024k and the like
+    /// Replication factor (ONE or THREE), or an EC scheme such as rs-3-2-1024k
     #[arg(short, long)]
     replication: Option<String>,
 }
@@ -137,7 +137,7 @@ pub struct CloseArgs {
     /// Force-close stuck quasi-closed containers: their missing origins will not return. Blocks that only those had are lost
     #[arg(long)]
     origins_lost: bool,
-    /// Ids, or - for those on standard input, one a line
+    /// Container IDs, or - to read them from standard input, one per line
     #[arg(required = true, value_name = "containerId")]
     ids: Vec<String>,
 }
@@ -150,20 +150,20 @@ pub struct ReportArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Leave these containers out of reports from now on
+    /// Suppress these containers in future reports
     #[arg(long, requires = "ids", conflicts_with = "unsuppress")]
     suppress: bool,
-    /// Take these containers into reports again
+    /// Include these containers in reports again
     #[arg(long, requires = "ids")]
     unsuppress: bool,
-    /// Ids, or - for those on standard input, one a line
-    #[arg(value_name = "container ID")]
+    /// Container IDs, or - to read them from standard input, one per line
+    #[arg(value_name = "container ID", allow_negative_numbers = true)]
     ids: Vec<String>,
 }
 
 fn state(text: &str) -> Result<LifeCycleState, String> {
     let state = LifeCycleState::from_str_name(&text.to_uppercase());
-    state.ok_or_else(|| format!("it is none of {}", STATES.join(", ")))
+    state.ok_or_else(|| format!("expected one of {}", STATES.join(", ")))
 }
 
 /// What `--type` and `--replication` say together; RATIS unless the type is given.
@@ -206,7 +206,7 @@ fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
     if let Some(kind) = &args.kind {
         let kind = ReplicationType::from_str_name(&kind.to_uppercase());
         filter.replication_type =
-            Some(kind.ok_or_else(|| Failure::usage("--type is RATIS, STAND_ALONE or EC"))?);
+            Some(kind.ok_or_else(|| Failure::usage("--type must be RATIS, STAND_ALONE or EC"))?);
     }
     if let Some(text) = &args.replication {
         let config = replication(args.kind.as_deref(), text)?;
@@ -443,11 +443,12 @@ fn suppress(session: &Session, args: &ReportArgs) -> Result<(), Failure> {
     };
     let answer = async { client.suppress_containers(request).await.map_err(failed) };
     let failures = session.block_on(answer)?.failed_container_i_ds;
+    let action = if args.suppress { "suppress" } else { "unsuppress" };
     let verb = if args.suppress { "Suppressed" } else { "Unsuppressed" };
     let mut done = 0;
     for id in ids {
         if failures.contains(&id.cast_signed()) {
-            tell!("Container {id} could not be {}", verb.to_lowercase());
+            tell!("Failed to {action} container {id}");
         } else {
             session.print(&format!("{verb} container: {id}"))?;
             done += 1;
@@ -459,7 +460,11 @@ fn suppress(session: &Session, args: &ReportArgs) -> Result<(), Failure> {
              Manager cycle."
         ))?;
     }
-    if failures.is_empty() { Ok(()) } else { Err(Failure::Said) }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(format!("Failed to {action} {} container(s).", failures.len())))
+    }
 }
 
 fn report(session: &Session, args: &ReportArgs) -> Result<(), Failure> {

@@ -32,20 +32,20 @@ pub struct DatanodeAdminArgs {
 /// Verbs of `ozone admin datanode`.
 #[derive(Subcommand, Debug)]
 pub enum DatanodeCommand {
-    /// Datanodes, their state and their pipelines
+    /// List datanodes with their state and pipelines
     List(ListArgs),
-    /// Take datanodes out of service for good, once their data is elsewhere
+    /// Decommission datanodes: re-replicate their containers, so that they can be removed
     Decommission(LeaveArgs),
-    /// Take datanodes out of service for a while
+    /// Put datanodes into maintenance mode
     Maintenance(MaintenanceArgs),
-    /// Take datanodes back into service
+    /// Return datanodes to service after decommissioning or maintenance
     Recommission(HostArgs),
-    /// How far datanodes are that leave
+    /// Show the progress of decommissioning
     Status(StatusArgs),
-    /// Space of datanodes, and who takes it
+    /// Show the capacity and usage of datanodes
     #[command(name = "usageinfo")]
     UsageInfo(UsageArgs),
-    /// Keep the disks of each datanode evenly full
+    /// Balance the utilization of the disks within a datanode
     #[command(name = "diskbalancer", subcommand)]
     DiskBalancer(DiskBalancerCommand),
 }
@@ -54,13 +54,13 @@ pub enum DatanodeCommand {
 #[derive(Args, Debug, Clone)]
 #[group(multiple = false)]
 pub struct Selection {
-    /// Its id
+    /// UUID of the datanode
     #[arg(long, aliases = ["id", "uuid"], value_name = "UUID")]
     pub(super) node_id: Option<String>,
-    /// Its host
+    /// Host name of the datanode
     #[arg(long)]
     pub(super) hostname: Option<String>,
-    /// Its address
+    /// IP address of the datanode
     #[arg(long)]
     pub(super) ip: Option<String>,
 }
@@ -90,19 +90,19 @@ pub struct ListArgs {
     /// Only those that are HEALTHY, STALE or DEAD
     #[arg(long, value_name = "STATE", value_parser = health)]
     node_state: Option<NodeState>,
-    /// Only those with a disk that failed
+    /// Only datanodes with a failed volume
     #[arg(long)]
     nodes_with_failed_volumes: bool,
-    /// The fullest first
+    /// Sort by utilization, highest first
     #[arg(long, conflicts_with_all = ["node_id", "hostname", "ip", "least_used"])]
     most_used: bool,
-    /// The emptiest first
+    /// Sort by utilization, lowest first
     #[arg(long, conflicts_with_all = ["node_id", "hostname", "ip"])]
     least_used: bool,
-    /// How many
+    /// Maximum number of datanodes
     #[arg(short, long, value_name = "limit", default_value_t = 100)]
     length: usize,
-    /// All of them
+    /// List all datanodes
     #[arg(short, long, conflicts_with = "length")]
     all: bool,
     /// Print JSON
@@ -125,7 +125,7 @@ pub struct HostArgs {
 pub struct LeaveArgs {
     #[command(flatten)]
     hosts: HostArgs,
-    /// Even if the others are too few for all copies
+    /// Proceed even if too few datanodes remain for the replication factor
     #[arg(long)]
     force: bool,
 }
@@ -135,7 +135,7 @@ pub struct LeaveArgs {
 pub struct MaintenanceArgs {
     #[command(flatten)]
     leave: LeaveArgs,
-    /// Hours after which it ends by itself
+    /// End maintenance after this many hours; 0 for no limit
     #[arg(long, value_name = "HOURS", default_value_t = 0)]
     end: u32,
 }
@@ -147,17 +147,17 @@ pub struct UsageArgs {
     scm: ScmOption,
     #[command(flatten)]
     selection: Selection,
-    /// As --ip or --hostname
+    /// Same as --ip or --hostname
     #[arg(long, hide = true)]
     address: Option<String>,
-    /// The fullest
+    /// Show the datanodes with the highest utilization
     #[arg(short, long, conflicts_with = "least_used")]
     most_used: bool,
-    /// The emptiest
+    /// Show the datanodes with the lowest utilization
     #[arg(short, long)]
     least_used: bool,
-    /// How many
-    #[arg(short, long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Maximum number of datanodes
+    #[arg(short, long, default_value_t = 3)]
     count: u32,
     /// Print JSON
     #[arg(long)]
@@ -393,6 +393,9 @@ fn as_lines(Listed { node, usage }: &Listed, pipelines: &[Pipeline]) -> String {
 }
 
 fn usage(session: &Session, args: &UsageArgs) -> Result<(), Failure> {
+    if args.count == 0 {
+        return Err(Failure::usage("Count must be an integer greater than 0."));
+    }
     let selection = &args.selection;
     let host = selection.ip.as_ref().or(selection.hostname.as_ref()).or(args.address.as_ref());
     if host.is_none() && selection.node_id.is_none() && !args.most_used && !args.least_used {
@@ -402,8 +405,11 @@ fn usage(session: &Session, args: &UsageArgs) -> Result<(), Failure> {
         ));
     }
     if let Some(id) = &selection.node_id {
-        id.parse::<DatanodeId>()
-            .map_err(|_| Failure::new(format!("'{id}' is no id of a datanode")))?;
+        id.parse::<DatanodeId>().map_err(|_| {
+            Failure::new(format!(
+                "Invalid UUID string: {id}; `ozone admin datanode list` shows the IDs"
+            ))
+        })?;
     }
     let of_all = host.is_none() && selection.node_id.is_none();
     let request = DatanodeUsageInfoRequestProto {

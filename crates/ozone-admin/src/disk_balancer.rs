@@ -24,15 +24,15 @@ const MB: f64 = 1_048_576.0;
 /// Verbs of `ozone admin datanode diskbalancer`.
 #[derive(Subcommand, Debug)]
 pub enum DiskBalancerCommand {
-    /// Move containers from full disks of a datanode to its empty ones
+    /// Start moving containers from over-utilized to under-utilized disks
     Start(ChangeArgs),
-    /// End that
+    /// Stop the disk balancer
     Stop(TargetArgs),
-    /// Change what it may do
+    /// Change the configuration of the disk balancer
     Update(ChangeArgs),
-    /// What it does, and how far it is
+    /// Show the state and progress of the disk balancer
     Status(TargetArgs),
-    /// How full each disk is
+    /// Show the utilization of each disk
     Report(TargetArgs),
 }
 
@@ -44,7 +44,7 @@ pub struct TargetArgs {
     /// Hosts or addresses, with a port if it is not 19864; or - for those on standard input
     #[arg(value_name = "datanode address")]
     datanodes: Vec<String>,
-    /// All that are healthy and in service
+    /// All datanodes that are HEALTHY and IN_SERVICE
     #[arg(long)]
     in_service_datanodes: bool,
     /// Print JSON
@@ -57,19 +57,19 @@ pub struct TargetArgs {
 pub struct ChangeArgs {
     #[command(flatten)]
     targets: TargetArgs,
-    /// Leave disks alone whose fullness differs by less percent from that of all [default: 10]
+    /// A disk is balanced within this many percent of the datanode's utilization [default: 10]
     #[arg(short, long, value_name = "PERCENT")]
     threshold_percentage: Option<f64>,
-    /// MB that move in a second [default: 10]
+    /// Maximum bandwidth in MB/s [default: 10]
     #[arg(short, long, value_name = "MB")]
     bandwidth_in_mb: Option<u64>,
-    /// Containers that move at a time [default: 5]
+    /// Maximum number of parallel moves [default: 5]
     #[arg(short, long, value_name = "COUNT")]
     parallel_thread: Option<i32>,
-    /// End by itself once the disks are evenly full [default: true]
+    /// Stop once the disks are balanced [default: true]
     #[arg(short, long, value_name = "BOOLEAN")]
     stop_after_disk_even: Option<bool>,
-    /// States in which containers move [default: CLOSED,QUASI_CLOSED]
+    /// Move only containers in these states [default: CLOSED,QUASI_CLOSED]
     #[arg(short, long, value_name = "STATES")]
     container_states: Option<String>,
 }
@@ -193,7 +193,7 @@ fn targets(session: &Session, args: &TargetArgs) -> Result<Vec<(String, String)>
 
 fn client(session: &Session, address: &str) -> Result<DiskBalancerClient, Failure> {
     let parsed = HostPort::parse(address, PORT).ok_or_else(|| {
-        Failure::usage(format!("{address:?} is no address; write host or host:port"))
+        Failure::usage(format!("invalid address {address:?}: expected host or host:port"))
     })?;
     let user = ozone_client::user::current();
     Ok(DiskBalancerClient::new(parsed, &session.conf, &user)?)

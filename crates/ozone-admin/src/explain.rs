@@ -23,7 +23,7 @@ async fn lines(client: &ScmClient, what: &str) -> Result<Vec<String>, ScmError> 
     let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
     let lines = answer.pointer("/beans/0/lines").and_then(Value::as_array);
     let Some(lines) = lines else {
-        return Err(ScmError::Malformed("this SCM does not explain its decisions".to_owned()));
+        return Err(ScmError::Malformed("--explain is not supported by this SCM".to_owned()));
     };
     Ok(lines.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }

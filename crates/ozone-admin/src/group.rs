@@ -27,9 +27,9 @@ enum GroupCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Put users into a group
+    /// Add users to a group
     Add(Members),
-    /// Take users out of a group
+    /// Remove users from a group
     Remove(Members),
 }
 

@@ -43,7 +43,7 @@ fn is_comment_among_ids(word: &str) -> bool {
 pub fn hosts(given: &[String]) -> Result<Vec<String>, Failure> {
     let hosts = read(given, is_comment)?;
     if hosts.is_empty() {
-        return Err(Failure::usage("No host was named: standard input has none"));
+        return Err(Failure::usage("No host was specified: standard input is empty"));
     }
     Ok(hosts)
 }
@@ -63,7 +63,7 @@ pub fn containers(given: &[String]) -> Result<Vec<u64>, Failure> {
     if wrong.is_empty() {
         return Ok(ids);
     }
-    let wrong = wrong.join(", ");
+    let wrong = wrong.join(" ");
     Err(Failure::usage(format!(
         "Container IDs must be positive integers. Invalid container IDs: {wrong}"
     )))

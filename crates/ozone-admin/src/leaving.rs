@@ -27,7 +27,7 @@ pub struct StatusArgs {
 /// Verbs of `ozone admin datanode status`.
 #[derive(Subcommand, Debug)]
 enum StatusCommand {
-    /// Datanodes that leave for good
+    /// Show the datanodes that are being decommissioned
     Decommission(LeavingArgs),
 }
 
@@ -41,7 +41,7 @@ struct LeavingArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// When it will be done, and what holds it up
+    /// Estimate the remaining time, and explain what blocks progress
     #[arg(long, conflicts_with = "json")]
     explain: bool,
 }

@@ -37,6 +37,9 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_cli::service::{Service, ServiceOrHost};
 
+/// Unless it is configured: a machine that is switched off must not keep the operator from the leader for long.
+const CONNECT_TIMEOUT: (&str, &str) = ("ipc.client.connect.timeout", "5s");
+
 /// `ozone admin`.
 #[derive(Args, Debug)]
 pub struct AdminArgs {
@@ -48,44 +51,44 @@ pub struct AdminArgs {
 /// Kinds of daemons.
 #[derive(Subcommand, Debug)]
 pub enum AdminCommand {
-    /// The whole cluster on one screen, problems first
+    /// Show the health of the cluster, problems first
     Status(status::StatusArgs),
-    /// Copy the metadata of the Ozone Managers and SCMs to a directory
+    /// Back up the metadata of the Ozone Managers and SCMs to a directory
     #[cfg(feature = "daemons")]
     Backup(backup::BackupArgs),
-    /// Ozone Managers
+    /// Ozone Managers: roles, leadership, upgrades, open files
     Om(om::OmAdminArgs),
-    /// Storage Container Managers
+    /// Storage Container Managers: roles, leadership, upgrades, key rotation
     Scm(scm::ScmAdminArgs),
-    /// The start of SCM, during which nothing can be written
+    /// Check, wait for or exit SCM's safe mode, in which no blocks are allocated
     #[command(name = "safemode")]
     SafeMode(safe_mode::SafeModeArgs),
-    /// What replaces lost copies of containers
+    /// Start, stop or check the replication manager, which replaces lost replicas
     #[command(name = "replicationmanager")]
     ReplicationManager(replication_manager::ReplicationManagerArgs),
-    /// What moves containers from full datanodes to empty ones
+    /// Balance the utilization of the datanodes
     #[command(name = "containerbalancer")]
     ContainerBalancer(balancer::BalancerArgs),
-    /// Units of replication, 5 GB each: where they are, and why
+    /// List, inspect, close and reconcile containers
     Container(container::ContainerArgs),
-    /// The machines with the data: what they hold, and how they leave
+    /// Datanodes: state, usage, decommissioning, maintenance, disk balancer
     Datanode(datanode::DatanodeAdminArgs),
-    /// Groups of datanodes that take data together
+    /// List, create and close write pipelines
     Pipeline(pipeline::PipelineArgs),
     /// Compare the namespace with the datanodes: missing, under-replicated and unreferenced blocks
     Fsck(fsck::FsckArgs),
-    /// Which datanode stands in which rack
+    /// Print the network topology: the rack of each datanode
     #[command(name = "printTopology")]
     PrintTopology(topology::TopologyArgs),
     /// Change settings of a running daemon
     Reconfig(reconfig::ReconfigArgs),
     /// Certificates that SCM has issued
     Cert(cert::CertArgs),
-    /// Users of S3 and their keys
+    /// Manage S3 users and their access keys
     User(user::UserArgs),
-    /// Groups of such users
+    /// Manage groups of S3 users
     Group(group::GroupArgs),
-    /// What users of S3 may do in all buckets
+    /// Manage the IAM policies of S3 users and groups
     #[cfg(feature = "daemons")]
     Policy(policy::PolicyArgs),
 }
@@ -95,7 +98,11 @@ pub enum AdminCommand {
 /// # Errors
 /// What to print, and the exit code.
 pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
-    let session = Session::new(global.configuration()?, global.verbose);
+    let (mut conf, (key, timeout)) = (global.configuration()?, CONNECT_TIMEOUT);
+    if !conf.is_set(key) {
+        conf.set(key, timeout);
+    }
+    let session = Session::new(conf, global.verbose);
     match command {
         AdminCommand::Status(args) => status::run(&session, &args),
         #[cfg(feature = "daemons")]

@@ -12,7 +12,7 @@ use ozone_config::Configuration;
 use serde_json::json;
 
 use super::open_files::{self, OpenFilesArgs};
-use super::ring::{NewLeader, RolesForm};
+use super::ring::{self, NewLeader, RolesForm};
 use super::table::framed;
 use super::{Service, ServiceOrHost, upgrade};
 
@@ -27,30 +27,30 @@ pub struct OmAdminArgs {
 /// Verbs of `ozone admin om`.
 #[derive(Subcommand, Debug)]
 pub enum OmAdminCommand {
-    /// Prepare for a change of version: write everything out, and take no more writes
+    /// Prepare for an upgrade or downgrade: flush all transactions and reject writes
     Prepare(PrepareArgs),
-    /// Take writes again after prepare
+    /// Cancel the preparation and accept writes again
     #[command(name = "cancelprepare")]
     CancelPrepare(Service),
-    /// End an upgrade: new features on, no way back to the version before
+    /// Finalize an upgrade: enable the new features. A downgrade is then impossible
     #[command(name = "finalizeupgrade")]
     FinalizeUpgrade(FinalizeArgs),
-    /// Whether an upgrade waits to be finalized
+    /// Show whether an upgrade needs to be finalized
     #[command(name = "finalizationstatus")]
     FinalizationStatus(ServiceOrHost),
-    /// The members of the ring, and who leads
+    /// List the Ozone Managers with their Raft roles
     #[command(visible_alias = "getserviceroles")]
     Roles(RolesArgs),
-    /// Hand leadership to another member
+    /// Transfer leadership to another Ozone Manager
     Transfer(TransferArgs),
     /// Have the Ozone Manager fetch the key that signs tokens from SCM
     #[command(name = "fetch-key")]
     FetchKey(Service),
-    /// Remove a member from the ring, for good
+    /// Permanently remove an Ozone Manager from the service
     Decommission(DecommissionArgs),
     /// Leases of files that are being written
     Lease(LeaseArgs),
-    /// Files that are being written
+    /// List open files and keys
     #[command(name = "list-open-files", visible_aliases = ["list-open-keys", "lof", "lok"])]
     ListOpenFiles(OpenFilesArgs),
 }
@@ -66,7 +66,7 @@ pub struct LeaseArgs {
 /// Verbs of `ozone admin om lease`.
 #[derive(Subcommand, Debug)]
 pub enum LeaseCommand {
-    /// Close a file whose writer is gone
+    /// Recover the lease of a file whose writer has failed, and close the file
     Recover {
         /// The file: ofs://service/volume/bucket/path
         #[arg(long)]
@@ -79,16 +79,16 @@ pub enum LeaseCommand {
 pub struct PrepareArgs {
     #[command(flatten)]
     service: Service,
-    /// How long the Ozone Manager may take to write everything out
+    /// Timeout for flushing all transactions, in seconds
     #[arg(long = "transaction-apply-wait-timeout", default_value_t = 120, hide = true)]
     apply_wait: u64,
-    /// How often it looks whether that is done
+    /// Interval between checks of the flush, in seconds
     #[arg(long = "transaction-apply-check-interval", default_value_t = 5, hide = true)]
     apply_check: u64,
-    /// Between two looks at all Ozone Managers
+    /// Interval between status checks of all Ozone Managers, in seconds
     #[arg(long = "prepare-check-interval", default_value_t = 10, hide = true)]
     check: u64,
-    /// How long all of them may take
+    /// Timeout for preparing all Ozone Managers, in seconds
     #[arg(long = "prepare-timeout", default_value_t = 300, hide = true)]
     timeout: u64,
 }
@@ -98,7 +98,7 @@ pub struct PrepareArgs {
 pub struct FinalizeArgs {
     #[command(flatten)]
     om: ServiceOrHost,
-    /// Follow a finalization that another client began
+    /// Monitor a finalization that another client started
     #[arg(long)]
     takeover: bool,
 }
@@ -126,13 +126,13 @@ pub struct TransferArgs {
 pub struct DecommissionArgs {
     #[command(flatten)]
     service: Service,
-    /// Its node id
+    /// Node ID of the Ozone Manager
     #[arg(long = "nodeid", value_name = "NODE")]
     node: String,
-    /// Its host, as the configuration has it
+    /// Host of the Ozone Manager, as configured
     #[arg(long = "node-host-address", value_name = "HOST")]
     host: String,
-    /// Do not ask whether every member has it in ozone.om.decommissioned.nodes.<service>
+    /// Skip the check that every member lists it in ozone.om.decommissioned.nodes.<service>
     #[arg(long)]
     force: bool,
 }
@@ -165,14 +165,11 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
         }
         OmAdminCommand::Roles(args) => {
             let client = session.client_of(&args.service.address(session)?)?;
-            let roles = session.block_on(async {
-                let service = args.service.id.as_deref();
-                super::ring::warn_of_failed_members(&session.conf, service, |it| {
-                    &it.ozone_managers
-                })
-                .await;
-                Ok(client.om_roles().await?)
-            })?;
+            let roles = session.block_on(ring::probed(
+                &session.conf,
+                async |it| it.ozone_managers(args.service.id.as_deref()).await,
+                Box::pin(async { Ok(client.om_roles().await?) }),
+            ))?;
             show_roles(session, &roles, &args)
         }
         OmAdminCommand::FetchKey(service) => {

@@ -27,15 +27,15 @@ pub struct PipelineArgs {
 /// Verbs of `ozone admin pipeline`.
 #[derive(Subcommand, Debug)]
 pub enum PipelineCommand {
-    /// Pipelines; with --explain how many there are, and why
+    /// List pipelines
     List(ListArgs),
-    /// Take data again into a pipeline
+    /// Activate a dormant pipeline
     Activate(OneArgs),
-    /// Take no new data into a pipeline for now
+    /// Deactivate a pipeline, so that no new blocks are allocated on it
     Deactivate(OneArgs),
-    /// Make a pipeline
+    /// Create a pipeline
     Create(CreateArgs),
-    /// Close a pipeline, or all
+    /// Close one pipeline, or all
     Close(CloseArgs),
 }
 
@@ -46,7 +46,7 @@ pub struct Filter {
     #[arg(short = 't', long = "type", value_name = "TYPE")]
     kind: Option<String>,
     /// Only with this replication: ONE, THREE, rs-3-2-1024k
-    #[arg(short, long, conflicts_with = "factor")]
+    #[arg(short, long)]
     replication: Option<String>,
     /// Only with this factor, ONE or THREE
     #[arg(long = "filter-by-factor", alias = "filterByFactor", hide = true)]
@@ -66,7 +66,7 @@ pub struct ListArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// How many pipelines each datanode has, and why
+    /// Explain the number of pipelines of each datanode
     #[arg(long, conflicts_with = "json")]
     explain: bool,
 }
@@ -76,7 +76,7 @@ pub struct ListArgs {
 pub struct OneArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Its id
+    /// ID of the pipeline
     #[arg(value_name = "pipelineId")]
     id: String,
 }
@@ -86,7 +86,7 @@ pub struct OneArgs {
 pub struct CreateArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// ONE or THREE datanodes
+    /// Replication factor: ONE or THREE
     #[arg(short = 'f', long, alias = "replicationFactor", default_value = "ONE")]
     replication_factor: String,
     /// RATIS
@@ -101,10 +101,10 @@ pub struct CloseArgs {
     scm: ScmOption,
     #[command(flatten)]
     filter: Filter,
-    /// Every one that the filters let through
+    /// Close all pipelines that match the filters
     #[arg(long, required_unless_present = "id", conflicts_with = "id")]
     all: bool,
-    /// Its id
+    /// ID of the pipeline
     #[arg(value_name = "pipelineId")]
     id: Option<String>,
 }
@@ -120,7 +120,10 @@ impl Filter {
             Box::new(move |pipeline: &Pipeline| shapes::replication_of(pipeline) == Some(config))
         };
         Ok(match (&self.kind, &self.replication, &self.factor) {
-            (_, _, Some(factor)) => exactly(container::replication(None, factor)?),
+            (_, Some(_), Some(_)) => {
+                return Err(Failure::usage("Factor and replication are mutually exclusive"));
+            }
+            (_, None, Some(factor)) => exactly(container::replication(None, factor)?),
             (None, Some(_), _) => {
                 return Err(Failure::new("Replication type is required if replication is set"));
             }
@@ -164,7 +167,11 @@ pub fn run(session: &Session, command: PipelineCommand) -> Result<(), Failure> {
 fn named(id: &str) -> Result<PipelineId, Failure> {
     // As others print it: PipelineID=…
     let id = id.trim().trim_start_matches("PipelineID=");
-    id.parse().map_err(|_| Failure::new(format!("'{id}' is no id of a pipeline")))
+    id.parse().map_err(|_| {
+        Failure::new(format!(
+            "Invalid UUID string: {id}; `ozone admin pipeline list` shows the IDs"
+        ))
+    })
 }
 
 fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
@@ -195,7 +202,8 @@ fn create(session: &Session, args: &CreateArgs) -> Result<(), Failure> {
     }
     let factor = ReplicationFactor::from_str_name(&args.replication_factor.to_uppercase());
     let factor = factor.filter(|factor| *factor != ReplicationFactor::Zero);
-    let factor = factor.ok_or_else(|| Failure::usage("--replication-factor is ONE or THREE"))?;
+    let factor =
+        factor.ok_or_else(|| Failure::usage("--replication-factor must be ONE or THREE"))?;
     let request = PipelineRequestProto {
         replication_type: ReplicationType::Ratis.into(),
         replication_factor: factor.into(),

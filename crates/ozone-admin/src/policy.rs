@@ -42,23 +42,23 @@ enum PolicyCommand {
         /// Name of the policy
         name: String,
     },
-    /// Give a user a policy, or another text to one
+    /// Create or replace a policy of a user
     Set {
         /// Name of the user
         user: String,
         /// Name of the policy
         name: String,
-        /// File with the policy in the language of IAM; - reads standard input
+        /// File with the IAM policy document; - reads standard input
         file: PathBuf,
     },
-    /// Take a policy away
+    /// Remove a policy
     Remove {
         /// Name of the user
         user: String,
         /// Name of the policy
         name: String,
     },
-    /// Tell whether a gateway would let a user do something; the exit code is 0 if so
+    /// Check whether a user's request would be allowed; the exit code is 0 if so
     Check(CheckArgs),
 }
 
@@ -66,20 +66,20 @@ enum PolicyCommand {
 struct CheckArgs {
     /// Name of the user
     user: String,
-    /// As policies name it, e.g. s3:GetObject
+    /// The action, e.g. s3:GetObject
     action: String,
     /// BUCKET or BUCKET/KEY
     path: String,
-    /// What a condition would find, e.g. aws:SourceIp=192.0.2.1
+    /// A condition key and its value, e.g. aws:SourceIp=192.0.2.1
     #[arg(long = "with", value_name = "KEY=VALUE", value_parser = condition)]
     conditions: Vec<(String, String)>,
-    /// Show what each policy says
+    /// Show the decision of each policy
     #[arg(long)]
     explain: bool,
 }
 
 fn condition(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.split_once('=').ok_or("it has no =")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
@@ -114,7 +114,7 @@ pub fn run(session: &Session, args: PolicyArgs) -> Result<(), Failure> {
         }
         PolicyCommand::Remove { user, name } => session.block_on(set(user, name, None)),
         PolicyCommand::Check(_) if args.group => {
-            Err(Failure::usage("Only users make calls: check a member of the group"))
+            Err(Failure::usage("A group cannot be checked; specify one of its members"))
         }
         PolicyCommand::Check(asked) => session.block_on(check(session, &client, &asked)),
     }
@@ -156,7 +156,7 @@ async fn policies(
             .policies);
     }
     client.s3_user_policies(user).await.map_err(|error| match error.status() {
-        Some(Status::AccessIdNotFound) => Failure::new(format!("{user} has no key")),
+        Some(Status::AccessIdNotFound) => Failure::new(format!("{user} has no access key")),
         _ => error.into(),
     })
 }

@@ -18,11 +18,11 @@ use super::{items, shapes};
 pub struct ReconcileArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Only show the checksum of each copy
+    /// Only show the checksum of each replica
     #[arg(long)]
     status: bool,
-    /// Ids, or - for those on standard input, one a line
-    #[arg(required = true, value_name = "container ID")]
+    /// Container IDs, or - to read them from standard input, one per line
+    #[arg(required = true, value_name = "container ID", allow_negative_numbers = true)]
     ids: Vec<String>,
 }
 

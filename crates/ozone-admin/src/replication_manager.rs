@@ -20,11 +20,11 @@ pub struct ReplicationManagerArgs {
 /// Verbs of `ozone admin replicationmanager`.
 #[derive(Subcommand, Debug)]
 pub enum ReplicationManagerCommand {
-    /// Replace lost copies from now on
+    /// Start the replication manager
     Start(ScmOption),
-    /// Replace nothing for now: a network is being rebuilt, say
+    /// Stop the replication manager; lost replicas are then not replaced
     Stop(ScmOption),
-    /// Whether lost copies of containers are replaced
+    /// Show whether the replication manager is running
     Status(ScmOption),
 }
 

@@ -1,46 +1,66 @@
 //! What `ozone admin om` and `ozone admin scm` ask in the same way of the members of a service.
 
+use std::time::Duration;
+
 use clap::Args;
-use cluster_status::{Member, Members, Role};
+use cluster_status::{Member, Prober, Role};
 use ozone_cli::{Failure, Session, tell};
 use ozone_client::user;
 use ozone_config::Configuration;
 
-/// Reports on stderr what the output of `roles` cannot show: it comes from the leader, and calls every other member a follower.
-pub async fn warn_of_failed_members(
+/// How long `roles` waits for further members while only a minority is running.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs the `request` of `roles`, after a `probe` of the members.
+///
+/// # Errors
+/// The request fails, or there is no quorum.
+pub async fn probed<T>(
     conf: &Configuration,
-    om_service: Option<&str>,
-    select: fn(&Members) -> &[Member],
-) {
+    probe: impl AsyncFnOnce(&Prober<'_>) -> anyhow::Result<Vec<Member>>,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     // The request itself reports a malformed configuration.
-    if let Ok(members) = Box::pin(Members::probe(conf, om_service, &user::current())).await {
-        warnings(select(&members)).iter().for_each(|line| tell!("{line}"));
+    let members = match Prober::new(conf, &user::current()) {
+        Ok(prober) => probe(&prober).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
+    warn_of_failed_members(&members);
+    let running = members.iter().filter(|it| it.role != Role::Down).count();
+    let has_leader = members.iter().any(|it| it.role == Role::Leader);
+    if has_leader || !(1..=members.len() / 2).contains(&running) {
+        return request.await;
     }
+    let no_quorum =
+        |_| Failure::new("Timed out waiting for a leader: start a majority of the members");
+    tokio::time::timeout(QUORUM_TIMEOUT, request).await.map_err(no_quorum)?
 }
 
-fn warnings(members: &[Member]) -> Vec<String> {
-    let ids = |role| members.iter().filter(move |it| it.role == role).map(|it| it.id.as_str());
-    let followers: Vec<&str> = ids(Role::Follower).collect();
-    let has_leader = ids(Role::Leader).next().is_some();
-    if followers.is_empty() && !has_leader {
-        return Vec::new();
+/// Reports on stderr what the output of `roles` cannot show: it comes from the leader, and calls every other member a follower.
+fn warn_of_failed_members(members: &[Member]) {
+    // The request itself reports a lone member that is down.
+    if members.len() < 2 {
+        return;
     }
-    let down = members.iter().filter(|it| it.role == Role::Down).map(|it| {
-        format!("{} ({}) is down: {}", it.id, it.rpc, it.error.as_deref().unwrap_or_default())
-    });
-    let no_leader = (!has_leader).then(|| {
-        format!("There is no leader; running: {}. See `ozone admin status`.", followers.join(", "))
-    });
-    down.chain(no_leader).collect()
+    let with = |role| members.iter().filter(move |it| it.role == role);
+    for down in with(Role::Down) {
+        tell!("{} ({}) is down: {}", down.id, down.rpc, down.error.as_deref().unwrap_or_default());
+    }
+    if with(Role::Leader).chain(with(Role::Unknown)).next().is_none() {
+        let (running, all) = (with(Role::Follower).count(), members.len());
+        tell!(
+            "There is no leader: {running} of {all} members are running. Waiting for an election; see `ozone admin status`."
+        );
+    }
 }
 
 /// How `roles` shows the members; else a line for each.
 #[derive(Args, Debug)]
 pub struct RolesForm {
-    /// As JSON
+    /// Print JSON
     #[arg(long)]
     pub json: bool,
-    /// As a table
+    /// Print a table
     #[arg(long, conflicts_with = "json")]
     pub table: bool,
 }
@@ -48,7 +68,7 @@ pub struct RolesForm {
 /// To whom `transfer` hands leadership.
 #[derive(Args, Debug)]
 pub struct NewLeader {
-    /// Id of the member that shall lead, as `roles` has it
+    /// ID of the new leader, as `roles` prints it
     #[arg(
         short = 'n',
         long = "new-leader-id",
@@ -58,7 +78,7 @@ pub struct NewLeader {
         conflicts_with = "random"
     )]
     pub to: Option<String>,
-    /// Any other member
+    /// Transfer leadership to any follower
     #[arg(short, long)]
     pub random: bool,
 }

@@ -22,11 +22,11 @@ pub struct SafeModeArgs {
 /// Verbs of `ozone admin safemode`.
 #[derive(Subcommand, Debug)]
 pub enum SafeModeCommand {
-    /// Whether SCM is in safe mode; with --verbose each rule and what it waits for
+    /// Show whether SCM is in safe mode; with --verbose, the state of each rule
     Status(StatusArgs),
-    /// End safe mode, whatever is missing
+    /// Force SCM to exit safe mode
     Exit(ScmOption),
-    /// Wait until safe mode is over
+    /// Wait until SCM has left safe mode
     Wait(WaitArgs),
 }
 
@@ -35,7 +35,7 @@ pub enum SafeModeCommand {
 pub struct WaitArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Seconds after which the command fails
+    /// Timeout in seconds
     #[arg(short, long, default_value_t = 30)]
     timeout: u64,
 }
@@ -45,7 +45,7 @@ pub struct WaitArgs {
 pub struct StatusArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Every SCM of the service, not only the one that leads
+    /// Query every SCM of the service, not only the leader
     #[arg(short, long)]
     all: bool,
 }
@@ -144,7 +144,7 @@ fn named(nodes: Vec<ScmNode>, address: &str) -> Result<ScmNode, Failure> {
     let wanted = HostPort::parse(address, addresses::SCM_CLIENT_PORT);
     let known = nodes.iter().map(name).collect::<Vec<_>>().join(", ");
     nodes.into_iter().find(|node| node.client == wanted).ok_or_else(|| {
-        Failure::new(format!("--scm {address} is none of the SCMs of the service: {known}"))
+        Failure::new(format!("--scm {address} does not match any SCM of the service: {known}"))
     })
 }
 
@@ -158,7 +158,7 @@ fn leader(session: &Session, any: &ScmClient, nodes: Vec<ScmNode>) -> Result<Scm
         let host = node.client.as_ref().map(|address| address.host.as_str());
         host.is_some() && (host == leads.first().copied() || host == leads.get(4).copied())
     };
-    let none = || Failure::new("No SCM says that it leads; --all shows each of them");
+    let none = || Failure::new("Could not determine leader node; use --all to query every SCM");
     nodes.into_iter().find(is_leader).ok_or_else(none)
 }
 

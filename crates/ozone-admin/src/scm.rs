@@ -23,10 +23,10 @@ const PATIENCE: [(&str, &str); 2] =
 /// Which SCM.
 #[derive(Args, Debug, Default)]
 pub struct ScmOption {
-    /// The SCM, where the configuration does not name it
+    /// Address of the SCM (default: from the configuration)
     #[arg(long, value_name = "host:port")]
     scm: Option<String>,
-    /// Service id of the SCMs, where the configuration names several
+    /// Service id of the SCMs, if several are configured
     #[arg(long = "service-id", value_name = "serviceID")]
     service: Option<String>,
 }
@@ -97,17 +97,17 @@ pub struct ScmAdminArgs {
 /// Verbs of `ozone admin scm`.
 #[derive(Subcommand, Debug)]
 pub enum ScmAdminCommand {
-    /// End an upgrade: new features on, no way back to the version before
+    /// Finalize an upgrade: enable the new features. A downgrade is then impossible
     #[command(name = "finalizeupgrade")]
     FinalizeUpgrade(FinalizeArgs),
-    /// Whether an upgrade waits to be finalized
+    /// Show whether an upgrade needs to be finalized
     #[command(name = "finalizationstatus")]
     FinalizationStatus(ScmOption),
-    /// The SCMs of the service, and which one leads
+    /// List the SCMs with their Raft roles
     Roles(RolesArgs),
-    /// Hand leadership to another SCM
+    /// Transfer leadership to another SCM
     Transfer(TransferArgs),
-    /// Remove an SCM from the service, for good
+    /// Permanently remove an SCM from the service
     Decommission(DecommissionArgs),
     /// Generate a new secret key for tokens, if one is due
     Rotate {
@@ -118,7 +118,7 @@ pub enum ScmAdminCommand {
         #[command(flatten)]
         scm: ScmOption,
     },
-    /// Deleted blocks that still take space
+    /// Inspect pending block deletions
     #[command(name = "deletedBlocksTxn")]
     DeletedBlocks(DeletedBlocksArgs),
 }
@@ -134,7 +134,7 @@ pub struct DeletedBlocksArgs {
 /// Verbs of `ozone admin scm deletedBlocksTxn`.
 #[derive(Subcommand, Debug)]
 pub enum DeletedBlocksCommand {
-    /// How many there are, and their size
+    /// Show the number and size of the blocks pending deletion
     Summary(ScmOption),
 }
 
@@ -143,7 +143,7 @@ pub enum DeletedBlocksCommand {
 pub struct FinalizeArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Follow a finalization that another client began
+    /// Monitor a finalization that another client started
     #[arg(long)]
     takeover: bool,
 }

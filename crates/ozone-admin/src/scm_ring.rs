@@ -5,7 +5,7 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use serde_json::{Map, Value, json};
 
-use super::ring::{NewLeader, RolesForm, warn_of_failed_members};
+use super::ring::{NewLeader, RolesForm, probed};
 use super::scm::{ScmOption, failed};
 use super::table::framed;
 
@@ -32,7 +32,7 @@ pub struct TransferArgs {
 pub struct DecommissionArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// Its id, as `roles` has it
+    /// ID of the SCM, as `roles` prints it
     #[arg(long = "nodeid", value_name = "ID")]
     id: String,
 }
@@ -71,10 +71,9 @@ impl<'a> Member<'a> {
 /// What to print, and the exit code.
 pub fn roles(session: &Session, args: &RolesArgs) -> Result<(), Failure> {
     let client = args.scm.client(session)?;
-    let info = session.block_on(async {
-        warn_of_failed_members(&args.scm.configuration(session), None, |it| &it.scms).await;
-        client.get_scm_info().await.map_err(failed)
-    })?;
+    let conf = args.scm.configuration(session);
+    let request = Box::pin(async { client.get_scm_info().await.map_err(failed) });
+    let info = session.block_on(probed(&conf, async |it| it.scms().await, request))?;
     let lines = info.peer_roles;
     if !args.form.json && !args.form.table {
         return lines.iter().try_for_each(|line| session.print(line));

@@ -16,10 +16,10 @@ use super::shapes;
 pub struct TopologyArgs {
     #[command(flatten)]
     scm: ScmOption,
-    /// By rack
+    /// Group the datanodes by rack
     #[arg(short, long)]
     order: bool,
-    /// With the ids of the datanodes
+    /// Also print the UUIDs of the datanodes
     #[arg(short, long)]
     full: bool,
     /// Only those that are IN_SERVICE, DECOMMISSIONING, DECOMMISSIONED, ENTERING_MAINTENANCE or IN_MAINTENANCE
@@ -36,14 +36,14 @@ pub struct TopologyArgs {
 /// Reads an operational state as people type it.
 pub(super) fn operational(text: &str) -> Result<NodeOperationalState, String> {
     NodeOperationalState::from_str_name(&text.to_uppercase()).ok_or_else(|| {
-        "it is none of IN_SERVICE, DECOMMISSIONING, DECOMMISSIONED, ENTERING_MAINTENANCE, IN_MAINTENANCE".to_owned()
+        "expected one of IN_SERVICE, DECOMMISSIONING, DECOMMISSIONED, ENTERING_MAINTENANCE, IN_MAINTENANCE".to_owned()
     })
 }
 
 /// Reads a state of health as people type it.
 pub(super) fn health(text: &str) -> Result<NodeState, String> {
     let state = NodeState::from_str_name(&text.to_uppercase());
-    state.ok_or_else(|| "it is none of HEALTHY, STALE, DEAD".to_owned())
+    state.ok_or_else(|| "expected one of HEALTHY, STALE, DEAD".to_owned())
 }
 
 /// What SCM wants a datanode to do.

@@ -21,7 +21,7 @@ pub struct UserArgs {
 /// Verbs of `ozone admin user`.
 #[derive(Subcommand, Debug)]
 pub enum UserCommand {
-    /// Show who has a key, and the names of their policies
+    /// List users with the names of their policies
     List {
         #[command(flatten)]
         service: Service,
@@ -29,27 +29,27 @@ pub enum UserCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Make a key for somebody who has none, and show its secret this once
+    /// Create a user's access key, and print its secret once
     Add {
         #[command(flatten)]
         service: Service,
         /// Name of the user, which is the access key
         user: String,
-        /// As `export` lines, for eval $(ozone admin user add -e …)
+        /// Print `export` lines, for eval $(ozone admin user add -e …)
         #[arg(short)]
         export: bool,
     },
-    /// Make a new secret; the old one works for 10 seconds more
+    /// Rotate a user's secret; the old one stays valid for 10 seconds
     Renew {
         #[command(flatten)]
         service: Service,
         /// Name of the user
         user: String,
-        /// As `export` lines
+        /// Print `export` lines
         #[arg(short)]
         export: bool,
     },
-    /// Take the key and all policies away; what the user owns stays
+    /// Remove a user's access key and policies; buckets and objects are kept
     Remove {
         #[command(flatten)]
         service: Service,
@@ -88,7 +88,9 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
         }
         UserCommand::Add { user, export, .. } => {
             if !s3_secret::checks_keys(&session.conf)? {
-                tell!("Nobody checks keys here: set ozonide.s3.access.control for the gateways");
+                tell!(
+                    "Access keys are not verified: set ozonide.s3.access.control for the gateways"
+                );
             }
             let secret = session.block_on(async { Ok(client.get_s3_secret(&user).await?) })?;
             s3_secret::show(session, &secret, export)

@@ -109,11 +109,11 @@ impl Failure {
 /// The way out where the system's words have none.
 fn what_to_do(kind: io::ErrorKind) -> Option<&'static str> {
     Some(match kind {
-        io::ErrorKind::IsADirectory => "name a file",
+        io::ErrorKind::IsADirectory => "specify a file",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "free some space, or choose a place on another disk"
+            "free some space, or choose a path on another disk"
         }
-        io::ErrorKind::ReadOnlyFilesystem => "choose a place that can be written",
+        io::ErrorKind::ReadOnlyFilesystem => "choose a writable path",
         io::ErrorKind::InvalidFilename => "choose a shorter name",
         _ => return None,
     })
@@ -123,7 +123,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage { line, .. } | Self::Failed { line, .. } => f.write_str(line),
-            Self::Said => f.write_str("failed, as said above"),
+            Self::Said => f.write_str("failed; see the errors above"),
             Self::Status(code) => write!(f, "exit code {code}"),
             Self::BrokenPipe => f.write_str("broken pipe"),
         }

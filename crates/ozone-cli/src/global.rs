@@ -12,19 +12,19 @@ pub struct GlobalArgs {
     /// Directory with ozone-site.xml (default: $OZONE_CONF_DIR)
     #[arg(long, global = true, value_name = "DIR")]
     pub config: Option<PathBuf>,
-    /// One more file of settings, on top of ozone-site.xml
+    /// Additional configuration file, which overrides ozone-site.xml
     #[arg(long, global = true, value_name = "FILE")]
     pub conf: Option<PathBuf>,
-    /// Set one configuration key for this call
+    /// Override a configuration key
     #[arg(short = 'D', long = "set", global = true, value_name = "KEY=VALUE", value_parser = key_value)]
     pub set: Vec<String>,
-    /// Level of a daemon's log: INFO, or by target: om=debug,info (default: $OZONE_LOG, $RUST_LOG)
+    /// Log level of a daemon: INFO, or by target: om=debug,info (default: $OZONE_LOG, $RUST_LOG)
     #[arg(long = "loglevel", global = true, value_name = "LEVEL")]
     pub log_level: Option<String>,
-    /// Write a daemon's log as JSON, one object a line (default: $OZONE_LOG_FORMAT)
+    /// Write a daemon's log as JSON, one object per line (default: $OZONE_LOG_FORMAT)
     #[arg(long = "log-json", global = true)]
     pub log_json: bool,
-    /// Tell more: what was done, and the chain of causes of a failure
+    /// Print more details, and the causes of an error
     #[arg(long, global = true)]
     pub verbose: bool,
 }
@@ -45,5 +45,5 @@ impl GlobalArgs {
 
 /// What `-D` takes.
 fn key_value(text: &str) -> Result<String, String> {
-    if text.contains('=') { Ok(text.to_owned()) } else { Err("it has no `=`".to_owned()) }
+    if text.contains('=') { Ok(text.to_owned()) } else { Err("expected KEY=VALUE".to_owned()) }
 }

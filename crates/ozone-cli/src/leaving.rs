@@ -112,7 +112,7 @@ fn listen() {
             std::thread::Builder::new().name("signals".to_owned()).spawn(move || listener.serve())
         });
         if let Err(error) = started {
-            tracing::debug!(%error, "signals end the program without cleaning up");
+            tracing::debug!(%error, "failed to install signal handlers; an interrupt will skip the cleanup");
         }
     });
 }

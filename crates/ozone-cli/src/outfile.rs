@@ -146,7 +146,7 @@ impl Place {
         })();
         copied.map_err(|error| {
             self.temporary.keep();
-            let text = format!("{error}; all that was fetched is in {}", path.display());
+            let text = format!("{error}; the downloaded data is in {}", path.display());
             io::Error::new(error.kind(), text)
         })
     }

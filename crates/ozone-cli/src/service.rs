@@ -1,7 +1,7 @@
 //! The options that select Ozone Managers.
 
 use clap::Args;
-use hdds_client::addresses::HostPort;
+use hdds_client::addresses::{AddressError, HostPort, om_nodes};
 use ozone_client::OmAddress;
 
 use crate::{Failure, Session};
@@ -32,6 +32,11 @@ impl Service {
             return Ok(OmAddress::Configured);
         };
         if known.contains(id) {
+            if let Err(error @ AddressError::Missing { .. }) = om_nodes(&session.conf, Some(id)) {
+                return Err(Failure::new(format!(
+                    "Could not find any configured addresses for OM. {error}"
+                )));
+            }
             return Ok(OmAddress::Named(id.clone(), None));
         }
         Err(Failure::new(format!(

@@ -73,7 +73,7 @@ impl Session {
         client.om().observe(Arc::new(move |reason| {
             let mut told = told.lock();
             if *told != reason {
-                tell!("{reason}; trying again");
+                tell!("{reason}; retrying");
                 reason.clone_into(&mut told);
             }
         }));

@@ -35,22 +35,22 @@ const ID_CHARS_MIN: usize = 15;
 pub struct OpenFilesArgs {
     #[command(flatten)]
     om: ServiceOrHost,
-    /// Show those that were deleted meanwhile, too
+    /// Include open files that have been deleted
     #[arg(long = "show-deleted")]
     deleted: bool,
-    /// Show those that were replaced meanwhile, too
+    /// Include open files that have been overwritten
     #[arg(long = "show-overwritten")]
     overwritten: bool,
     /// Only below this path: /volume/bucket/…
     #[arg(short, long, default_value = "/")]
     prefix: String,
-    /// How many
+    /// Maximum number of files
     #[arg(short, long = "length", default_value_t = 100)]
     length: u32,
-    /// Everything that is known of them, as JSON
+    /// Print all details as JSON
     #[arg(long)]
     json: bool,
-    /// Where the page before ended
+    /// Continuation token from the previous page
     #[arg(short, long, default_value = "")]
     start: String,
 }
@@ -60,7 +60,7 @@ pub(super) fn run(session: &Session, args: &OpenFilesArgs) -> Result<(), Failure
     let (page, paths) = session.block_on(async {
         if client.om_version().await? < OPEN_FILES_VERSION {
             return Err(Failure::new(
-                "This Ozone Manager is too old to list open files: they are told from version 2.0 on",
+                "Listing open files requires an Ozone Manager of version 2.0 or later",
             ));
         }
         gather(&client, args).await

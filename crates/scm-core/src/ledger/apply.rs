@@ -96,6 +96,13 @@ impl Ledger {
                 }
                 Ok(Answer::Void)
             }
+            Call::RemoveCertificates(serials) => {
+                for serial in serials.iter().map(|serial| serial.to_vec()) {
+                    tables::VALID_CERTIFICATES.delete(batch, &serial);
+                    tables::SCM_CERTIFICATES.delete(batch, &serial);
+                }
+                Ok(Answer::Void)
+            }
             // Keys are in no table.
             Call::UpdateKeys(_) | Call::WithoutEffect(_) => Ok(Answer::Void),
         }

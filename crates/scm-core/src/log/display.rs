@@ -53,6 +53,7 @@ impl fmt::Display for Call {
             Self::AddFinalizingMark
             | Self::RemoveFinalizingMark
             | Self::StoreCertificate { .. }
+            | Self::RemoveCertificates(_)
             | Self::UpdateKeys(_)
             | Self::WithoutEffect(_) => Ok(()),
         }

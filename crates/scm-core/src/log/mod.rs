@@ -5,6 +5,7 @@
 
 mod codec;
 mod display;
+mod expired;
 mod other;
 #[cfg(test)]
 mod tests;
@@ -111,6 +112,8 @@ pub enum Call {
         /// `NodeType` of its owner.
         role: i32,
     },
+    /// Removes the certificates with these serial numbers, which have expired.
+    RemoveCertificates(Vec<Bytes>),
     /// The secret keys of the cluster, all there are. They are kept beside the tables.
     UpdateKeys(Vec<ManagedSecretKey>),
     /// A call of a Java SCM from which nothing follows here, as it was written.
@@ -197,7 +200,11 @@ impl Call {
             r#type: Some(kind.into()),
             method: Some(Method { name: Some(self.name().to_owned()), args }),
         };
-        request.encode_to_vec().into()
+        let mut entry = request.encode_to_vec();
+        if let Self::RemoveCertificates(serials) = self {
+            entry.extend(expired::Expired { serials: serials.clone() }.encode_to_vec());
+        }
+        entry.into()
     }
 
     /// The Java method, for logs.
@@ -220,6 +227,7 @@ impl Call {
             Self::RemoveFinalizingMark => "removeFinalizingMark",
             Self::FinalizeLayoutFeature(_) => "finalizeLayoutFeature",
             Self::StoreCertificate { .. } => "storeValidCertificate",
+            Self::RemoveCertificates(_) => expired::METHOD,
             Self::UpdateKeys(_) => "updateKeys",
             Self::WithoutEffect(request) => other::name(request),
         }
@@ -300,6 +308,7 @@ impl Call {
                 )
             }
             // It has its request already.
+            Self::RemoveCertificates(_) => (R::CertStore, Vec::new()),
             Self::WithoutEffect(_) => (R::Unspecified, Vec::new()),
         }
     }

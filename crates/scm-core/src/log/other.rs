@@ -5,20 +5,20 @@ use hdds_proto::scm_log::{RequestType, ScmRatisRequestProto};
 use prost::Message;
 
 use super::codec::Arguments;
-use super::{Call, LogError, container};
+use super::{Call, LogError, container, expired};
 use crate::convert;
 use hdds_types::ContainerState;
 
 /// Calls from which nothing follows: type, method, number of arguments.
 /// * Retries of deletions are not counted any more; Java Ozone 2.2 passes over these, too.
 /// * A move that was cut short leaves a copy more than needed, never one less.
-/// * Expired certificates stay until a Java SCM looks for them the next time.
+/// * Expired certificates that a Java leader removes stay until `ozone admin cert clean`.
 const WITHOUT_EFFECT: [(RequestType, &str, usize); 5] = [
     (RequestType::Block, "increaseRetryCountOfTransactionInDB", 1),
     (RequestType::Block, "resetRetryCountOfTransactionInDB", 1),
     (RequestType::Move, "startMove", 2),
     (RequestType::Move, "completeMove", 1),
-    (RequestType::CertStore, "removeAllExpiredCertificates", 0),
+    (RequestType::CertStore, expired::METHOD, 0),
 ];
 
 /// Calls that must not be passed over, though they cannot be carried out, and what they belong to.
@@ -46,6 +46,13 @@ pub(super) fn decode(
     let (name, count) = (args.method, args.args.len());
     if let Some((.., feature)) = NOT_YET.iter().find(|(of, call, _)| (*of, *call) == (kind, name)) {
         return Err(LogError::NotYet { method: name.to_owned(), feature });
+    }
+    if (kind, name) == (RequestType::CertStore, expired::METHOD) {
+        let expired = expired::Expired::decode(bytes);
+        let serials = expired.map_err(|error| LogError::Malformed(error.to_string()))?.serials;
+        if !serials.is_empty() {
+            return Ok(Some(Call::RemoveCertificates(serials)));
+        }
     }
     if WITHOUT_EFFECT.contains(&(kind, name, count)) {
         let request = ScmRatisRequestProto::decode(bytes);

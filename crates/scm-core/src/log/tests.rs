@@ -72,6 +72,7 @@ fn every_call_survives_the_log() {
         Call::AddFinalizingMark,
         Call::RemoveFinalizingMark,
         Call::FinalizeLayoutFeature(10),
+        Call::RemoveCertificates(vec![Bytes::from_static(&[0, 200])]),
         Call::StoreCertificate {
             serial: Bytes::from_static(&[0, 200]),
             certificate: Bytes::from_static(b"-----BEGIN"),

@@ -1,5 +1,6 @@
 //! Port 9961: certificates (`SCMSecurityProtocol`) and secret keys (`SecretKeyProtocol…`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -17,9 +18,10 @@ use hdds_proto::security::symmetric::{
 };
 use hdds_proto::security::{
     ScmGetAllRootCaCertificatesResponseProto, ScmGetCertResponseProto,
-    ScmListCertificateResponseProto, ScmSecurityRequest, ScmSecurityResponse, Status, Type,
+    ScmListCertificateResponseProto, ScmRemoveExpiredCertificatesResponseProto, ScmSecurityRequest,
+    ScmSecurityResponse, Status, Type,
 };
-use hdds_security::certificate::{Role, about, to_pem};
+use hdds_security::certificate::{Role, about, from_pem, to_pem};
 use ozone_db::Range;
 use ozone_transport::rustls::pki_types::CertificateDer;
 use prost::Message;
@@ -201,6 +203,13 @@ impl CertificateProtocol {
                 });
                 return Ok(Ok(()));
             }
+            Ok(Type::RemoveExpiredCertificates) => {
+                response.remove_expired_certificates_response_proto =
+                    Some(ScmRemoveExpiredCertificatesResponseProto {
+                        removed_expired_certificates: self.remove_expired().await?,
+                    });
+                return Ok(Ok(()));
+            }
             _ => Err((Status::InternalError, "this request is not supported".to_owned())),
         };
         Ok(signed.map(|chain| {
@@ -253,12 +262,43 @@ impl CertificateProtocol {
         Ok(Ok(chain))
     }
 
+    /// Removes the expired certificates on every SCM, and returns them in PEM. One that cannot be parsed stays.
+    async fn remove_expired(&self) -> Result<Vec<String>, RpcError> {
+        let now = std::time::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs().cast_signed());
+        let end = |pem: &str| Some(about(from_pem(pem).ok()?.first()?).ok()?.ends);
+        self.flush().await?;
+        let mut expired = BTreeMap::new();
+        for table in [&tables::VALID_CERTIFICATES, &tables::SCM_CERTIFICATES] {
+            let rows = table.rows(&*self.machine.store(), Range::ALL);
+            for (serial, pem) in rows.map_err(|error| RpcError::io(error.to_string()))? {
+                let pem = String::from_utf8_lossy(&pem).into_owned();
+                if end(&pem).is_some_and(|end| end < now) {
+                    expired.insert(Bytes::from(serial), pem);
+                }
+            }
+        }
+        if !expired.is_empty() {
+            let serials = expired.keys().cloned().collect();
+            self.service.submit(Call::RemoveCertificates(serials)).await?;
+            self.flush().await?;
+        }
+        Ok(expired.into_values().collect())
+    }
+
+    /// Certificates are read from the tables, which lag behind the log.
+    async fn flush(&self) -> Result<(), RpcError> {
+        let machine = self.machine.clone();
+        let flushed = tokio::task::spawn_blocking(move || machine.flush()).await;
+        let flushed = flushed.map_err(|error| RpcError::io(error.to_string()))?;
+        flushed.map(drop).map_err(|error| RpcError::io(error.to_string()))
+    }
+
     fn stored(&self, serial: &str) -> Result<Vec<CertificateDer<'static>>, Refused> {
         let unknown = || (Status::CertificateNotFound, format!("certificate {serial} not found"));
         let number: u64 = serial.parse().map_err(|_| unknown())?;
         let row = tables::VALID_CERTIFICATES.get(&*self.machine.store(), &big_integer(number));
         let row = row.ok().flatten().ok_or_else(unknown)?;
-        let found = hdds_security::certificate::from_pem(&String::from_utf8_lossy(&row));
+        let found = from_pem(&String::from_utf8_lossy(&row));
         found.map_err(|error| (Status::GetCertificateFailed, error.to_string()))
     }
 }

@@ -1,0 +1,152 @@
+//! `ozone admin` when something is wrong: members that are down, expired certificates, invalid arguments.
+
+#![cfg(feature = "daemons")]
+
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use ozone_config::{Configuration, Sources};
+use serde_json::Value;
+
+const DEADLINE: Duration = Duration::from_secs(120);
+
+/// Killed when it is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn local_cluster(home: &Path, options: &str) -> Process {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
+    command.args("local run --scm-port 0 --om-port 0 --data-dir".split(' ')).arg(home);
+    let command = command.args(options.split(' ')).stdout(Stdio::piped());
+    let mut process = Process(command.spawn().unwrap());
+    let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "the cluster failed to start");
+    std::thread::spawn(move || lines.for_each(drop));
+    process
+}
+
+fn admin(home: &Path, words: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
+    command.arg("--config").arg(home.join("conf")).arg("admin").args(words.split(' '));
+    command
+}
+
+/// Exit code, stdout and stderr.
+fn run(home: &Path, words: &str) -> (i32, String, String) {
+    let output = admin(home, words).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+/// Repeats a command until it succeeds and prints `text`.
+fn until(home: &Path, words: &str, text: &str) -> String {
+    let end = Instant::now() + DEADLINE;
+    loop {
+        let (code, out, error) = run(home, words);
+        if code == 0 && out.contains(text) {
+            return out;
+        }
+        assert!(Instant::now() < end, "{words}: {out}{error}");
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
+
+#[test]
+fn roles_reports_members_that_are_down_and_a_missing_leader() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let _cluster = local_cluster(home, "--om 3 --scm 3");
+    let sources = Sources { directory: Some(home.join("conf")), ..Sources::default() };
+    let conf = Configuration::load(&sources).unwrap();
+    for (kind, other, list, key) in [
+        ("om", "scm", "ozoneManagers", "ozone.om.address"),
+        ("scm", "om", "scms", "ozone.scm.client.address"),
+    ] {
+        let status: Value = serde_json::from_str(&until(home, "status --json", "OK")).unwrap();
+        let service = conf.get(&format!("ozone.{kind}.service.ids")).unwrap().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        // The option that gives a member this address, and what `roles` says once the port is closed.
+        let moved = |role: &str| {
+            let member = status[list].as_array().unwrap().iter().find(|it| it["role"] == role);
+            let id = member.unwrap()["id"].as_str().unwrap();
+            (format!("-D{key}.{service}.{id}={address}"), format!("{id} ({address}) is down: "))
+        };
+
+        let (option, down) = moved("FOLLOWER");
+        assert_eq!(run(home, &format!("{other} roles {option}")).0, 0);
+        listener.set_nonblocking(true).unwrap();
+        assert!(listener.accept().is_err(), "{other} roles probed an {kind}");
+        drop(listener);
+
+        let (code, out, error) = run(home, &format!("{kind} roles {option}"));
+        assert_eq!((code, out.lines().count()), (0, 3), "{out}{error}");
+        assert!(error.starts_with(&down) && !error.contains("no leader"), "{error}");
+
+        let (option, down) = moved("LEADER");
+        let mut command = admin(home, &format!("{kind} roles {option}"));
+        let mut waiting = Process(command.stderr(Stdio::piped()).spawn().unwrap());
+        let lines = BufReader::new(waiting.0.stderr.take().unwrap()).lines();
+        let lines: Vec<String> = lines.map_while(Result::ok).take(2).collect();
+        assert!(lines[0].starts_with(&down), "{lines:?}");
+        assert!(lines[1].starts_with("There is no leader: 2 of 3 members"), "{lines:?}");
+    }
+}
+
+#[test]
+fn cert_clean_removes_expired_certificates_and_keeps_valid_ones() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    let options = "--secure -Dhdds.x509.default.duration=PT20S -Dhdds.x509.renew.grace.duration=PT10S \
+        -Dhdds.block.token.expiry.time=10s";
+    let _cluster = local_cluster(home, options);
+    let authorities = until(home, "cert list --role scm", "CertCount=2");
+    let removed = until(home, "cert clean", "List of removed expired certificates:\nSerialNumber");
+    let serial = removed.lines().nth(2).unwrap().split(' ').next().unwrap();
+    assert!(run(home, &format!("cert info {serial}")).2.contains("CERTIFICATE_NOT_FOUND"));
+    assert_eq!(run(home, "cert list --role scm").1, authorities);
+}
+
+#[test]
+fn invalid_requests_are_rejected_in_the_words_of_the_java_tool() {
+    let home = tempfile::tempdir().unwrap();
+    let _cluster = local_cluster(home.path(), "--om 1");
+    for (words, expected_code, text) in [
+        ("--set=ozone.om.service.ids=a,b om roles", 255, "no Ozone Manager service ID specified"),
+        (
+            "--set=ozone.om.service.ids=a,b om transfer -id=c -r",
+            255,
+            "Service ID specified does not match",
+        ),
+        (
+            "--set=ozone.om.service.ids=a,b om transfer -id=b -r",
+            255,
+            "Could not find any configured addresses for OM.",
+        ),
+        ("container info 1 -2 0.5 abc", 2, "Invalid container IDs: -2 0.5 abc"),
+        ("container report --suppress 999", 255, "Failed to suppress 1 container(s)."),
+        ("container list --state nonsense", 2, "Usage: "),
+        ("pipeline close nonsense", 255, "Invalid UUID string: nonsense"),
+        ("pipeline create -t RATIS -f ONE", 255, "Cannot create pipeline"),
+        ("pipeline list -r ONE", 255, "Replication type is required if replication is set"),
+        ("pipeline list -r ONE -ffc ONE", 2, "Factor and replication are mutually exclusive"),
+        ("datanode usageinfo --uuid=nonsense", 255, "Invalid UUID string: nonsense"),
+        ("datanode usageinfo -m -c 0", 2, "Count must be an integer greater than 0."),
+        ("safemode", 2, "Missing required subcommand"),
+    ] {
+        let (code, _, error) = run(home.path(), words);
+        assert!(
+            code == expected_code && error.contains(text),
+            "{words}: exit code {code}: {error}"
+        );
+    }
+}
