@@ -8,17 +8,23 @@ use super::Cli;
 
 /// A command that exists, the words below it that do not, and the advice.
 const MISSING: &[(&str, &str, &str)] = &[
-    ("debug", "auditparser log checknative kerberos", "Use that of Apache Ozone 2.2.0"),
+    ("debug", "checknative kerberos", "Use that of Apache Ozone 2.2.0"),
     (
         "debug ldb",
         "checkpoint",
         "Use `ozone admin backup`, or copy the directory of a stopped daemon",
     ),
     ("debug om", "generate-compaction-dag gcd", "Ozonide keeps no compaction log"),
-    ("", "recon httpfs csi ratis insight vapor dtutil", "Use that of Apache Ozone 2.2.0"),
+    ("", "recon httpfs csi ratis insight vapor dtutil iceberg", "Use that of Apache Ozone 2.2.0"),
+    (
+        "",
+        "classpath envvars --jvmargs --buildpaths --validate",
+        "It is one native program, without a JVM or jars",
+    ),
+    ("", "--workers --hosts --hostnames", "Run the command on each host, with ssh or systemd"),
     ("sh", "snapshot", "Existing snapshots can be read below BUCKET/.snapshot"),
-    ("admin cert", "clean", "Expired certificates stay in scm.db, where they have no effect"),
     ("admin", "namespace", "Use `ozone fs -du` or `ozone fs -count`"),
+    ("debug", "--interactive --execute", "Use `ozone interactive`"),
     ("tenant", "--interactive --execute", "Use `ozone interactive`"),
     ("admin om", "snapshot updateranger", "Ozonide creates no snapshots and does not use Ranger"),
     ("admin container", "upgrade", "Use that of Apache Ozone 2.2.0 on the stopped datanode"),

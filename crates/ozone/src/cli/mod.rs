@@ -60,7 +60,7 @@ pub enum Command {
     Import(crate::import::ImportArgs),
     /// Tenants: volumes with S3 users and administrators of their own
     Tenant(crate::tenant::TenantArgs),
-    /// Commands one after the other, with completion
+    /// Start an interactive shell with completion
     Interactive,
     /// Load generators
     Freon(freon::FreonArgs),
@@ -81,7 +81,7 @@ pub enum Command {
     Repair(RepairArgs),
     /// Inspect databases, Raft logs, containers and replicas
     Debug(DebugArgs),
-    /// A whole cluster in this process
+    /// Run a whole cluster in one process
     #[cfg(feature = "daemons")]
     Local(LocalArgs),
     /// Storage Container Manager: start it, or prepare its directory with --init
@@ -90,21 +90,21 @@ pub enum Command {
     /// Ozone Manager: start it, or prepare its directory with --init
     #[cfg(feature = "daemons")]
     Om(OmArgs),
-    /// Datanode: start it
+    /// Start a datanode
     #[cfg(feature = "daemons")]
     Datanode(DatanodeArgs),
-    /// S3 gateway: start it
+    /// Start an S3 gateway
     #[cfg(feature = "daemons")]
     S3g(S3gArgs),
-    /// Log levels of a running daemon
+    /// Get or set the log levels of a running daemon
     Daemonlog(DaemonlogArgs),
     /// Write a template ozone-site.xml
     Genconf(GenconfArgs),
-    /// Values of the configuration
+    /// Print configuration values
     Getconf(GetconfArgs),
     /// This program's version and that of Apache Ozone it is compatible with
     Version,
-    /// Completion of commands and options for a shell
+    /// Print a shell completion script
     Completion(CompletionArgs),
 }
 
@@ -145,6 +145,9 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
         return ExitCode::from(EXIT_USAGE);
     }
     tell!("{line}");
+    if let Some(reason) = std::error::Error::source(error) {
+        tell!("Reason: {reason}");
+    }
     if let Some(hint) = suggestion(error) {
         tell!("Did you mean {hint}?");
     }
@@ -163,6 +166,7 @@ fn first_line(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
     let text = |kind| error.get(kind).map(|value| value.to_string());
     let argument = text(ContextKind::InvalidArg).unwrap_or_default();
     let prior = text(ContextKind::PriorArg).unwrap_or_default();
+    let involves = |option| argument.starts_with(option) || prior.starts_with(option);
     Some(match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => return None,
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand | ErrorKind::MissingSubcommand => {
@@ -177,12 +181,12 @@ fn first_line(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
             unmatched(&rest, arguments)
         }
         ErrorKind::UnknownArgument => unmatched(&strangers(argument, arguments), arguments),
-        ErrorKind::ArgumentConflict if argument.contains("--all") || prior.contains("--all") => {
+        ErrorKind::ArgumentConflict if involves("--all") && involves("--length") => {
             "Error: --length=<limit>, --all are mutually exclusive (specify only one)".to_owned()
         }
         ErrorKind::MissingRequiredArgument => missing_arguments(error),
-        ErrorKind::ArgumentConflict if argument.contains("--interactive") => {
-            let prior = prior.replacen(' ', "=", 1);
+        ErrorKind::ArgumentConflict if !prior.is_empty() && prior != argument => {
+            let [argument, prior] = [&argument, &prior].map(|name| name.replacen(' ', "=", 1));
             format!("Error: {argument}, {prior} are mutually exclusive (specify only one)")
         }
         ErrorKind::ValueValidation if argument.starts_with("--set") => {
@@ -342,6 +346,10 @@ mod tests {
         let exclusive = "Error: --length=<limit>, --all are mutually exclusive (specify only one)";
         assert_eq!(line("ozone sh volume list --length 1 -a"), exclusive);
         assert_eq!(line("ozone sh volume list -a -l 1"), exclusive);
+        assert_eq!(
+            line("ozone admin pipeline close --all 1"),
+            "Error: --all, [pipelineId] are mutually exclusive (specify only one)"
+        );
         for text in ["ozone sh bucket", "ozone sh", "ozone s3", "ozone admin"] {
             assert_eq!(line(text), "Missing required subcommand");
         }

@@ -33,7 +33,8 @@ pub(super) fn normalized(mut arguments: Vec<OsString>) -> Vec<OsString> {
     // The words behind `fs` are its own, and those behind `--` names.
     let own = arguments.iter().position(|word| word == "fs" || word == "--");
     let foreign = arguments.split_off(own.unwrap_or(arguments.len()));
-    let admin = arguments.iter().position(|word| word == "admin").unwrap_or(arguments.len());
+    let admin = arguments.iter().position(|word| word == "admin" || word == "debug");
+    let admin = admin.unwrap_or(arguments.len());
     for (position, argument) in arguments.iter_mut().enumerate() {
         let Some(text) = argument.to_str() else { continue };
         let (name, value) = text.split_at(text.find('=').unwrap_or(text.len()));
@@ -83,6 +84,7 @@ fn names(option: &clap::Arg) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+    use clap::error::ErrorKind;
 
     use super::*;
     use crate::cli::{Cli, missing};
@@ -103,6 +105,21 @@ mod tests {
         assert_eq!(words("sh volume list -a=false"), words("sh volume list"));
         assert_eq!(words("sh key list --prefix=true /v/b")[4], "--prefix=true");
         assert_eq!(words("fs -ls -al=true")[3], "-al=true");
+    }
+
+    /// Whether the parser takes these words as one option. It may still reject the value, or miss other arguments.
+    fn is_accepted(command: &clap::Command, words: &[OsString], has_value: bool) -> bool {
+        let name = words[0].to_str().unwrap().split('=').next().unwrap();
+        let option = command.get_arguments().find(|it| names(it).any(|it| it == name));
+        let line = [&[OsString::from("ozone")], words].concat();
+        option.is_some_and(|it| !has_value || it.get_action().takes_values())
+            && command.clone().try_get_matches_from(line).err().is_none_or(|error| {
+                match error.kind() {
+                    ErrorKind::InvalidValue | ErrorKind::ValueValidation => has_value,
+                    ErrorKind::MissingRequiredArgument | ErrorKind::MissingSubcommand => true,
+                    _ => false,
+                }
+            })
     }
 
     #[test]
@@ -127,13 +144,13 @@ mod tests {
                         path.rsplit_once(' ').map_or(String::new(), |(it, _)| format!("{it} "));
                     find(&words(&format!("{parent}{name}"))).is_some()
                 } else {
-                    let spelled = words(&format!("{path} {name}=true"));
-                    let last = spelled.last().unwrap().to_str().unwrap();
-                    let mut options = command.get_arguments();
-                    let option =
-                        options.find(|it| names(it).any(|it| Some(&*it) == last.split('=').next()));
-                    option.is_some_and(|it| it.get_action().takes_values() == last.contains('='))
-                        || missing::advice(&spelled).is_some()
+                    let values: &[&str] =
+                        if kind == "flag" { &["", "=true"] } else { &[" 1", "=1"] };
+                    values.iter().all(|value| {
+                        let spelled = words(&format!("{path} {name}{value}"));
+                        is_accepted(command, &spelled[words(path).len()..], kind == "value")
+                            || missing::advice(&spelled).is_some()
+                    })
                 };
                 unknown.extend((!is_known).then(|| format!("{path} {name}")));
             }
