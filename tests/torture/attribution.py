@@ -8,7 +8,7 @@ from typing import Any
 # The probe after a fault uses one pipeline and one client; the others may take this much longer to notice, in seconds.
 GRACE_SECONDS = 10
 # No fault excuses these.
-NEVER = re.compile(r"INTERNAL_ERROR|METADATA_ERROR|_NOT_FOUND .*(Volume|Bucket)|answer (lacks|cannot be read)")
+NEVER = re.compile(r"INTERNAL_ERROR|METADATA_ERROR|_NOT_FOUND .*(Volume|Bucket)|response lacks|failed to decode the Ozone Manager")
 
 # What a fault does to the daemons that it hits (`Fault.effect`).
 UNAVAILABLE = "unavailable"
@@ -34,10 +34,10 @@ RULES = (
     # Safe mode, or no pipeline: with three datanodes, one that is away or without a disk leaves none.
     Rule(r"^SCM_IN_SAFE_MODE", ("dn", "scm"), (UNAVAILABLE, DISK)),
     # The client used up its retries on pipelines that failed.
-    Rule(r"^pipeline \S+: |takes no more data|^datanode \S+: ", ("dn",), (UNAVAILABLE, DISK), WRITES),
-    Rule(r"no replica of block .* could be read", ("dn",), (UNAVAILABLE, DISK), READS),
+    Rule(r"^pipeline \S+: |is not writable: |^datanode \S+: ", ("dn",), (UNAVAILABLE, DISK), WRITES),
+    Rule(r"failed to read block .* from any replica", ("dn",), (UNAVAILABLE, DISK), READS),
     # A new leader of the SCMs knows no replicas until the datanodes report.
-    Rule(r"^block .*: .*(no datanode|no replica)", ("dn", "scm"), (UNAVAILABLE, DISK), READS),
+    Rule(r"^block .*: .*(no datanode|no known replica)", ("dn", "scm"), (UNAVAILABLE, DISK), READS),
     Rule(r"operation timed out", ("dn", "scm", "om"), (UNAVAILABLE, DISK)),
 )
 # The exception to NEVER: an Ozone Manager without peers has no leader to send its clients to.

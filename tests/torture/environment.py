@@ -231,6 +231,7 @@ class Network:
 class Errors:
     """Errors of input and output below a directory of a daemon, while it runs (errors.c)."""
 
+    VARIABLE = "TORTURE_ERRORS"
     # Larger than any path, with the word before it.
     CONTROL_BYTES = 4096
 
@@ -258,8 +259,8 @@ class Errors:
     def close(self):
         pass
 
-    def launcher(self, name):
-        return ["env", f"LD_PRELOAD={self.library}", f"TORTURE_ERRORS={self.files[name]}"]
+    def launcher(self, name: str) -> list[str]:
+        return preloading(name, self)
 
     def begin(self, name, below, what):
         """`what`: `writes`, or `all`."""
@@ -279,6 +280,8 @@ class Errors:
 class Clock:
     """A time of day that can be moved for each daemon while it runs (clock.c)."""
 
+    VARIABLE = "TORTURE_CLOCK"
+
     def __init__(self, root, names):
         self.library = root / "clock.so"
         self.files = {name: root / f"{name}.clock" for name in names}
@@ -292,7 +295,7 @@ class Clock:
         """Whether a process follows."""
         name = next(iter(self.files))
         self.jump(name, 1_000_000)
-        told = run(*self.launcher(name), sys.executable, "-c", "import time; print(time.time())").stdout
+        told = run(*preloading(name, self), sys.executable, "-c", "import time; print(time.time())").stdout
         self.jump(name, 0)
         if float(told) - time.time() < 500_000:
             raise RuntimeError("a process does not see the time that it is given")
@@ -300,10 +303,13 @@ class Clock:
     def close(self):
         pass
 
-    def launcher(self, name):
-        return ["env", f"LD_PRELOAD={self.library}", f"TORTURE_CLOCK={self.files[name]}"]
-
     def jump(self, name, seconds):
         """The time of day is off by this much from now on."""
         with self.files[name].open("r+b" if self.files[name].exists() else "wb") as file:
             file.write(int(seconds * 1e9).to_bytes(8, "little", signed=True))
+
+
+def preloading(name: str, *parts: Clock | Errors) -> list[str]:
+    """Starts a daemon with all these libraries. They share one LD_PRELOAD, since a second would replace the first."""
+    libraries = ":".join(str(part.library) for part in parts)
+    return ["env", f"LD_PRELOAD={libraries}", *(f"{part.VARIABLE}={part.files[name]}" for part in parts)] if parts else []

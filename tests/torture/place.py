@@ -112,9 +112,7 @@ class Place(cluster.Separate):
 
     def launcher(self, name):
         words = self.network.launcher(name) if self.network else []
-        for part in (self.clock, self.errors):
-            words = words + (part.launcher(name) if part else [])
-        return words
+        return words + environment.preloading(name, *(part for part in (self.clock, self.errors) if part))
 
     def format(self, name, kind):
         mark = self.root / f"{name}.formatted"

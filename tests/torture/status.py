@@ -8,18 +8,25 @@ from typing import Any
 import faults
 from place import Place
 
-# A heartbeat takes a second here. Two of them, and the two seconds for which `status` waits for a member.
-NAMED_SECONDS_MAX = 4
+# Two of them are longer than the 5 s after which the leader of a pipeline misses a follower.
+HEARTBEAT_SECONDS = 3
+SETTINGS = {"hdds.heartbeat.interval": f"{HEARTBEAT_SECONDS}s"}
 CLEAN_SECONDS_MAX = 180
-# The daemon goes on serving; or the damage is found only when it is read or written.
-UNOBSERVABLE = (faults.Deaf, faults.Slow, faults.ClockJump, faults.FlipBlock, faults.FlipFile, faults.PassingErrors)
+
+
+def may_go_unnoticed(fault: faults.Fault) -> bool:
+    """Corruption is found when it is read, and a slow link when a call times out. Only SCM is in contact with every daemon."""
+    if isinstance(fault, faults.Deaf):
+        return fault.target.startswith("scm") == fault.other.startswith("scm")
+    return isinstance(fault, (faults.Slow, faults.FlipBlock, faults.FlipFile))
 
 
 class StatusCheck:
-    """Each check returns its findings."""
+    """`missed` collects the faults that were not named; they fail the run at its end."""
 
     def __init__(self, place: Place) -> None:
         self.place = place
+        self.missed: list[str] = []
         # What the subject of a problem contains, for each daemon.
         self.subjects: dict[str, str] = {}
 
@@ -30,25 +37,35 @@ class StatusCheck:
         report = self.report()
         for kind, members in (("om", report["ozoneManagers"]), ("scm", report["scms"])):
             self.subjects |= {f"{kind}{number}": f"({member['address']})" for number, member in enumerate(members, 1)}
-        self.subjects |= {name: node["id"] for name, node in self.place.admin.datanodes().items()}
+        # A replaced datanode stays in the list, as DEAD.
+        healthy = self.place.admin.query("datanode", "list", "--json", "--node-state", "HEALTHY")
+        self.subjects |= {self.place.admin.name(node): node["id"] for node in healthy}
 
-    def names(self, fault: faults.Fault, pause: Callable[[float], None]) -> list[str]:
-        began = time.monotonic()
+    def naming(self, fault: faults.Fault, report: dict[str, Any]) -> dict[str, Any] | None:
+        """A problem that names a daemon of the fault, if each of them is named. Only a leading SCM knows the datanodes."""
+        hits = [name for name in fault.hits if report["storage"] or name not in self.place.datanodes]
+        named = [next((it for it in report["problems"] if self.subjects[name] in it["subject"] + it["message"]), None) for name in hits]
+        return named[0] if named and all(named) else None
+
+    def names(self, fault: faults.Fault, pause: Callable[[float], None]) -> None:
+        """The last `status` starts two heartbeats after the fault is in place."""
+        began, limit = time.monotonic(), 2 * HEARTBEAT_SECONDS
         while True:
             asked = time.monotonic() - began
-            problems = self.report()["problems"]
-            named = [it for it in problems if any(self.subjects[name] in it["subject"] for name in fault.hits)]
-            if named or asked > NAMED_SECONDS_MAX:
+            report = self.report()
+            named = self.naming(fault, report)
+            if named or asked >= limit:
                 break
-            pause(0.2)
-        found = f"after {asked:.1f} s: {named[0]['subject']}: {named[0]['message']}" if named else "is not named"
+            pause(min(0.5, began + limit - time.monotonic()))
+        found = f"after {asked:.1f} s: {named['subject']}: {named['message']} (forSeconds {named['forSeconds']})" if named else "is not named"
         print(f"           status: {fault.name} {fault.target} {found}", flush=True)
-        return [] if named or isinstance(fault, UNOBSERVABLE) else [f"status does not name {fault.name} of {fault.target}: {problems}"]
+        if not named and not may_go_unnoticed(fault):
+            self.missed.append(f"status does not name {fault.name} of {fault.target}: {report['problems']}")
 
     def becomes_clean(self, pause: Callable[[float], None]) -> list[str]:
         began = time.monotonic()
         # A corrupt replica stays a problem until there is a datanode to replace it on.
-        while problems := [it for it in self.report()["problems"] if not (self.place.damaged and it["subject"] == "containers")]:
+        while problems := [it for it in self.report()["problems"] if not (self.place.damaged and "container" in it["subject"] + it["message"])]:
             if time.monotonic() - began > CLEAN_SECONDS_MAX:
                 return [f"status is not clean {CLEAN_SECONDS_MAX} s after the fault: {problems}"]
             pause(0.5)
