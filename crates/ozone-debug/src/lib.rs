@@ -11,6 +11,8 @@ mod descriptors;
 #[cfg(feature = "daemons")]
 mod ldb;
 #[cfg(feature = "daemons")]
+mod logs;
+#[cfg(feature = "daemons")]
 mod om;
 #[cfg(feature = "daemons")]
 mod ratis;
@@ -21,6 +23,9 @@ mod text_format;
 use clap::{Args, Subcommand};
 use ozone_cli::{Failure, GlobalArgs, Session, json, output};
 use serde_json::json;
+
+#[cfg(feature = "daemons")]
+pub use self::datanode::count_packed_blocks;
 
 /// `ozone debug`.
 #[derive(Args, Debug)]
@@ -34,24 +39,31 @@ pub struct DebugArgs {
 #[derive(Subcommand, Debug)]
 #[non_exhaustive]
 pub enum DebugCommand {
-    /// Tables of om.db, scm.db or a datanode's container.db
+    /// Inspect the tables of om.db, scm.db or a datanode's container.db
     #[cfg(feature = "daemons")]
     Ldb(ldb::LdbArgs),
-    /// The namespace in an om.db
+    /// Inspect the namespace in an om.db
     #[cfg(feature = "daemons")]
     Om(om::OmArgs),
-    /// The volumes of the datanode on this host
+    /// Inspect the volumes of the datanode on this host
     #[cfg(feature = "daemons")]
     #[command(subcommand)]
     Datanode(datanode::DatanodeCommand),
-    /// Raft log segments
+    /// Inspect Raft log segments
     #[cfg(feature = "daemons")]
     #[command(subcommand)]
     Ratis(ratis::RatisCommand),
-    /// Replicas of keys in a running cluster
+    /// Load audit logs into a SQLite database and query them
+    #[cfg(feature = "daemons")]
+    Auditparser(logs::audit::AuditArgs),
+    /// Analyze the container logs of datanodes
+    #[cfg(feature = "daemons")]
+    #[command(subcommand)]
+    Log(logs::container::LogCommand),
+    /// Verify and locate the replicas of keys in a running cluster
     #[command(subcommand)]
     Replicas(replicas::ReplicasCommand),
-    /// The protocol versions of this program
+    /// Print the protocol versions of this program
     Version,
 }
 
@@ -69,6 +81,13 @@ pub fn run(global: &GlobalArgs, command: DebugCommand) -> Result<(), Failure> {
         DebugCommand::Datanode(command) => datanode::run(global, &command),
         #[cfg(feature = "daemons")]
         DebugCommand::Ratis(command) => ratis::run(&command),
+        #[cfg(feature = "daemons")]
+        DebugCommand::Auditparser(args) => logs::to_stdout(|out| logs::audit::run(&args, out)),
+        #[cfg(feature = "daemons")]
+        DebugCommand::Log(command) => {
+            let conf = global.configuration()?;
+            logs::to_stdout(|out| logs::container::run(&conf, &command, out))
+        }
         DebugCommand::Replicas(command) => {
             replicas::run(&Session::new(global.configuration()?, global.verbose), &command)
         }

@@ -136,7 +136,7 @@ fn each_entry(
 
 /// A closed segment has its last index in its name.
 fn missing_tail(name: &str, last: Option<u64>) -> Option<String> {
-    let expected: u64 = name.strip_prefix("log_")?.split_once('-')?.1.parse().ok()?;
+    let expected = ratis_log::parse_segment_name(name)?.1?;
     let missing = last.map_or("all entries".to_owned(), |last| format!("entries after {last}"));
     (last < Some(expected)).then(|| format!("is truncated: {missing} up to {expected} are missing"))
 }

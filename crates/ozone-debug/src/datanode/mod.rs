@@ -10,8 +10,10 @@ mod volumes;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use hdds_types::ContainerId;
 use ozone_cli::output::tell;
 use ozone_cli::{Failure, GlobalArgs, json, output};
+use ozone_config::Configuration;
 use serde_json::Value;
 
 use self::replica::Replica;
@@ -32,7 +34,7 @@ pub enum ContainerCommand {
     List,
     /// Print one replica
     Info {
-        /// The container's id
+        /// Container ID
         #[arg(long, value_name = "containerId")]
         container: u64,
     },
@@ -40,13 +42,13 @@ pub enum ContainerCommand {
     Inspect,
     /// Write closed replicas to container-ID.tar
     Export {
-        /// The id of the first container
+        /// ID of the first container
         #[arg(long, value_name = "containerId")]
         container: u64,
         /// The directory for the archives
         #[arg(long, default_value = "/tmp", value_name = "destination")]
         dest: PathBuf,
-        /// How many consecutive ids to export
+        /// Number of consecutive container IDs to export
         #[arg(long, default_value_t = 1, value_name = "containerCount")]
         count: u64,
     },
@@ -54,7 +56,7 @@ pub enum ContainerCommand {
 
 pub(crate) fn run(global: &GlobalArgs, command: &DatanodeCommand) -> Result<(), Failure> {
     let DatanodeCommand::Container(command) = command;
-    let volumes = Volumes::find(global)?;
+    let volumes = Volumes::find(&global.configuration()?)?;
     let print = |value: Value| output::line(&json::pretty(&value));
     match command {
         ContainerCommand::List => each(&volumes, None, |replica| print(report::info(replica)?)),
@@ -69,13 +71,36 @@ pub(crate) fn run(global: &GlobalArgs, command: &DatanodeCommand) -> Result<(), 
             each(&volumes, Some((*container, *count)), |replica| {
                 let id = replica.descriptor.id;
                 if last.replace(id) == Some(id) {
-                    return Err(Failure::new("it is a second replica; the first one was exported"));
+                    return Err(Failure::new(
+                        "duplicate replica on this datanode; the first one was exported",
+                    ));
                 }
                 let archive = export::export(replica, dest)?;
                 output::line(&format!("Container {id} is exported to {}", archive.display()))
             })
         }
     }
+}
+
+/// Reports the number of packed blocks of each replica that has packs. Writes nothing and takes no lock.
+///
+/// # Errors
+/// A volume or replica failed to be read; the others have been reported.
+pub fn count_packed_blocks(
+    conf: &Configuration,
+    mut report: impl FnMut(ContainerId, u64),
+) -> Result<(), Failure> {
+    each(&Volumes::find(conf)?, None, |replica| {
+        if replica.has_packs() {
+            let mut blocks = 0;
+            replica.each_packed(|_, _| {
+                blocks += 1;
+                Ok(())
+            })?;
+            report(replica.descriptor.id, blocks);
+        }
+        Ok(())
+    })
 }
 
 /// Visits all replicas, or those of a first id and a count. One that fails does not hide the others.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use container_store::descriptor::Descriptor;
-use container_store::{Schema, tables};
+use container_store::{ChunkLayout, PackPlace, Schema, tables};
 use hdds_proto::datanode::BlockData;
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use ozone_cli::Failure;
@@ -73,6 +73,30 @@ impl Replica {
         let (from, to) =
             (tables::prefix(self.descriptor.id), tables::prefix_end(self.descriptor.id));
         visit(Range { from: Bound::Included(&from), to: Bound::Excluded(&to) })
+    }
+
+    pub fn has_packs(&self) -> bool {
+        self.descriptor.layout_version == ChunkLayout::Packed.version()
+    }
+
+    /// Visits the local ID and the position of each packed block.
+    pub fn each_packed(
+        &self,
+        mut visit: impl FnMut(i64, PackPlace) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        // The rows of an imported replica may still have the pack offsets of its source.
+        if !self.has_packs() {
+            return Ok(());
+        }
+        self.with_range(|range| {
+            self.database.visit(tables::BLOCK_DATA, range, |key, row| {
+                if let Some(place) = PackPlace::of_row(row) {
+                    let block: BlockData = database::decode(tables::BLOCK_DATA, key, row)?;
+                    visit(block.block_id.local_id, place)?;
+                }
+                Ok(ControlFlow::Continue(()))
+            })
+        })
     }
 
     pub fn counter(&self, name: &str) -> Result<Option<i64>, Failure> {

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use container_store::{StoreSettings, tables};
+use ozone_cli::Failure;
 use ozone_cli::output::tell;
-use ozone_cli::{Failure, GlobalArgs};
+use ozone_config::Configuration;
 use ozone_daemon::properties;
 
 use crate::database::Database;
@@ -42,9 +43,9 @@ impl Volume {
 }
 
 impl Volumes {
-    pub fn find(global: &GlobalArgs) -> Result<Self, Failure> {
+    pub fn find(conf: &Configuration) -> Result<Self, Failure> {
         // Nothing here is in the metadata directory.
-        let settings = StoreSettings::load(&global.configuration()?, PathBuf::new())?;
+        let settings = StoreSettings::load(conf, PathBuf::new())?;
         let mut volumes = Self { containers: Vec::new(), failed: 0 };
         for root in settings.volumes.iter().map(|volume| &volume.root) {
             if let Err(error) = volumes.add(&root.join("hdds"), &settings.database_dirs) {

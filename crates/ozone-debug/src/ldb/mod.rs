@@ -49,7 +49,7 @@ struct TableArgs {
     #[arg(long = "column-family", visible_alias = "cf", alias = "column_family")]
     #[arg(value_name = "tableName")]
     name: String,
-    /// Accepted as by the Java tool; the schema of a datanode's database is detected
+    /// Accepted for compatibility; the schema of a datanode's database is detected
     #[arg(short = 'd', long = "dn-schema", alias = "dnSchema", ignore_case = true)]
     #[arg(value_parser = ["V1", "V2", "V3"], value_name = "version")]
     datanode_schema: Option<String>,

@@ -59,10 +59,10 @@ pub(super) struct ScanArgs {
     /// Print each row on one line
     #[arg(long)]
     compact: bool,
-    /// Accepted as by the Java tool; rows are not batched
+    /// Accepted for compatibility; rows are not batched
     #[arg(long, hide = true)]
     batch_size: Option<u32>,
-    /// Accepted as by the Java tool; one thread decodes
+    /// Accepted for compatibility; one thread decodes
     #[arg(long, hide = true)]
     thread_count: Option<u32>,
 }

@@ -126,7 +126,9 @@ impl<'a> Checker<'a> {
         let replicas = scm.get_container_replicas(id).await.map_err(failed)?;
         let ec = info.ec_replication_config.as_ref();
         let required = convert::replication(info.replication_type, info.replication_factor, ec)
-            .ok_or_else(|| Failure::new(format!("container {id} has an unknown replication")))?
+            .ok_or_else(|| {
+                Failure::new(format!("container {id} has an unknown replication config"))
+            })?
             .required_nodes();
         let healthy = replicas.iter().filter(|replica| replica.state != "UNHEALTHY").count();
         let health = match healthy.cmp(&required) {

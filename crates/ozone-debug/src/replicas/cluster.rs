@@ -23,10 +23,10 @@ const SCM_RETRIES: [(&str, &str); 2] =
 /// Which SCM.
 #[derive(Args, Debug, Default)]
 pub(super) struct ScmOptions {
-    /// The SCM, where the configuration does not name it
+    /// SCM address (default: from the configuration)
     #[arg(long, value_name = "host:port")]
     scm: Option<String>,
-    /// Service id of the SCMs, where the configuration names several
+    /// SCM service ID; required if several are configured
     #[arg(long, value_name = "serviceID")]
     service_id: Option<String>,
 }

@@ -40,7 +40,7 @@ pub struct VerifyArgs {
     /// Print the keys that pass, too
     #[arg(long)]
     all_results: bool,
-    /// Containers whose state in SCM is cached
+    /// Number of container states to cache
     #[arg(long, default_value_t = 1_000_000, value_name = "count")]
     container_cache_size: usize,
     /// Only keys of this replication type: RATIS or EC
