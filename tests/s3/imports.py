@@ -171,7 +171,7 @@ class Imports(Case):
         self.put("story")
         self.imported(r"^1 copied \(5 bytes\), 13 there")
         self.s3.put_object(Bucket=self.copy, Key="story", Body=b"written here")
-        self.assertIn("story: the target has versions that the source has not", self.run_import().stderr)
+        self.assertIn("story: the target has versions that the source lacks", self.run_import().stderr)
         self.assertEqual(self.copied("story"), b"written here")
         self.expect(0, "^1 copied", "--overwrite")
         self.assertEqual(self.copied("story"), b"story")

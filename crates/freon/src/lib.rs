@@ -51,7 +51,7 @@ pub struct FreonArgs {
 /// The generators, by the names of the Java tool.
 #[derive(Subcommand, Debug)]
 pub enum FreonCommand {
-    /// Operations of the Ozone Manager, one kind or a mixture
+    /// Run Ozone Manager metadata operations, of one type or mixed
     #[command(visible_alias = "om-metadata-generator")]
     Ommg(om::ommg::OmmgArgs),
     /// Write keys
@@ -60,7 +60,7 @@ pub enum FreonCommand {
     /// Read keys and compare each with the first
     #[command(visible_alias = "ozone-client-key-validator")]
     Ockv(key::ockv::OckvArgs),
-    /// Read the same key again and again
+    /// Read the same key repeatedly
     #[command(visible_alias = "ozone-client-one-key-reader")]
     Ocokr(key::ockv::OcokrArgs),
     /// Delete keys
@@ -72,28 +72,28 @@ pub enum FreonCommand {
     /// Open and commit keys without data
     #[command(visible_alias = "om-key-generator")]
     Omkg(om::simple::OmkgArgs),
-    /// Make buckets
+    /// Create buckets
     #[command(visible_alias = "om-bucket-generator")]
     Ombg(om::simple::OmbgArgs),
     /// Delete buckets
     #[command(visible_alias = "om-bucket-remover")]
     Ombr(om::simple::OmbrArgs),
-    /// Calls of the Ozone Manager that do nothing, with or without payload
+    /// Send echo RPCs to the Ozone Manager
     #[command(visible_alias = "ome")]
     OmEcho(om::echo::OmEchoArgs),
-    /// Calls of datanodes that do nothing, with or without payload
+    /// Send echo RPCs to datanodes
     #[command(visible_alias = "dne")]
     DnEcho(datanode::echo::DnEchoArgs),
     /// Write chunks through a pipeline, without keys
     #[command(visible_alias = "datanode-chunk-generator")]
     Dcg(datanode::chunks::DcgArgs),
-    /// Read the chunks that dcg wrote, and compare
+    /// Read and validate the chunks that dcg wrote
     #[command(visible_alias = "datanode-chunk-validator")]
     Dcv(datanode::chunks::DcvArgs),
     /// Commit blocks with chunks that do not exist
     #[command(visible_alias = "datanode-block-putter")]
     Dbp(datanode::blocks::DbpArgs),
-    /// Make volumes, buckets and keys with random names
+    /// Create volumes, buckets and keys with random names
     #[command(visible_alias = "rk")]
     Randomkeys(randomkeys::RandomKeysArgs),
     /// Write ranges of keys for ockrw
@@ -133,7 +133,7 @@ pub enum FreonCommand {
     #[cfg(feature = "s3")]
     #[command(visible_alias = "s3-key-generator")]
     S3kg(s3::S3kgArgs),
-    /// What this machine can do at best: disk, loopback, checksums (ours, no load)
+    /// Measure the disk, loopback and checksum throughput of this machine (Ozonide only)
     Limits(limits::LimitsArgs),
 }
 

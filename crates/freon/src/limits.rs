@@ -23,7 +23,7 @@ const BYTES_PER_CHECKSUM: u32 = 16 << 10;
 /// Options of `limits`.
 #[derive(Args, Debug)]
 pub struct LimitsArgs {
-    /// Directory on the disk to be measured; one file is made and removed there
+    /// Directory on the disk to measure; a temporary file is created there
     #[arg(long, value_name = "DIR", default_value = ".")]
     directory: PathBuf,
     /// Seconds for each probe

@@ -17,23 +17,23 @@ const PREFIX_CHARS: usize = 10;
 /// How much of it (`BaseFreonGenerator`).
 #[derive(Args, Clone, Debug)]
 pub struct BaseOptions {
-    /// Number of operations, and of different names
+    /// Number of operations, and of distinct object names
     #[arg(short = 'n', long, value_name = "testNo", default_value_t = 1000)]
     #[arg(allow_negative_numbers = true)]
     pub number_of_tests: i64,
-    /// Operations in flight
+    /// Number of concurrent operations
     #[arg(short = 't', long, alias = "thread", value_name = "threadNo", default_value_t = 10)]
     pub threads: u32,
-    /// Go on for this long, e.g. 30s, 5m, 1h, 7d
+    /// Run for this duration, e.g. 30s, 5m, 1h, 7d
     #[arg(long, value_name = "duration", value_parser = seconds)]
     pub duration: Option<Duration>,
-    /// Operations that begin in a second, as long as threads are free (ours; default: as many as can)
+    /// Target rate in operations per second (Ozonide only; default: unlimited)
     #[arg(long, value_name = "perSecond", value_parser = rate)]
     pub rate: Option<f64>,
-    /// Go on after a failure
+    /// Continue after a failure
     #[arg(short = 'f', long)]
     pub fail_at_end: bool,
-    /// What names begin with; __NAME__ is replaced from the environment (default: random)
+    /// Prefix of object names; __NAME__ is replaced by that environment variable (default: random)
     #[arg(short = 'p', long, value_name = "prefix", default_value = "")]
     #[arg(hide_default_value = true)]
     pub prefix: String,
@@ -130,10 +130,10 @@ pub(crate) fn random_name(chars: u16) -> String {
 /// Where it happens.
 #[derive(Args, Clone, Debug)]
 pub struct BucketOptions {
-    /// Volume, made if missing
+    /// Volume, created if missing
     #[arg(short = 'v', long, value_name = "volumeName", default_value = "vol1")]
     pub volume: String,
-    /// Bucket, made if missing
+    /// Bucket, created if missing
     #[arg(short = 'b', long, value_name = "bucketName", default_value = "bucket1")]
     pub bucket: String,
 }
@@ -141,7 +141,7 @@ pub struct BucketOptions {
 /// Which Ozone Managers.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ServiceOptions {
-    /// Service of Ozone Managers (default: the one that is configured)
+    /// OM service ID (default: from the configuration)
     #[arg(long, value_name = "omServiceID")]
     pub om_service_id: Option<String>,
 }
@@ -149,10 +149,10 @@ pub struct ServiceOptions {
 /// How keys are made redundant (`FreonReplicationOptions`).
 #[derive(Args, Clone, Debug)]
 pub struct ReplicationOptions {
-    /// Replicas of a RATIS key, ONE or THREE (deprecated: --type and --replication)
+    /// Replication factor, ONE or THREE (deprecated: use --type and --replication)
     #[arg(short = 'F', long, value_name = "factor")]
     pub factor: Option<String>,
-    /// RATIS or EC
+    /// Replication type: RATIS or EC
     #[arg(long = "type", alias = "replication-type", value_name = "type")]
     pub kind: Option<String>,
     /// ONE or THREE for RATIS; CODEC-DATA-PARITY-CHUNK for EC, e.g. rs-6-3-1024k

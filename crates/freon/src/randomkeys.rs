@@ -43,30 +43,30 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// Options of `randomkeys`.
 #[derive(Args, Clone, Debug)]
 pub struct RandomKeysArgs {
-    /// Operations in flight
+    /// Number of concurrent operations
     #[arg(long, alias = "numOfThreads", value_name = "numOfThreads", default_value_t = 10)]
     num_of_threads: u32,
-    /// Volumes
+    /// Number of volumes
     #[arg(long, alias = "numOfVolumes", value_name = "numOfVolumes", default_value_t = 10)]
     num_of_volumes: u32,
-    /// Buckets of each volume
+    /// Buckets per volume
     #[arg(long, alias = "numOfBuckets", value_name = "numOfBuckets", default_value_t = 1000)]
     num_of_buckets: u32,
-    /// Keys of each bucket
+    /// Keys per bucket
     #[arg(long, alias = "numOfKeys", value_name = "numOfKeys", default_value_t = 500_000)]
     num_of_keys: u32,
-    /// Bytes of a key
+    /// Key size in bytes
     #[arg(long, alias = "keySize", value_name = "keySize", default_value = "10KB")]
     #[arg(value_parser = size)]
     key_size: u64,
     /// Read every key back and compare it
     #[arg(long, alias = "validateWrites")]
     validate_writes: bool,
-    /// Readers that validate
+    /// Number of validation threads
     #[arg(long, alias = "numOfValidateThreads", value_name = "numOfValidateThreads")]
     #[arg(default_value_t = 1)]
     num_of_validate_threads: u32,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(long, alias = "bufferSize", value_name = "bufferSize", default_value_t = 4096)]
     buffer_size: usize,
     /// Directory for a report in JSON
@@ -76,7 +76,7 @@ pub struct RandomKeysArgs {
     replication: ReplicationOptions,
     #[command(flatten)]
     service: ServiceOptions,
-    /// Delete everything afterwards
+    /// Delete the created volumes, buckets and keys afterwards
     #[arg(long)]
     clean_objects: bool,
     /// Layout of the buckets: FILE_SYSTEM_OPTIMIZED, OBJECT_STORE or LEGACY

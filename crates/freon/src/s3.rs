@@ -33,13 +33,13 @@ pub struct S3kgArgs {
     /// Bucket, which must exist
     #[arg(short = 'b', long, value_name = "bucketName", default_value = "bucket1")]
     bucket: String,
-    /// Bytes of an object, or of a part
+    /// Object size in bytes, or part size of a multipart upload
     #[arg(short = 's', long, value_name = "fileSize", default_value_t = 10240)]
     size: u32,
     /// Use multipart uploads
     #[arg(long)]
     multi_part_upload: bool,
-    /// Parts of an upload
+    /// Parts per multipart upload
     #[arg(long, value_name = "numberOfParts", default_value_t = 10)]
     #[arg(value_parser = value_parser!(u32).range(1..=10_000))]
     parts: u32,

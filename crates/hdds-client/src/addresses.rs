@@ -116,7 +116,7 @@ impl HostPort {
         let first = found.next();
         let v4 = first.filter(SocketAddr::is_ipv4).or_else(|| found.find(SocketAddr::is_ipv4));
         v4.or(first).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::NotFound, format!("{} has no address", self.host))
+            io::Error::new(io::ErrorKind::NotFound, format!("failed to resolve {}", self.host))
         })
     }
 }
@@ -203,7 +203,7 @@ impl ScmNode {
         };
         address.clone().ok_or_else(|| AddressError::Missing {
             key: port.keys().0.to_owned(),
-            hint: "set ozone.scm.names to the host of SCM, or this key where the port has another host",
+            hint: "set ozone.scm.names to the SCM host, or set this key if this endpoint is on another host",
         })
     }
 }

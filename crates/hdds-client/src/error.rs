@@ -45,7 +45,7 @@ pub enum BlockError {
         source: ChecksumError,
     },
     /// Every replica failed; the last failure is told.
-    #[error("no replica of block {block} could be read; the last: {last}")]
+    #[error("failed to read block {block} from any replica; last error: {last}")]
     NoReplica {
         /// The block.
         block: BlockId,
@@ -53,7 +53,7 @@ pub enum BlockError {
         last: Box<BlockError>,
     },
     /// The container takes no more data: ask for a block elsewhere.
-    #[error("container {container} takes no more data: {message}")]
+    #[error("container {container} is not writable: {message}")]
     ContainerClosed {
         /// The container.
         container: ContainerId,

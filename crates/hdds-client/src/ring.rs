@@ -33,7 +33,7 @@ pub enum RingError {
         message: String,
     },
     /// A watch ended before every replica had the entry.
-    #[error("not every replica has it yet")]
+    #[error("not committed by all replicas yet")]
     NotReplicated {
         /// How far each peer got.
         commits: Vec<(String, u64)>,

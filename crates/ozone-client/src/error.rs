@@ -64,7 +64,9 @@ pub enum ClientError {
     #[error("{0}")]
     Invalid(String),
     /// The answer of the Ozone Manager is not understood.
-    #[error("the Ozone Manager's answer lacks {0}; client and server versions may not go together")]
+    #[error(
+        "the Ozone Manager's response lacks {0}; client and server versions may be incompatible"
+    )]
     Malformed(&'static str),
 }
 

@@ -40,7 +40,7 @@ pub fn check_new_key(name: &str) -> Result<(), OmError> {
     }
     let shown: String = name.chars().take(KEY_NAME_CHARS_REPORTED).collect();
     let text = format!(
-        "Key name {shown}... has {} bytes; at most {KEY_NAME_BYTES_MAX} are possible",
+        "Key name {shown}... has {} bytes; at most {KEY_NAME_BYTES_MAX} are allowed",
         name.len()
     );
     Err(OmError::new(Status::InvalidKeyName, text))

@@ -17,7 +17,7 @@ pub fn from_configuration(conf: &Configuration) -> Result<Option<ReplicationConf
     let Some(kind) = conf.get("ozone.replication.type")? else { return Ok(None) };
     let text = conf.string("ozone.replication", "THREE")?;
     ReplicationConfig::parse(&kind, &text).map(Some).map_err(|error| {
-        conf.malformed("ozone.replication", &text, &format!("a replication ({error})"))
+        conf.malformed("ozone.replication", &text, &format!("a replication config ({error})"))
     })
 }
 
@@ -29,7 +29,7 @@ pub fn of_file_systems(conf: &Configuration) -> Result<Option<ReplicationConfig>
     let Some(text) = conf.get("ozone.replication")? else { return Ok(None) };
     let kind = conf.string("ozone.replication.type", "RATIS")?;
     ReplicationConfig::parse(&kind, &text).map(Some).map_err(|error| {
-        conf.malformed("ozone.replication", &text, &format!("a replication ({error})"))
+        conf.malformed("ozone.replication", &text, &format!("a replication config ({error})"))
     })
 }
 

@@ -35,7 +35,7 @@ impl Trust for OmTrust {
                 roots.extend(certificates(&pem).map_err(io::Error::other)?);
             }
             if roots.is_empty() {
-                return Err(io::Error::other("the Ozone Manager names no root certificate"));
+                return Err(io::Error::other("the Ozone Manager returned no root CA certificate"));
             }
             Ok(roots)
         })

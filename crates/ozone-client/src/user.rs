@@ -108,7 +108,8 @@ pub fn user_name(uid: u32) -> Option<String> {
     Some(name.to_string_lossy().into_owned())
 }
 
-fn process_user() -> String {
+/// The name of the effective user of this process, or its number if it has none.
+pub fn process_user() -> String {
     // SAFETY: geteuid takes nothing and cannot fail.
     let uid = unsafe { libc::geteuid() };
     user_name(uid).unwrap_or_else(|| uid.to_string())

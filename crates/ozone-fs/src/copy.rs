@@ -133,7 +133,9 @@ impl Transfer {
     }
 
     fn target(&self) -> Result<&Item, Trouble> {
-        self.target.as_ref().ok_or_else(|| Trouble::Fatal("there is no destination".to_owned()))
+        self.target
+            .as_ref()
+            .ok_or_else(|| Trouble::Fatal("missing destination argument".to_owned()))
     }
 
     /// Where this source goes: into a directory, or to the destination itself.

@@ -19,9 +19,9 @@ const BLOCK_BYTES: u64 = 32 << 20;
 /// An error of the system in the words of a file system.
 pub fn told(path: &str, error: &io::Error) -> FsError {
     match error.kind() {
-        io::ErrorKind::NotFound if path.contains(char::REPLACEMENT_CHARACTER) => FsError::Io(
-            format!("{path}: The name of this file is not UTF-8 text: give it another one"),
-        ),
+        io::ErrorKind::NotFound if path.contains(char::REPLACEMENT_CHARACTER) => {
+            FsError::Io(format!("{path}: File name is not valid UTF-8; rename the file"))
+        }
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
             FsError::NotFound(format!("File {path} does not exist"))
         }
@@ -113,7 +113,7 @@ pub fn mkdirs(path: &str) -> Result<bool, FsError> {
     match fs::create_dir_all(path) {
         Ok(()) => Ok(true),
         Err(error) if fs::metadata(path).is_ok_and(|found| !found.is_dir()) => {
-            tracing::debug!(%error, path, "a file is in the way of a directory");
+            tracing::debug!(%error, path, "a parent path is a file, not a directory");
             Err(FsError::AlreadyExists(format!(
                 "Destination exists and is not a directory: {path}"
             )))
@@ -176,7 +176,7 @@ pub fn summary(path: &str) -> Result<Summary, FsError> {
             let id = identity(Path::new(&next.path));
             if id.is_some() && above.contains(&id) {
                 return Err(FsError::Io(format!(
-                    "{}: A loop: this link leads to a directory that it is in",
+                    "{}: Symbolic link loop: the link points to one of its parent directories",
                     next.path
                 )));
             }

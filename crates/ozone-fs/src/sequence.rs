@@ -36,7 +36,7 @@ pub fn print(file: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
                 header.block(file, out)?;
             }
         } else if header.blocks {
-            return Err(damaged("there is no sync mark before a block"));
+            return Err(damaged("corrupt SequenceFile: no sync marker before a block"));
         } else {
             header.record(file, out, size(length)?)?;
         }
@@ -64,14 +64,14 @@ impl Header {
         let mut begin = [0; 4];
         file.read_exact(&mut begin)?;
         if &begin[..3] != MAGIC || begin[3] != VERSION {
-            return Err(damaged(&format!("version {} of sequence files is not known", begin[3])));
+            return Err(damaged(&format!("unsupported SequenceFile version {}", begin[3])));
         }
         let (key, value) = (Class::named(&string(file)?)?, Class::named(&string(file)?)?);
         let (packed, blocks) = (byte(file)? != 0, byte(file)? != 0);
         let codec = if packed { Some(Codec::named(&string(file)?)?) } else { None };
         let entries = int(file)?;
         if usize::try_from(entries).is_ok_and(|count| count > COUNT_MAX) {
-            return Err(damaged("it has too many entries of metadata"));
+            return Err(damaged("corrupt SequenceFile: too many metadata entries"));
         }
         for _ in 0..2 * i64::from(entries.max(0)) {
             string(file)?;
@@ -91,7 +91,7 @@ impl Header {
         let key_length = size(int(file)?)?;
         let value_length = length
             .checked_sub(key_length)
-            .ok_or_else(|| damaged("a key is longer than its record"))?;
+            .ok_or_else(|| damaged("corrupt SequenceFile: a key is longer than its record"))?;
         let (key, value) = (bytes(file, key_length)?, bytes(file, value_length)?);
         let value = match self.codec {
             Some(codec) => codec.unpack(&value)?,
@@ -103,7 +103,8 @@ impl Header {
     fn block(&self, file: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
         let count = number(file)?;
         let count = usize::try_from(count).ok().filter(|count| *count <= COUNT_MAX);
-        let count = count.ok_or_else(|| damaged("a block has too many records"))?;
+        let count =
+            count.ok_or_else(|| damaged("corrupt SequenceFile: a block has too many records"))?;
         let mut piece = || -> io::Result<Vec<u8>> {
             let length = size(number(file)?)?;
             let packed = bytes(file, length)?;
@@ -133,7 +134,7 @@ impl Codec {
         match name.rsplit('.').next() {
             Some("DefaultCodec" | "DeflateCodec") => Ok(Self::Zlib),
             Some("GzipCodec") => Ok(Self::Gzip),
-            _ => Err(damaged(&format!("files packed with {name} cannot be shown as text"))),
+            _ => Err(damaged(&format!("files compressed with {name} cannot be shown as text"))),
         }
     }
 
@@ -144,7 +145,11 @@ impl Codec {
             Self::Zlib => ZlibDecoder::new(packed).take(most).read_to_end(&mut plain)?,
             Self::Gzip => MultiGzDecoder::new(packed).take(most).read_to_end(&mut plain)?,
         };
-        if plain.len() > PIECE_BYTES_MAX { Err(damaged("a piece is too long")) } else { Ok(plain) }
+        if plain.len() > PIECE_BYTES_MAX {
+            Err(damaged("a SequenceFile record or block exceeds the size limit"))
+        } else {
+            Ok(plain)
+        }
     }
 }
 
@@ -246,7 +251,7 @@ fn damaged(what: &str) -> io::Error {
 /// A length that can be meant.
 fn size(length: impl TryInto<usize>) -> io::Result<usize> {
     let length = length.try_into().ok().filter(|length| *length <= PIECE_BYTES_MAX);
-    length.ok_or_else(|| damaged("a length makes no sense"))
+    length.ok_or_else(|| damaged("corrupt SequenceFile: invalid length"))
 }
 
 fn array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {

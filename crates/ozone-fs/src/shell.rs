@@ -87,7 +87,7 @@ impl Item {
             let is_below = status.path.len() > self.path.path.len();
             if matches!(name, "" | "." | "..") || !is_below {
                 let text = self.text_of(if is_below { name } else { "" });
-                let what = "No path can have this name; `ozone sh key` reaches what is in it";
+                let what = "Not a valid path name; use `ozone sh key` to access its keys";
                 shell.report(Trouble::path(&text, what))?;
                 continue;
             }
@@ -255,8 +255,7 @@ impl Shell {
         }
         if path.scheme.is_none() && self.conf.written().next().is_none() {
             self.warn(
-                "no cluster is configured (--config, OZONE_CONF_DIR): this is about files of this \
-                 machine",
+                "no cluster is configured (--config, OZONE_CONF_DIR): using the local file system",
             );
         }
         let handle = self.runtime.handle().clone();
@@ -412,7 +411,7 @@ pub fn tell_of_waits(client: &OzoneClient) {
     client.om().observe(Arc::new(move |reason| {
         let mut told = told.lock();
         if *told != reason {
-            tell!("{reason}; trying again");
+            tell!("{reason}; retrying");
             reason.clone_into(&mut told);
         }
     }));

@@ -63,13 +63,13 @@ impl System {
         }
         let fs = match (scheme, &path.authority) {
             ("ofs", Some(authority)) => {
-                let address =
-                    address(authority).ok_or_else(|| Trouble::Illegal(OFS_FORMS.to_owned()))?;
+                let address = OmAddress::from_authority(authority)
+                    .ok_or_else(|| Trouble::Illegal(OFS_FORMS.to_owned()))?;
                 check_host(&address, authority)?;
                 OzoneFileSystem::rooted(conf, &address)?
             }
             ("o3fs", Some(authority)) => {
-                let (bucket, volume, address) = bucket_address(authority)
+                let (bucket, volume, address) = OmAddress::split_bucket_authority(authority)
                     .ok_or_else(|| Trouble::Illegal(O3FS_FORMS.to_owned()))?;
                 check_host(&address, authority)?;
                 runtime.block_on(OzoneFileSystem::in_bucket(conf, &address, volume, bucket))?
@@ -322,7 +322,7 @@ impl System {
             3 => ReplicationFactor::Three,
             other => {
                 return Err(FsError::Io(format!(
-                    "Ozone keeps 1 or 3 copies of a file, not {other}: nothing was changed"
+                    "Replication factor must be 1 or 3, got {other}: nothing was changed"
                 )));
             }
         };
@@ -427,15 +427,6 @@ impl System {
     }
 }
 
-/// `host`, `host:port` or a service.
-fn address(authority: &str) -> Option<OmAddress> {
-    let (host, port) = match authority.split_once(':') {
-        Some((host, port)) => (host, Some(port.parse().ok()?)),
-        None => (authority, None),
-    };
-    Some(OmAddress::Named(host.to_owned(), port))
-}
-
 /// Refuses characters that no host and no service has.
 fn check_host(address: &OmAddress, authority: &str) -> Result<(), Trouble> {
     let OmAddress::Named(host, _) = address else { return Ok(()) };
@@ -444,17 +435,6 @@ fn check_host(address: &OmAddress, authority: &str) -> Result<(), Trouble> {
     }
     let text = format!("Does not contain a valid host:port authority: {authority}");
     Err(Trouble::Illegal(text))
-}
-
-/// `bucket.volume`, maybe with `.` and an address.
-fn bucket_address(authority: &str) -> Option<(&str, &str, OmAddress)> {
-    let (bucket, rest) = authority.split_once('.')?;
-    let (volume, om) = rest.split_once('.').unwrap_or((rest, ""));
-    if bucket.is_empty() || volume.is_empty() {
-        return None;
-    }
-    let om = if om.is_empty() { OmAddress::Configured } else { address(om)? };
-    Some((bucket, volume, om))
 }
 
 /// What is read: of a file, or standard input.
@@ -564,12 +544,18 @@ mod tests {
     #[test]
     fn authorities_name_a_service_a_host_or_a_bucket() {
         let named = |host: &str, port| OmAddress::Named(host.to_owned(), port);
-        assert_eq!(address("svc"), Some(named("svc", None)));
-        assert_eq!(address("127.0.0.1:20062"), Some(named("127.0.0.1", Some(20062))));
-        assert_eq!(address("host:port"), None);
-        let found = bucket_address("b.v.127.0.0.1:20062").unwrap();
+        assert_eq!(OmAddress::from_authority("svc"), Some(named("svc", None)));
+        assert_eq!(
+            OmAddress::from_authority("127.0.0.1:20062"),
+            Some(named("127.0.0.1", Some(20062)))
+        );
+        assert_eq!(OmAddress::from_authority("host:port"), None);
+        let found = OmAddress::split_bucket_authority("b.v.127.0.0.1:20062").unwrap();
         assert_eq!(found, ("b", "v", named("127.0.0.1", Some(20062))));
-        assert_eq!(bucket_address("b.v").unwrap(), ("b", "v", OmAddress::Configured));
-        assert_eq!(bucket_address("b"), None);
+        assert_eq!(
+            OmAddress::split_bucket_authority("b.v").unwrap(),
+            ("b", "v", OmAddress::Configured)
+        );
+        assert_eq!(OmAddress::split_bucket_authority("b"), None);
     }
 }

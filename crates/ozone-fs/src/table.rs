@@ -15,107 +15,131 @@ use super::walk::Command;
 /// Name, arguments, what it does; in the order of names. Those without arguments and text are old
 /// names that are not listed.
 const ENTRIES: &[(&str, &str, &str)] = &[
-    ("appendToFile", "[-n] <localsrc> ... <dst>", "Appends local files to a file: not with Ozone."),
+    (
+        "appendToFile",
+        "[-n] <localsrc> ... <dst>",
+        "Appends local files to a file. Not supported by Ozone.",
+    ),
     ("cat", "[-ignoreCrc] <src> ...", "Prints files."),
     ("checksum", "[-v] <src> ...", "Prints the checksums of files, without reading their data."),
-    ("chgrp", "[-R] GROUP PATH...", "Accepted; Ozone keeps no groups of files."),
+    ("chgrp", "[-R] GROUP PATH...", "Has no effect: Ozone stores no group for a file."),
     (
         "chmod",
         "[-R] <MODE[,MODE]... | OCTALMODE> PATH...",
-        "Accepted; Ozone has ACLs instead of modes (see `ozone sh`).",
+        "Has no effect: Ozone has ACLs instead of modes (see `ozone sh`).",
     ),
-    ("chown", "[-R] [OWNER][:[GROUP]] PATH...", "Accepted; Ozone keeps the owner of a file."),
-    ("concat", "<target path> <src path> <src path> ...", "Joins files: not with Ozone."),
+    (
+        "chown",
+        "[-R] [OWNER][:[GROUP]] PATH...",
+        "Has no effect: the owner of an Ozone file cannot be changed.",
+    ),
+    (
+        "concat",
+        "<target path> <src path> <src path> ...",
+        "Concatenates files. Not supported by Ozone.",
+    ),
     (
         "copyFromLocal",
         "[-f] [-p] [-l] [-d] [-t <thread count>] [-q <thread pool queue size>] <localsrc> ... <dst>",
-        "As -put.",
+        "Same as -put.",
     ),
     (
         "copyToLocal",
         "[-f] [-p] [-crc] [-ignoreCrc] [-t <thread count>] [-q <thread pool queue size>] <src> ... \
          <localdst>",
-        "As -get.",
+        "Same as -get.",
     ),
     (
         "count",
         "[-q] [-h] [-v] [-t [<storage type>]] [-u] [-x] [-e] [-s] <path> ...",
-        "Counts directories, files and bytes. -q, -u: also, or only, quotas. -h: sizes for people. \
-         -v: a header line.",
+        "Counts directories, files and bytes. -q: add quotas. -u: only quotas. -h: human-readable sizes. \
+         -v: print a header.",
     ),
     (
         "cp",
         "[-f] [-p | -p[topax]] [-d] [-t <thread count>] [-q <thread pool queue size>] <src> ... <dst>",
-        "Copies files and directories. -f: over existing files. -p: with times and modes. -d: \
-         without a temporary name.",
+        "Copies files and directories. -f: overwrite. -p: preserve timestamps and permissions. -d: write \
+         without a temporary file.",
     ),
-    ("createSnapshot", "<snapshotDir> [<snapshotName>]", "Makes a snapshot: not yet."),
-    ("deleteSnapshot", "<snapshotDir> <snapshotName>", "Deletes a snapshot: not yet."),
-    ("df", "[-h] [<path> ...]", "Prints size and use of file systems; Ozone's tell neither."),
+    ("createSnapshot", "<snapshotDir> [<snapshotName>]", "Creates a snapshot. Not supported yet."),
+    ("deleteSnapshot", "<snapshotDir> <snapshotName>", "Deletes a snapshot. Not supported yet."),
+    (
+        "df",
+        "[-h] [<path> ...]",
+        "Prints the capacity and usage of file systems. Ozone reports neither.",
+    ),
     (
         "du",
         "[-s] [-h] [-v] [-x] <path> ...",
-        "Prints bytes, bytes on all disks, and path of what is in directories. -s: one line for \
-         each argument.",
+        "Prints size, size with all replicas, and path of each directory entry. -s: one total for each \
+         argument.",
     ),
     ("dus", "", ""),
     (
         "expunge",
         "[-immediate] [-fs <path>]",
-        "Makes a checkpoint of the trash and deletes old ones. -immediate: deletes all of it.",
+        "Creates a trash checkpoint and deletes expired ones. -immediate: empty the trash.",
     ),
     (
         "find",
         "<path> ... <expression> ...",
-        "Prints paths for which all expressions hold: -name, -iname <pattern>, -print, -print0.",
+        "Prints the paths that match all expressions: -name, -iname <pattern>, -print, -print0.",
     ),
     (
         "get",
         "[-f] [-p] [-crc] [-ignoreCrc] [-t <thread count>] [-q <thread pool queue size>] <src> ... \
          <localdst>",
-        "Copies to this machine. -f: over existing files. -p: with times and modes. -crc: with \
-         checksum files.",
+        "Copies to the local file system. -f: overwrite. -p: preserve timestamps and permissions. -crc: \
+         write checksum files.",
     ),
     ("getfacl", "[-R] <path>", "Prints the permission bits as an ACL."),
-    ("getfattr", "[-R] {-n name | -d} [-e en] <path>", "Extended attributes: not with Ozone."),
+    (
+        "getfattr",
+        "[-R] {-n name | -d} [-e en] <path>",
+        "Extended attributes are not supported by Ozone.",
+    ),
     (
         "getmerge",
         "[-nl] [-skip-empty-file] <src> <localdst>",
-        "Joins the files of directories in one local file. -nl: with a newline after each.",
+        "Concatenates the files of directories into one local file. -nl: add a newline after each.",
     ),
     ("head", "<file>", "Prints the first 1 KB of a file."),
     ("help", "[cmd ...]", "Prints the help of commands."),
     (
         "ls",
         "[-C] [-d] [-h] [-q] [-R] [-t] [-S] [-r] [-u] [-e] [<path> ...]",
-        "Lists directories. -C: paths only. -d: directories as files. -h: sizes for people. -R: \
-         with all that is below. -t, -S: by time or size, -r: the other way round.",
+        "Lists directories. -C: paths only. -d: directories as files. -h: human-readable sizes. -R: \
+         recursive. -t, -S: sort by time or size. -r: reverse the order.",
     ),
     ("lsr", "", ""),
-    ("mkdir", "[-p] <path> ...", "Makes directories. -p: with parents, and if they exist."),
+    (
+        "mkdir",
+        "[-p] <path> ...",
+        "Creates directories. -p: create parents, and ignore existing directories.",
+    ),
     (
         "moveFromLocal",
         "[-f] [-p] [-l] [-d] <localsrc> ... <dst>",
-        "As -put; deletes what was copied.",
+        "Same as -put, but deletes the source afterwards.",
     ),
     ("moveToLocal", "<src> <localdst>", "Not implemented, as in Hadoop."),
     ("mv", "<src> ... <dst>", "Renames files and directories within a bucket."),
     (
         "put",
         "[-f] [-p] [-l] [-d] [-t <thread count>] [-q <thread pool queue size>] <localsrc> ... <dst>",
-        "Copies from this machine. -f: over existing files. -p: with times. -d: without a temporary \
-         name. <localsrc> - is standard input.",
+        "Copies from the local file system. -f: overwrite. -p: preserve timestamps. -d: write without a \
+         temporary file. <localsrc> - is standard input.",
     ),
     (
         "renameSnapshot",
         "<snapshotDir> <oldName> <newName>",
-        "Gives a snapshot another name: not yet.",
+        "Renames a snapshot. Not supported yet.",
     ),
     (
         "rm",
         "[-f] [-r|-R] [-skipTrash] [-safely] <src> ...",
-        "Deletes files. -r: and directories. -f: no error if there are none. -skipTrash: at once \
-         although there is a trash. -safely: asks before more than 100 files are deleted.",
+        "Deletes files. -r: recursive. -f: ignore missing files. -skipTrash: bypass the trash. -safely: \
+         ask for confirmation above 100 files.",
     ),
     ("rmdir", "[--ignore-fail-on-non-empty] <dir> ...", "Deletes empty directories."),
     ("rmr", "", ""),
@@ -124,42 +148,45 @@ const ENTRIES: &[(&str, &str, &str)] = &[
         "[-R] [{-b|-k} {-m|-x <acl_spec>} <path>]|[--set <acl_spec> <path>]",
         "Sets an ACL: use `ozone sh key setacl`.",
     ),
-    ("setfattr", "{-n name [-v value] | -x name} <path>", "Extended attributes: not with Ozone."),
+    (
+        "setfattr",
+        "{-n name [-v value] | -x name} <path>",
+        "Extended attributes are not supported by Ozone.",
+    ),
     (
         "setrep",
         "[-R] [-w] <rep> <path> ...",
-        "Writes files anew with 1 or 3 copies, also those in directories. -w: says when the copies are \
-         there.",
+        "Rewrites files with replication factor 1 or 3, recursively. -w: wait for the replicas.",
     ),
     (
         "stat",
         "[format] <path> ...",
-        "Prints what is known of a path: %a %A mode, %b bytes, %F kind, %g group, %n name, %o block \
-         size, %r replication, %u owner, %x %X access and %y %Y modification time.",
+        "Prints the status of a path: %a %A mode, %b bytes, %F type, %g group, %n name, %o block size, \
+         %r replication, %u owner, %x %X access and %y %Y modification time.",
     ),
     (
         "tail",
         "[-f] [-s <sleep interval>] <file>",
-        "Prints the last 1 KB of a file. -f: and what is added, every -s milliseconds.",
+        "Prints the last 1 KB of a file. -f: follow appended data, every -s milliseconds.",
     ),
     (
         "test",
         "-[defswrz] <path>",
-        "Answers by the exit code: -e it exists, -d a directory, -f a file, -s not empty, -z empty, \
-         -r may be read, -w may be written.",
+        "Exits with 0 if the path: -e exists, -d is a directory, -f is a file, -s is not empty, -z is \
+         empty, -r is readable, -w is writable.",
     ),
     (
         "text",
         "[-ignoreCrc] <src> ...",
-        "Prints files, unpacking gzip and deflate, and the records of sequence files.",
+        "Prints files, decompressing gzip and deflate, and the records of SequenceFiles.",
     ),
     (
         "touch",
         "[-a] [-m] [-t TIMESTAMP (yyyyMMdd:HHmmss) ] [-c] <path> ...",
-        "Sets times to now or to -t; makes files that do not exist unless -c.",
+        "Sets timestamps to now or to -t. Creates missing files, except with -c.",
     ),
-    ("touchz", "<path> ...", "Makes empty files."),
-    ("truncate", "[-w] <length> <path> ...", "Cuts files: not with Ozone."),
+    ("touchz", "<path> ...", "Creates empty files."),
+    ("truncate", "[-w] <length> <path> ...", "Truncates files. Not supported by Ozone."),
     ("usage", "[cmd ...]", "Prints the usage of commands."),
 ];
 
@@ -218,10 +245,10 @@ pub fn usage() -> String {
     for (name, arguments, _) in ENTRIES.iter().filter(|entry| !entry.1.is_empty()) {
         text += &format!("\t[-{name} {arguments}]\n");
     }
-    text + "\nGeneric options, in front of the command:\n\
-        -conf <file>        one more file of settings\n\
-        -D <key=value>      one setting\n\
-        -fs <uri>           the file system of paths that name none\n\n"
+    text + "\nGeneric options, before the command:\n\
+        -conf <file>        an additional configuration file\n\
+        -D <key=value>      set a configuration property\n\
+        -fs <uri>           the default file system\n\n"
 }
 
 /// One command with its arguments.

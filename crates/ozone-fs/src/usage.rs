@@ -197,7 +197,7 @@ impl Command for Count {
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         let sum = item.system.summary(&item.path)?;
         if self.coding && item.system.is_local() {
-            let text = "erasure coding policies are not told by this file system";
+            let text = "this file system does not report erasure coding policies";
             return Err(Trouble::Fatal(text.to_owned()));
         }
         let mut line = String::new();

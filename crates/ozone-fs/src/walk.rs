@@ -275,7 +275,7 @@ impl Walk {
         let is_loop = self.is_loop(&level);
         let Some(item) = &level.directory else { return Ok(()) };
         if is_loop {
-            let what = "A loop: this link leads to a directory that it is in, and is left out";
+            let what = "Symbolic link loop: skipped a link to one of its parent directories";
             return Err(Trouble::path(&item.text, what));
         }
         command.enter(shell, item)?;
@@ -297,7 +297,7 @@ impl Walk {
         let listed = match listed {
             // Somebody deleted it since it was listed.
             Err(Trouble::NotFound(text)) => {
-                tracing::debug!(text, "a directory has gone");
+                tracing::debug!(text, "a directory was deleted during the listing");
                 Ok(())
             }
             other => other,

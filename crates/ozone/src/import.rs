@@ -8,21 +8,22 @@ use ozone_cli::failure::Failure;
 use ozone_cli::output::tell;
 use s3_import::{Credentials, Import, Store, Tally};
 
-const KEYS: &str = "Keys come from the environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the target, with \
-    AWS_SESSION_TOKEN and AWS_REGION if needed; the same with SOURCE_ in front for the source. Run it again to go on.";
+const KEYS: &str = "Credentials come from the environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the \
+    target, with AWS_SESSION_TOKEN and AWS_REGION if needed; the same with the prefix SOURCE_ for \
+    the source. To resume an import, run it again.";
 
 /// `ozone import`.
 #[derive(Args, Debug)]
 #[command(after_help = KEYS)]
 pub struct ImportArgs {
-    /// The bucket to read, e.g. https://minio.example.com:9000/photos
+    /// Source bucket, e.g. https://minio.example.com:9000/photos
     source: String,
-    /// The bucket to write, e.g. http://127.0.0.1:9878/photos; it is made if need be
+    /// Target bucket, e.g. http://127.0.0.1:9878/photos; created if missing
     target: String,
-    /// Only keys whose names begin so
+    /// Only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Keys at once
+    /// Number of keys to copy concurrently
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=512))]
     parallel: u16,
     /// Also replace objects, metadata, tags and legal holds that may be newer in the target

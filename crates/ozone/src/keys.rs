@@ -20,20 +20,20 @@ pub struct KeysArgs {
 /// Verbs of `ozone keys`.
 #[derive(Subcommand, Debug)]
 pub enum KeysCommand {
-    /// Make the key of a cluster, for all machines of its daemons
+    /// Generate the cluster key, which the daemons' hosts share
     New {
-        /// The file, which must not exist
+        /// Key file to create; it must not exist
         file: PathBuf,
     },
-    /// Make somebody's own key, with that of the cluster
+    /// Derive a user's key from the cluster key
     Give {
-        /// The user, or dn for datanodes that shall know no other key
+        /// User name, or dn for datanodes that must not hold the cluster key
         name: String,
-        /// Where it goes [default: standard output]
+        /// Output file [default: standard output]
         #[arg(short, long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Print the header with which the pages of daemons can be asked for some minutes
+    /// Print a short-lived Authorization header for the daemons' HTTP endpoints
     Header,
 }
 
@@ -51,7 +51,7 @@ pub fn run(global: &GlobalArgs, command: &KeysCommand) -> Result<(), Failure> {
             let keys = keys.ok_or_else(|| Failure::new(format!("{KEY_FILE} is not set")))?;
             let line = keys.give(name).ok_or_else(|| {
                 Failure::new(format!(
-                    "{KEY_FILE} has no key of the cluster (*), or {name:?} is no name"
+                    "{KEY_FILE} has no cluster key (*), or {name:?} is not a valid user name"
                 ))
             })?;
             match out {

@@ -26,23 +26,23 @@ pub struct S3Args {
 /// Verbs of `ozone s3`.
 #[derive(Subcommand, Debug)]
 pub enum S3Command {
-    /// Make a secret for a user, and show it this once
+    /// Generate a user's S3 secret and print it once
     #[command(visible_alias = "get-secret")]
     Getsecret(GetArgs),
-    /// Set a user's secret
+    /// Set a user's S3 secret
     #[command(visible_alias = "set-secret")]
     Setsecret(SetArgs),
-    /// Forget a user's secret
+    /// Revoke a user's S3 secret
     Revokesecret(RevokeArgs),
 }
 
 /// Whose secret, and where.
 #[derive(Args, Debug)]
 pub struct Whose {
-    /// The user (access id); another than you for administrators only
+    /// User (access ID); only administrators may specify another user
     #[arg(short = 'u', value_name = "username")]
     user: Option<String>,
-    /// Service id of the Ozone Managers, where there are several services
+    /// OM service ID; required if several are configured
     #[arg(long = "om-service-id", value_name = "omServiceID")]
     service: Option<String>,
 }
@@ -52,7 +52,7 @@ pub struct Whose {
 pub struct GetArgs {
     #[command(flatten)]
     whose: Whose,
-    /// As `export` lines, for eval $(ozone s3 getsecret -e)
+    /// Print `export` lines, for eval $(ozone s3 getsecret -e)
     #[arg(short)]
     export: bool,
 }
@@ -65,7 +65,7 @@ pub struct SetArgs {
     /// The secret, at least 8 characters
     #[arg(short, long = "secretKey", visible_alias = "secret", value_name = "secretKey")]
     secret: String,
-    /// As `export` lines, for eval $(ozone s3 setsecret -e …)
+    /// Print `export` lines, for eval $(ozone s3 setsecret -e …)
     #[arg(short)]
     export: bool,
 }
@@ -75,7 +75,7 @@ pub struct SetArgs {
 pub struct RevokeArgs {
     #[command(flatten)]
     whose: Whose,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short)]
     yes: bool,
 }

@@ -127,7 +127,7 @@ fn a_name_that_is_no_text_is_told_and_not_left_out_silently() {
     let output = run(directory.path(), &["-put", "tree", &copy]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{told}");
-    assert!(told.contains("not UTF-8"), "{told}");
+    assert!(told.contains("not valid UTF-8"), "{told}");
     assert_eq!(names(&directory.path().join("copy")), ["good"]);
 }
 

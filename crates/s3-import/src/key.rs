@@ -90,7 +90,7 @@ impl Run<'_> {
             if !(self.import.overwrite || is_behind && self.source_is_newer(latest, own).await?) {
                 ensure!(
                     !self.buckets.versioned,
-                    "the target has versions that the source has not; --overwrite puts the source's on top"
+                    "the target has versions that the source lacks; --overwrite adds the source's as newer versions"
                 );
                 outcome
                     .differences

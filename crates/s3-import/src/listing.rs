@@ -153,7 +153,7 @@ impl<'a> Listing<'a> {
                 read_page(&retry::on_failure(async || self.store.text(&call).await).await?)?;
             ensure!(
                 next.as_ref().is_none_or(|next| !next.is_empty() && *next != markers),
-                "a listing does not get past a page"
+                "listing failed: pagination does not advance"
             );
             self.histories.add_page(rows, self.versioned && next.is_some());
             self.next = next;
@@ -184,10 +184,10 @@ async fn in_certain_order(store: &Store, history: Vec<Version>) -> anyhow::Resul
 
 /// The rows in the order of the response, and where the next page begins.
 fn read_page(text: &str) -> anyhow::Result<(Vec<Version>, Option<Markers>)> {
-    let document = Document::parse(text).context("the answer is no listing of S3")?;
+    let document = Document::parse(text).context("the response is not an S3 listing")?;
     let root = document.root_element();
     let is_truncated = field(root, "IsTruncated")
-        .context("the answer is no listing of a bucket: does the address name one?")?
+        .context("the response is not a bucket listing; check that the URL includes the bucket")?
         == "true";
     let is_encoded = field(root, "EncodingType") == Some("url");
     let name = |text: &str| match is_encoded {
@@ -200,13 +200,13 @@ fn read_page(text: &str) -> anyhow::Result<(Vec<Version>, Option<Markers>)> {
     let rows = root.children().filter(is_row).map(|row| {
         let etag = field(row, "ETag").unwrap_or_default().trim_matches('"');
         Ok(Version {
-            key: name(field(row, "Key").context("a listed object has no name")?),
+            key: name(field(row, "Key").context("a listed object has no key")?),
             id: field(row, "VersionId").map(str::to_owned),
             etag: (row.tag_name().name() != "DeleteMarker").then(|| etag.to_owned()),
             size: field(row, "Size")
                 .unwrap_or("0")
                 .parse()
-                .context("the size of a listed object")?,
+                .context("invalid size of a listed object")?,
             modified: field(row, "LastModified").unwrap_or_default().to_owned(),
             is_latest: field(row, "IsLatest") == Some("true"),
         })

@@ -27,7 +27,7 @@ const PUT_BYTES_MAX: u64 = 5 << 30;
 
 /// The source does not serve an object in parts that an upload could have, as when their numbers have gaps.
 #[derive(Debug, thiserror::Error)]
-#[error("the source does not serve its parts")]
+#[error("the source does not support reading by part number")]
 struct NoParts;
 
 /// How the data of a version are read.
@@ -168,7 +168,7 @@ impl Transfer<'_> {
         }
         let get = self.version.call_unchanged(Method::GET)?;
         let check = |length: u64| {
-            ensure!(length == self.version.size, "it has another size than the listing said");
+            ensure!(length == self.version.size, "the object's size differs from the listing");
             Ok(())
         };
         Ok(self.pipe(&get, &put, check).await?.etag)
@@ -223,7 +223,7 @@ impl Transfer<'_> {
                     get.headers
                         .insert(RANGE, format!("bytes={offset}-{}", offset + bytes - 1).parse()?);
                     let check = |length: u64| {
-                        ensure!(length == bytes, "the source does not serve ranges");
+                        ensure!(length == bytes, "the source does not support range requests");
                         Ok(())
                     };
                     self.pipe(&get, &put, check).await?
@@ -282,7 +282,7 @@ impl Transfer<'_> {
                 [&self.properties.head, response.headers()].map(|it| header(it, "last-modified"));
             ensure!(
                 before == now || self.version.is_directory(),
-                "it changed in the source during the copy"
+                "the source object changed during the copy"
             );
             let md5 = Arc::new(Mutex::new(Md5::new()));
             let adding = Arc::clone(&md5);
@@ -298,7 +298,7 @@ impl Transfer<'_> {
                 length == 0
                     || etag == hex::encode(md5)
                     || stored.headers().contains_key(ENCRYPTION),
-                "the target has stored other data than were sent"
+                "checksum mismatch: the target stored different data than were sent"
             );
             Ok(Piped { length, md5, etag: etag.to_owned() })
         })

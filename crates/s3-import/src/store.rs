@@ -69,7 +69,7 @@ pub(crate) struct Payload {
 
 /// An error response.
 #[derive(Default, Debug, thiserror::Error)]
-#[error("{url} answers {reason}")]
+#[error("{url} returned {reason}")]
 pub(crate) struct Rejected {
     pub url: String,
     pub status: StatusCode,
@@ -149,7 +149,7 @@ impl Store {
     /// That is no such address.
     pub fn new(conf: &Configuration, url: &str, credentials: Credentials) -> anyhow::Result<Self> {
         let url = url.trim().trim_end_matches('/');
-        ensure!(!url.contains('@'), "keys do not belong into the address of a bucket: see --help");
+        ensure!(!url.contains('@'), "the bucket URL must not contain credentials: see --help");
         let uri = url.parse::<Uri>().ok().filter(|uri| {
             matches!(uri.scheme_str(), Some("http" | "https"))
                 && uri.query().is_none()
@@ -193,7 +193,7 @@ impl Store {
         }
         let limit = RESPONSE_TIMEOUT + Duration::from_secs(length / BYTES_PER_SECOND_MIN);
         let response = timeout(limit, self.client.request(Request::from_parts(parts, body))).await;
-        let response = response.with_context(|| format!("{} does not answer", self.url))?;
+        let response = response.with_context(|| format!("request to {} timed out", self.url))?;
         let response = response.with_context(|| self.url.clone());
         let response = if is_upload { response.context(Interrupted) } else { response }?;
         self.pacer.record(is_throttling(response.status()));

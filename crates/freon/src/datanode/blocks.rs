@@ -22,13 +22,13 @@ const BYTES_PER_CHECKSUM: u32 = 1 << 20;
 pub struct DbpArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// Chunks of a block
+    /// Chunks per block
     #[arg(short = 'c', long, value_name = "chunksPerBlock", default_value_t = 4)]
     chunks_per_block: u64,
-    /// Bytes that a chunk is said to have
+    /// Declared chunk size in bytes
     #[arg(short = 's', long, value_name = "chunkSize", default_value_t = 1024)]
     size: u64,
-    /// Pipeline (default: the first of three nodes)
+    /// Pipeline ID (default: the first with replication factor THREE)
     #[arg(short = 'l', long, value_name = "pipelineId", default_value = "")]
     #[arg(hide_default_value = true)]
     pipeline: String,

@@ -32,10 +32,10 @@ pub struct DcgArgs {
     /// Wait until every replica has the chunk
     #[arg(short = 'a', long = "async")]
     watch: bool,
-    /// Bytes of a chunk
+    /// Chunk size in bytes
     #[arg(short = 's', long, value_name = "chunkSize", default_value_t = 1024)]
     size: u32,
-    /// Pipelines, separated by commas (default: the first of three nodes)
+    /// Pipeline IDs, separated by commas (default: the first with replication factor THREE)
     #[arg(short = 'l', long, value_name = "pipelineIds", default_value = "")]
     #[arg(hide_default_value = true)]
     pipeline: String,
@@ -50,11 +50,11 @@ pub struct DcgArgs {
 pub struct DcvArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// Pipeline (default: the first of three nodes)
+    /// Pipeline ID (default: the first with replication factor THREE)
     #[arg(short = 'l', long, value_name = "pipelineId", default_value = "")]
     #[arg(hide_default_value = true)]
     pipeline: String,
-    /// Bytes of a chunk
+    /// Chunk size in bytes
     #[arg(short = 's', long, value_name = "chunkSize", default_value_t = 1024)]
     size: u32,
 }

@@ -21,25 +21,25 @@ const ANSWER_BYTES_MAX: u64 = 2_097_151;
 pub struct DnEchoArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// KB of payload in a request
+    /// Request payload in KB
     #[arg(long, value_name = "payloadReqSizeKB", default_value_t = 0)]
     payload_req: u32,
-    /// KB of payload in an answer
+    /// Response payload in KB
     #[arg(long, value_name = "payloadRespSizeKB", default_value_t = 0)]
     payload_resp: u32,
     /// Call the datanodes of this container
     #[arg(long, value_name = "containerID", default_value_t = 0)]
     container_id: u64,
-    /// Milliseconds that a datanode waits before it answers
+    /// Delay of the datanode's response in milliseconds
     #[arg(long, value_name = "sleepTimeMs", default_value_t = 0)]
     sleep_time_ms: i32,
-    /// Clients, each with connections of its own
+    /// Number of clients, each with its own connections
     #[arg(long, value_name = "numClients", default_value_t = 1)]
     clients: u32,
-    /// With --ratis: leave the log out
+    /// With --ratis: send read-only requests, which bypass the Raft log
     #[arg(long)]
     read_only: bool,
-    /// Through the Raft log of the container's pipeline
+    /// Send requests through the Raft log of the container's pipeline
     #[arg(long)]
     ratis: bool,
 }

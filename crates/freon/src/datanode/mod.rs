@@ -85,7 +85,7 @@ async fn replicate(
 ) -> Result<u64, FreonError> {
     let reply = ring.write(ratis_message(header, data)).await?;
     let answer = ContainerCommandResponseProto::decode(reply.message)
-        .map_err(|error| FreonError::Wrong(format!("an answer cannot be read: {error}")))?;
+        .map_err(|error| FreonError::Wrong(format!("failed to decode the response: {error}")))?;
     let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
     if code == Code::Success {
         return Ok(reply.log_index);

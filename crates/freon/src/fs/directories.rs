@@ -17,14 +17,14 @@ pub struct DdsgArgs {
     base: BaseOptions,
     #[command(flatten)]
     root: PathOptions,
-    /// Levels of directories
+    /// Directory depth
     #[arg(short = 'd', long, value_name = "depth", default_value_t = 5)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     depth: u32,
     /// Subdirectories: of the last level for ddsg, of each directory for dtsg
     #[arg(short = 's', long, value_name = "span", default_value_t = 10)]
     span: u32,
-    /// Characters of a random name
+    /// Length of a random name
     #[arg(short = 'l', long, alias = "nameLen", value_name = "length", default_value_t = 10)]
     #[arg(value_parser = value_parser!(u16).range(1..))]
     name_len: u16,
@@ -38,11 +38,11 @@ pub struct DtsgArgs {
     /// Files in each directory
     #[arg(short = 'c', long, alias = "fileCount", value_name = "fileCount", default_value_t = 2)]
     file_count: u32,
-    /// Bytes of a file, e.g. 10KB
+    /// File size, e.g. 10KB
     #[arg(short = 'g', long, alias = "fileSize", value_name = "fileSize")]
     #[arg(default_value = "4KB", value_parser = size)]
     file_size: u64,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(short = 'b', long, value_name = "bufferSize", default_value_t = 1024)]
     buffer: usize,
 }

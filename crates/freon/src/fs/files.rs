@@ -18,16 +18,16 @@ pub struct DfsgArgs {
     base: BaseOptions,
     #[command(flatten)]
     root: PathOptions,
-    /// Bytes of a file, e.g. 10KB
+    /// File size, e.g. 10KB
     #[arg(short = 's', long, value_name = "fileSize", default_value = "10KB", value_parser = size)]
     size: u64,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(long, value_name = "bufferSize", default_value_t = 10240)]
     buffer: usize,
-    /// Bytes of a write that --sync follows
+    /// Bytes per write, with --sync
     #[arg(long, value_name = "copyBufferSize", default_value = "4096")]
     copy_buffer: NonZeroUsize,
-    /// What follows each write
+    /// Sync operation after each write
     #[arg(long, value_name = "flushOrSync", default_value = "NONE")]
     sync: SyncMode,
 }

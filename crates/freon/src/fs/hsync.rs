@@ -24,7 +24,7 @@ pub struct HgArgs {
     /// Directory, as ofs://OM/VOLUME/BUCKET/… or o3fs://BUCKET.VOLUME[.OM]/…
     #[arg(long, value_name = "rootPath", default_value = "o3fs://bucket1.vol1")]
     path: String,
-    /// Bytes of a write
+    /// Bytes per write
     #[arg(long, value_name = "writeSize", default_value_t = 8)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     bytes_per_write: u32,

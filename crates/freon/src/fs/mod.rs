@@ -86,18 +86,12 @@ impl<'a> Location<'a> {
             None => split(uri)?,
         };
         let (bucket, om) = match scheme {
-            "ofs" => (None, authority),
+            "ofs" => (None, OmAddress::from_authority(authority)?),
             "o3fs" => {
-                let (bucket, rest) = authority.split_once('.')?;
-                let (volume, om) = rest.split_once('.').unwrap_or((rest, ""));
+                let (bucket, volume, om) = OmAddress::split_bucket_authority(authority)?;
                 (Some((volume, bucket)), om)
             }
             _ => return None,
-        };
-        let om = match om.split_once(':') {
-            Some((host, port)) => OmAddress::Named(host.to_owned(), Some(port.parse().ok()?)),
-            None if om.is_empty() => OmAddress::Configured,
-            None => OmAddress::Named(om.to_owned(), None),
         };
         let names = path.split('/').filter(|name| !name.is_empty());
         Some(Self { om, bucket, path: names.flat_map(|name| ["/", name]).collect() })

@@ -17,6 +17,15 @@ use crate::options::BucketOptions;
 /// Characters of a digest that make a name.
 const DIGEST_CHARS: usize = 7;
 
+/// Sets the default volume and bucket that `ork` and `ockrw` share.
+fn range_defaults(option: clap::Arg) -> clap::Arg {
+    match option.get_id().as_str() {
+        "volume" => option.default_value("ockrwvolume"),
+        "bucket" => option.default_value("ockrwbucket"),
+        _ => option,
+    }
+}
+
 /// The name of a key by the digest of its number (`KeyGeneratorUtil`).
 fn hashed_name(plan: &Plan, number: u64) -> String {
     let digest = hex::encode(Md5::digest(number.to_string()));

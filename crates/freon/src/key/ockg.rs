@@ -17,17 +17,17 @@ pub struct OckgArgs {
     base: BaseOptions,
     #[command(flatten)]
     bucket: BucketOptions,
-    /// Bytes of a key, e.g. 10KB
+    /// Key size, e.g. 10KB
     #[arg(short = 's', long, value_name = "keySize", default_value = "10KB", value_parser = size)]
     size: u64,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(long, value_name = "bufferSize", default_value_t = 4096)]
     buffer: usize,
     #[command(flatten)]
     service: ServiceOptions,
     #[command(flatten)]
     replication: ReplicationOptions,
-    /// Accepted for compatibility: data goes the usual way
+    /// Accepted for compatibility; Ratis streaming is not used
     #[arg(long, alias = "enable-streaming")]
     stream: bool,
 }

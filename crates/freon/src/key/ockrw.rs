@@ -13,31 +13,28 @@ use crate::{Context, FreonError, target};
 
 /// Options of `ockrw`.
 #[derive(Args, Debug)]
+#[command(mut_args = super::range_defaults)]
 pub struct OckrwArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// Volume, made if missing
-    #[arg(short = 'v', long, value_name = "volumeName", default_value = "ockrwvolume")]
-    volume: String,
-    /// Bucket, made if missing
-    #[arg(short = 'b', long, value_name = "bucketName", default_value = "ockrwbucket")]
-    bucket: String,
-    /// Read no data
+    #[command(flatten)]
+    target: BucketOptions,
+    /// Read metadata only
     #[arg(short = 'm', long)]
     read_metadata_only: bool,
-    /// First number of the range
+    /// First key index of the range
     #[arg(short = 's', long, value_name = "startIndex", default_value_t = 0)]
     start_index: u64,
-    /// How many numbers the range has
+    /// Number of keys in the range
     #[arg(short = 'r', long, value_name = "range", default_value_t = 1)]
     range: u64,
-    /// Bytes of a key, and to read of one
+    /// Bytes to write or read per key
     #[arg(long, value_name = "objectSizeInBytes", default_value_t = 1)]
     size: u64,
-    /// Names are numbers, not their digests
+    /// Name keys by their index instead of its MD5 digest
     #[arg(long)]
     contiguous: bool,
-    /// One number after the other, not at random
+    /// Access keys sequentially instead of randomly
     #[arg(long)]
     linear: bool,
     /// Percentage of reads
@@ -46,7 +43,7 @@ pub struct OckrwArgs {
     /// Percentage of listings
     #[arg(long, value_name = "percentageList", default_value_t = 0)]
     percentage_list: u32,
-    /// Keys of a listing at most
+    /// Maximum number of keys per listing
     #[arg(long, value_name = "maxListResult", default_value_t = 1000)]
     max_list_result: u32,
     #[command(flatten)]
@@ -73,9 +70,8 @@ pub fn run(context: &Context<'_>, args: OckrwArgs) -> Result<(), FreonError> {
     }
     engine::block_on(async {
         let clients = target::clients(context, &args.service, plan.threads)?;
-        let place = BucketOptions { volume: args.volume.clone(), bucket: args.bucket.clone() };
-        target::ensure_bucket(context, &clients[0], &place).await?;
-        let bucket = clients[0].bucket(&args.volume, &args.bucket).await?;
+        target::ensure_bucket(context, &clients[0], &args.target).await?;
+        let bucket = clients[0].bucket(&args.target.volume, &args.target.bucket).await?;
         let chunk_bytes = clients[0].settings().blocks.chunk_bytes;
         let content = Content::new(args.size, chunk_bytes.min(1 << 20), chunk_bytes);
         let next = AtomicU64::new(0);

@@ -11,29 +11,26 @@ use crate::{Context, FreonError, target};
 
 /// Options of `ork`.
 #[derive(Args, Debug)]
+#[command(mut_args = super::range_defaults)]
 pub struct OrkArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// Volume, made if missing
-    #[arg(short = 'v', long, value_name = "volumeName", default_value = "ockrwvolume")]
-    volume: String,
-    /// Bucket, made if missing
-    #[arg(short = 'b', long, value_name = "bucketName", default_value = "ockrwbucket")]
-    bucket: String,
-    /// Operation N writes the numbers from N times this to N + 1 times this, both included
+    #[command(flatten)]
+    target: BucketOptions,
+    /// Range size R: operation N writes the key indexes N * R to (N + 1) * R, inclusive
     #[arg(short = 'r', long, value_name = "range", default_value_t = 0)]
     range_each_client_write: u32,
-    /// Added to each number
+    /// Offset added to each key index
     #[arg(short = 's', long, value_name = "startIndex", default_value_t = 0)]
     key_start_index: u32,
-    /// Names are numbers, or their digests
+    /// Name keys by their index or by its MD5 digest
     #[arg(short = 'k', long, value_name = "encodeFormat", default_value = "md5")]
     #[arg(value_parser = ["pureIndex", "md5"])]
     key_encode: String,
-    /// Bytes of a key, e.g. 10KB
+    /// Key size, e.g. 10KB
     #[arg(short = 'g', long, value_name = "objectSize", default_value = "1B", value_parser = size)]
     size: u64,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(long, value_name = "bufferSize", default_value_t = 1024)]
     buffer: usize,
     #[command(flatten)]
@@ -43,7 +40,6 @@ pub struct OrkArgs {
 struct Ranges {
     clients: Vec<OzoneClient>,
     plan: Plan,
-    bucket: BucketOptions,
     content: Content,
     args: OrkArgs,
 }
@@ -56,11 +52,10 @@ pub fn run(context: &Context<'_>, args: OrkArgs) -> Result<(), FreonError> {
     let plan = args.base.plan()?;
     engine::block_on(async {
         let clients = target::clients(context, &args.service, plan.threads)?;
-        let bucket = BucketOptions { volume: args.volume.clone(), bucket: args.bucket.clone() };
-        target::ensure_bucket(context, &clients[0], &bucket).await?;
+        target::ensure_bucket(context, &clients[0], &args.target).await?;
         let content =
             Content::new(args.size, args.buffer, clients[0].settings().blocks.chunk_bytes);
-        let load = Ranges { clients, plan: plan.clone(), bucket, content, args };
+        let load = Ranges { clients, plan: plan.clone(), content, args };
         engine::run(context, plan, load).await
     })
 }
@@ -75,7 +70,7 @@ impl Ranges {
                 "md5" => super::hashed_name(&self.plan, number),
                 _ => self.plan.key(number),
             };
-            super::put(client, &self.bucket, &key, NewKey::default(), &self.content).await?;
+            super::put(client, &self.args.target, &key, NewKey::default(), &self.content).await?;
             step.add_bytes(self.content.size());
         }
         Ok(())

@@ -14,16 +14,16 @@ use crate::{Context, FreonError, target};
 pub struct OmEchoArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// KB of payload in a request, up to 2097151
+    /// Request payload in KB, at most 2097151
     #[arg(long, value_name = "payloadReqSizeKB", default_value_t = 0)]
     payload_req: u32,
-    /// KB of payload in an answer, up to 2097151
+    /// Response payload in KB, at most 2097151
     #[arg(long, value_name = "payloadRespSizeKB", default_value_t = 0)]
     payload_resp: u32,
-    /// Clients, each with a connection of its own
+    /// Number of clients, each with its own connection
     #[arg(long, value_name = "clientsCount", default_value_t = 1)]
     clients: u32,
-    /// Through the Raft log, as a change would go
+    /// Send requests through the Raft log, like writes
     #[arg(long)]
     ratis: bool,
 }
@@ -43,7 +43,7 @@ pub fn run(context: &Context<'_>, args: OmEchoArgs) -> Result<(), FreonError> {
     let plan = args.base.plan()?;
     let payload = Bytes::from(vec![0; args.payload_req as usize * 1024]);
     let answer_bytes = i32::try_from(u64::from(args.payload_resp) * 1024)
-        .map_err(|_| FreonError::Usage("--payload-resp is 2097151 at most".to_owned()))?;
+        .map_err(|_| FreonError::Usage("--payload-resp must be at most 2097151".to_owned()))?;
     engine::block_on(async {
         let clients = target::clients(context, &ServiceOptions::default(), args.clients)?;
         let load = Echo { clients, payload, answer_bytes, through_log: args.ratis };

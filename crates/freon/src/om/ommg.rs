@@ -22,33 +22,33 @@ pub struct OmmgArgs {
     base: BaseOptions,
     #[command(flatten)]
     bucket: BucketOptions,
-    /// Bytes of a key or file that is made, e.g. 10KB
+    /// Size of each key or file that is created, e.g. 10KB
     #[arg(short = 's', long, value_name = "dataSize", default_value = "0", value_parser = size)]
     size: u64,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(long, value_name = "bufferSize", default_value_t = 4096)]
     buffer: usize,
-    /// Entries of a page
+    /// Entries per list request
     #[arg(long, value_name = "batchSize", default_value_t = 1000)]
     batch_size: u32,
-    /// Random names instead of one after the other
+    /// Use random instead of sequential names
     #[arg(long)]
     random: bool,
-    /// What to do; --ophelp lists the operations
+    /// Operation to run; --ophelp lists them
     #[arg(short = 'o', long, value_name = "operation")]
     operation: Option<String>,
     /// MIXED: operations, separated by commas
     #[arg(long, value_name = "operationsList")]
     ops: Option<String>,
-    /// MIXED: threads of each, separated by commas; the sum is that of --threads
+    /// MIXED: threads per operation, separated by commas; they must add up to --threads
     #[arg(long, value_name = "operationsNum")]
     opsnum: Option<String>,
-    /// Tell about the operations
+    /// List the operations, with examples
     #[arg(long)]
     ophelp: bool,
     #[command(flatten)]
     service: ServiceOptions,
-    /// Clients, each with a connection of its own
+    /// Number of clients, each with its own connection
     #[arg(long, value_name = "clientsNo", default_value_t = 1)]
     clients: u32,
     /// Accepted for compatibility: requests go to the leader
@@ -115,13 +115,13 @@ fn usage() -> String {
     let names: Vec<&str> = names().collect();
     format!(
         "Measures the Ozone Manager.\nOperations:\n  {}\n\nExamples:\n\
-         # make 25000 keys, for 180 s\n\
+         # create 25000 keys, for 180 s\n\
          $ ozone freon ommg --operation CREATE_KEY -n 25000 --duration 180s\n\
          # read them, for 180 s\n\
          $ ozone freon ommg --operation READ_KEY -n 25000 --duration 180s\n\
          # pages of 1000 keys with 20 in flight, for 180 s\n\
          $ ozone freon ommg --operation LIST_KEYS -t 20 --batch-size 1000 --duration 180s\n\
-         # a mixture: 5 make files, 4 look files up, 1 lists them\n\
+         # a mixture: 5 create files, 4 look files up, 1 lists them\n\
          $ ozone freon ommg --operation MIXED --ops CREATE_FILE,LOOKUP_FILE,LIST_STATUS \
          --opsnum 5,4,1 -t 10 -n 1000 --duration 180s\n\n\
          Operations that read need what CREATE_KEY or CREATE_FILE made before.",

@@ -23,27 +23,27 @@ const WRITE_DIRECTORY: &str = "writePath";
 struct MixOptions {
     #[command(flatten)]
     base: BaseOptions,
-    /// Bytes of a key or file, e.g. 10KB
+    /// Key or file size, e.g. 10KB
     #[arg(short = 'g', long, value_name = "size", default_value = "256B", value_parser = size)]
     size: u64,
-    /// Bytes after which the content repeats
+    /// Size in bytes of the buffer that is repeated as content
     #[arg(long, value_name = "bufferSize", default_value_t = 64)]
     buffer: usize,
-    /// Characters of a random name
+    /// Length of a random name
     #[arg(short = 'l', long, value_name = "length", default_value_t = 10)]
     #[arg(value_parser = value_parser!(u16).range(1..))]
     name_len: u16,
-    /// Readers and writers of each operation
+    /// Total number of reader and writer threads per operation
     #[arg(short = 'c', long, value_name = "totalThreadCount", default_value_t = 100)]
     total_thread_count: u16,
-    /// Percentage of readers among them
+    /// Percentage of reader threads
     #[arg(short = 'T', long, value_name = "readThreadPercentage", default_value_t = 90)]
     #[arg(value_parser = value_parser!(u32).range(0..=100))]
     read_thread_percentage: u32,
-    /// Listings of each reader
+    /// Listings per reader
     #[arg(short = 'R', long, value_name = "numOfReadOperations", default_value_t = 50)]
     num_of_read_operations: u32,
-    /// Batches of each writer
+    /// Batches per writer
     #[arg(short = 'W', long, value_name = "numOfWriteOperations", default_value_t = 10)]
     num_of_write_operations: u32,
 }
@@ -85,10 +85,10 @@ pub struct ObrwkArgs {
     /// Keys to create for the readers
     #[arg(short = 'k', long, value_name = "keyCountForRead", default_value_t = 100)]
     key_count_for_read: u32,
-    /// Keys of a writer's batch
+    /// Keys per write batch
     #[arg(short = 'w', long, value_name = "keyCountForWrite", default_value_t = 10)]
     key_count_for_write: u32,
-    /// Service of Ozone Managers (default: the one that is configured)
+    /// OM service ID (default: from the configuration)
     #[arg(short = 'o', long, value_name = "omServiceID")]
     om_service_id: Option<String>,
     #[command(flatten)]
@@ -107,7 +107,7 @@ pub struct ObrwfArgs {
     /// Files to create for the readers
     #[arg(short = 'r', long, value_name = "fileCountForRead", default_value_t = 100)]
     file_count_for_read: u32,
-    /// Files of a writer's batch
+    /// Files per write batch
     #[arg(short = 'w', long, value_name = "fileCountForWrite", default_value_t = 10)]
     file_count_for_write: u32,
 }

@@ -66,7 +66,7 @@ impl Load for EmptyKeys {
 pub struct OmbgArgs {
     #[command(flatten)]
     base: BaseOptions,
-    /// Volume, made if missing
+    /// Volume, created if missing
     #[arg(short = 'v', long, value_name = "volumeName", default_value = "vol1")]
     volume: String,
     #[command(flatten)]

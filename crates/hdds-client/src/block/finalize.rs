@@ -23,7 +23,8 @@ pub async fn finalize_block(
             longest_replica(datanodes, location, Replicas::All).await?
         }
     };
-    let missing = BlockError::Location { block: location.block, message: "no datanode has it" };
+    let missing =
+        BlockError::Location { block: location.block, message: "no datanode has the block" };
     length.map(|length| length.bytes).ok_or(missing)
 }
 
@@ -51,10 +52,10 @@ pub async fn finalize_in_pipeline(
     let limit = datanodes.settings().stall_timeout;
     let reply = tokio::time::timeout(limit, writing)
         .await
-        .map_err(|_| failed(format!("no answer within {limit:?}")))?
+        .map_err(|_| failed(format!("timed out after {limit:?}")))?
         .map_err(|error| failed(error.to_string()))?;
     let answer = ContainerCommandResponseProto::decode(reply.message)
-        .map_err(|error| failed(format!("an answer cannot be read: {error}")))?;
+        .map_err(|error| failed(format!("failed to decode the response: {error}")))?;
     let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
     if matches!(code, Code::NoSuchBlock | Code::ContainerNotFound) {
         return Ok(None);
@@ -64,6 +65,6 @@ pub async fn finalize_in_pipeline(
         return Err(BlockError::Refused { node: pipeline.id.to_string(), code, message });
     }
     let block = answer.finalize_block.map(|found| found.block_data);
-    let block = block.ok_or_else(|| failed("no block in the answer".to_owned()))?;
+    let block = block.ok_or_else(|| failed("the response has no block".to_owned()))?;
     Ok(Some(BlockLength::of(&block)))
 }

@@ -107,7 +107,7 @@ async fn length_at(
             Some(found) => Ok(Some(BlockLength::of(&found.block_data))),
             None => Err(BlockError::Malformed {
                 node: datanodes.address(node),
-                message: "GetBlock was answered without a block".to_owned(),
+                message: "the GetBlock response has no block".to_owned(),
             }),
         },
         Err(BlockError::Refused { code: Code::NoSuchBlock | Code::ContainerNotFound, .. }) => {

@@ -26,7 +26,7 @@ use crate::{BlockError, Datanodes};
 
 /// Said of a block that no datanode has reported.
 pub(super) const NO_REPLICA: &str =
-    "no replica is known: is a datanode down that holds this container?";
+    "the container has no known replica; check for dead datanodes with `ozone admin status`";
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
@@ -145,7 +145,7 @@ impl BlockReader {
             Ok(piece) => piece.map(Some),
             Err(error) => Err(BlockError::Unreachable {
                 node: "this process".to_owned(),
-                message: format!("a read ended early: {error}"),
+                message: format!("the read task failed: {error}"),
             }),
         }
     }
@@ -172,7 +172,7 @@ impl Source {
             return Err(wrong(NO_REPLICA));
         }
         if pipeline.kind == hdds_proto::hdds::ReplicationType::Ec {
-            return Err(wrong("erasure coded keys cannot be read yet"));
+            return Err(wrong("reading erasure coded keys is not supported yet"));
         }
         Ok(Self {
             datanodes: datanodes.clone(),
@@ -264,7 +264,7 @@ impl Source {
         let block = answer
             .get_block
             .map(|found| found.block_data)
-            .ok_or_else(|| malformed("GetBlock was answered without a block".to_owned()))?;
+            .ok_or_else(|| malformed("the GetBlock response has no block".to_owned()))?;
         check_chunks(&block.chunks).map_err(malformed)?;
         Ok(block)
     }
@@ -284,7 +284,7 @@ impl Source {
         let answer = self.datanodes.send(node, request).await?;
         let data = data_of(answer).ok_or_else(|| BlockError::Malformed {
             node: self.datanodes.address(node),
-            message: "ReadChunk was answered without data".to_owned(),
+            message: "the ReadChunk response has no data".to_owned(),
         })?;
         self.check(node, part, &data)?;
         Ok(data)
@@ -293,7 +293,7 @@ impl Source {
     fn check(&self, node: &Node, part: &Part, data: &[Bytes]) -> Result<(), BlockError> {
         let found: u64 = data.iter().map(|buffer| buffer.len() as u64).sum();
         if found != part.info.len {
-            let message = format!("{} bytes were asked for, {found} came", part.info.len);
+            let message = format!("requested {} bytes, received {found}", part.info.len);
             return Err(BlockError::Malformed { node: self.datanodes.address(node), message });
         }
         if !self.datanodes.settings().verify_checksum {
@@ -334,7 +334,7 @@ impl<'a> Tries<'a> {
         if error.is_token_refused() {
             return Err(error);
         }
-        tracing::debug!(block = %self.source.location.block, %error, "trying the next replica");
+        tracing::debug!(block = %self.source.location.block, %error, "failed to read a replica; trying the next one");
         self.last = Some(error);
         Ok(())
     }
@@ -374,9 +374,15 @@ fn check_chunks(chunks: &[ChunkInfo]) -> Result<(), String> {
     let mut at = chunks.first().map_or(0, |chunk| chunk.offset);
     for chunk in chunks {
         if chunk.offset != at || chunk.len > crate::settings::CHUNK_BYTES_MAX {
-            return Err(format!("chunk {} does not follow the one before it", chunk.chunk_name));
+            return Err(format!(
+                "corrupt block metadata: chunk {} is not contiguous with the previous one",
+                chunk.chunk_name
+            ));
         }
-        at = chunk.offset.checked_add(chunk.len).ok_or("a chunk ends nowhere")?;
+        at = chunk
+            .offset
+            .checked_add(chunk.len)
+            .ok_or("corrupt block metadata: the end offset of a chunk overflows")?;
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ impl BlockWriter {
     pub fn new(datanodes: &Datanodes, location: &BlockLocation) -> Result<Self, BlockError> {
         let wrong = |message| BlockError::Location { block: location.block, message };
         let pipeline = location.pipeline.clone().ok_or_else(|| wrong("no pipeline"))?;
-        let first = pipeline.nodes.first().ok_or_else(|| wrong("a pipeline without members"))?;
+        let first = pipeline.nodes.first().ok_or_else(|| wrong("the pipeline has no datanodes"))?;
         if pipeline.kind != hdds_proto::hdds::ReplicationType::Ratis {
             return Err(wrong("only RATIS pipelines can be written to"));
         }
@@ -285,7 +285,9 @@ impl BlockWriter {
         let Some(oldest) = self.in_flight.front_mut() else { return Ok(false) };
         let limit = self.settings.stall_timeout;
         let reply = tokio::time::timeout(limit, &mut oldest.answer).await.unwrap_or_else(|_| {
-            Err(RingError::Unusable(format!("nothing was acknowledged within {limit:?}")))
+            Err(RingError::Unusable(format!(
+                "write timed out: no acknowledgement within {limit:?}"
+            )))
         });
         let Some(request) = self.in_flight.pop_front() else { return Ok(false) };
         let outcome = match reply {
@@ -301,14 +303,14 @@ impl BlockWriter {
 
     fn accept(&mut self, request: &InFlight, reply: RingReply) -> Result<(), BlockError> {
         let answer = ContainerCommandResponseProto::decode(reply.message.clone())
-            .map_err(|error| self.malformed(format!("an answer cannot be read: {error}")))?;
+            .map_err(|error| self.malformed(format!("failed to decode the response: {error}")))?;
         let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
         if code != Code::Success {
             return Err(self.refused(code, answer.message.unwrap_or_default()));
         }
         if let Some(length) = request.commits {
             let committed = committed(answer, request.kind)
-                .ok_or_else(|| self.malformed("a PutBlock was answered without a block".into()))?;
+                .ok_or_else(|| self.malformed("the PutBlock response has no block".into()))?;
             self.acknowledge(length, &committed)?;
             self.last_reply = Some(reply);
         }
@@ -322,7 +324,7 @@ impl BlockWriter {
     ) -> Result<(), BlockError> {
         let (id, own) = (&committed.block_id, self.commands.wire_id());
         if (id.container_id, id.local_id) != (own.container_id, own.local_id) {
-            return Err(self.malformed("a PutBlock was answered for another block".into()));
+            return Err(self.malformed("the PutBlock response is for another block".into()));
         }
         self.bcsid = id.block_commit_sequence_id.unwrap_or(0);
         while self.acknowledged < length {
@@ -355,7 +357,7 @@ impl BlockWriter {
             Err(_) => RingError::Unusable("a replica is slow".to_owned()),
         };
         if level == WatchLevel::All {
-            tracing::debug!(pipeline = %self.pipeline.id, %error, "watching for a majority instead");
+            tracing::debug!(pipeline = %self.pipeline.id, %error, "watch for ALL_COMMITTED failed; falling back to MAJORITY_COMMITTED");
             if let Ok(commits) = self.ring.watch(index, WatchLevel::Majority).await {
                 self.failed = behind(&self.pipeline, &commits, index);
                 return Ok(());

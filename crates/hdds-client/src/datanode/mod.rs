@@ -122,7 +122,7 @@ impl Datanodes {
         match tokio::time::timeout(timeout, line.exchange(request)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(status)) => Err(unreachable(status_text(&status))),
-            Err(_) => Err(unreachable(format!("no answer within {timeout:?}"))),
+            Err(_) => Err(unreachable(format!("timed out after {timeout:?}"))),
         }
     }
 
@@ -175,7 +175,7 @@ impl Datanodes {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| BlockError::Unreachable {
                 node: address.to_owned(),
-                message: format!("not an address: {error}"),
+                message: format!("invalid address: {error}"),
             })?
             .connect_timeout(settings.connect_timeout)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

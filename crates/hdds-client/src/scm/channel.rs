@@ -168,7 +168,7 @@ impl Channel {
             if ends_round && pauses >= retries && is_over {
                 return Err(ScmError::Unavailable { tries, last: error.to_string() });
             }
-            debug!(node = %shared.nodes[at], %error, tries, "SCM cannot serve; trying again");
+            debug!(node = %shared.nodes[at], %error, tries, "SCM request failed; retrying");
             id.retry += 1;
             round += 1;
             if advice != Advice::RetryHere {
@@ -198,7 +198,7 @@ impl Shared {
         let (node, most) = (&self.nodes[at], self.settings.retry_timeout);
         let text = error.to_string();
         let reason = text.lines().next().unwrap_or_default();
-        let reason = format!("SCM at {node} does not serve: {reason}; trying again for {most:?}");
+        let reason = format!("SCM at {node} is unavailable: {reason}; retrying for {most:?}");
         self.warn(&reason);
     }
 
@@ -211,7 +211,7 @@ impl Shared {
 
     fn is_back(&self, at: usize) {
         if self.away.load(Ordering::Relaxed) && self.away.swap(false, Ordering::Relaxed) {
-            info!(node = %self.nodes[at], "SCM serves again");
+            info!(node = %self.nodes[at], "SCM is available again");
         }
     }
 

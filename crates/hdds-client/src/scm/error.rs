@@ -24,7 +24,7 @@ pub enum ScmError {
         message: String,
     },
     /// No SCM answered, or none leads. `last` is what the last one said.
-    #[error("no SCM could serve the request after {tries} tries; last: {last}")]
+    #[error("SCM request failed after {tries} attempts; last error: {last}")]
     Unavailable {
         /// Calls made.
         tries: u32,
@@ -32,7 +32,7 @@ pub enum ScmError {
         last: String,
     },
     /// The answer lacks what it must have.
-    #[error("malformed answer of SCM: {0}")]
+    #[error("malformed SCM response: {0}")]
     Malformed(String),
 }
 

@@ -69,7 +69,7 @@ pub async fn keep_certificate(
     let key = blocking(move || store.key_or_new(bits)).await?;
     let known = match serial {
         Some(serial) => holder.store.chain(serial).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the certificate is damaged; asking for another");
+            tracing::warn!(%error, "the certificate is corrupt; requesting a new one");
             None
         }),
         None => None,
@@ -78,7 +78,7 @@ pub async fn keep_certificate(
     if let Some(chain) = known.filter(|chain| !is_due(chain, &roots, &holder.settings)) {
         match Store::show(&holder.credentials, &key, &chain, &roots) {
             Ok(()) => return Ok(serial.unwrap_or_default().to_owned()),
-            Err(error) => tracing::warn!(%error, "asking for another certificate"),
+            Err(error) => tracing::warn!(%error, "requesting a new certificate"),
         }
     }
     ask(holder, &key).await
@@ -136,11 +136,11 @@ pub async fn renew_certificates(
             Ok(roots) => {
                 for root in roots {
                     if let Err(error) = holder.store.keep_root(&root) {
-                        tracing::warn!(%error, "a root certificate was not kept");
+                        tracing::warn!(%error, "failed to store a root CA certificate");
                     }
                 }
             }
-            Err(error) => tracing::debug!(%error, "the root certificates are not known anew"),
+            Err(error) => tracing::debug!(%error, "failed to refresh the root CA certificates"),
         }
         let kept = keep_certificate(&holder, Some(&*serial).filter(|_| !has_moved));
         let Some(kept) = stop.run_until_cancelled(kept).await else { return };
@@ -151,7 +151,7 @@ pub async fn renew_certificates(
                 serial = now;
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "the certificate was not renewed; trying again"),
+            Err(error) => tracing::warn!(%error, "failed to renew the certificate; retrying"),
         }
     }
 }

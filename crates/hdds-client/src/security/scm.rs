@@ -260,6 +260,20 @@ impl ScmSecurityClient {
         Ok(response.unwrap_or_default().certificates)
     }
 
+    /// Removes the expired certificates from SCM's database, and returns them in PEM.
+    ///
+    /// # Errors
+    /// The caller is not an administrator, or SCM is unreachable.
+    pub async fn remove_expired_certificates(&self) -> Result<Vec<String>, SecurityError> {
+        let request = ScmSecurityRequest {
+            cmd_type: Type::RemoveExpiredCertificates.into(),
+            remove_expired_certificates_request_proto: Some(Default::default()),
+            ..ScmSecurityRequest::default()
+        };
+        let response = self.certificate(request).await?.remove_expired_certificates_response_proto;
+        Ok(response.unwrap_or_default().removed_expired_certificates)
+    }
+
     /// Has SCM generate a new secret key if one is due, or with `force`. Returns whether it did.
     ///
     /// # Errors

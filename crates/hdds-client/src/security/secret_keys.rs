@@ -77,7 +77,7 @@ impl SecretKeySource {
                     self.rotation.next_look(key.created_ms, now_ms())
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "no new secret key for tokens yet");
+                    tracing::warn!(%error, "failed to fetch the current secret key for tokens; retrying");
                     pause = (pause * 2).min(PAUSE_MAX);
                     pause
                 }

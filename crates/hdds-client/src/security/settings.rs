@@ -113,7 +113,7 @@ impl SecuritySettings {
             let (key, accepted) = match is_enabled {
                 true => (
                     "hadoop.security.authentication",
-                    "kerberos, since ozone.security.enabled is true; or name ozonide.security.key.file",
+                    "kerberos, since ozone.security.enabled is true; or set ozonide.security.key.file",
                 ),
                 false => (ENABLED, "true, since hadoop.security.authentication is kerberos"),
             };

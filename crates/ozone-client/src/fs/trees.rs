@@ -47,7 +47,7 @@ impl OzoneFileSystem {
             Ok(()) => Ok(true),
             Err(error) => match error.status() {
                 Some(Status::KeyAlreadyExists | Status::KeyRenameError | Status::KeyNotFound) => {
-                    tracing::debug!(%error, from, to, "the key was not renamed");
+                    tracing::debug!(%error, from, to, "failed to rename the key");
                     Ok(false)
                 }
                 _ => Err(error.into()),

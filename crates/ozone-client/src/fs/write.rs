@@ -158,7 +158,7 @@ impl OzoneFileSystem {
             Place::Key { volume, bucket, key, .. } if !key.is_empty() => {
                 Ok(self.client.recover_lease(&volume, &bucket, &key, force).await?)
             }
-            _ => Err(FsError::Io(format!("{path} is no file"))),
+            _ => Err(FsError::Io(format!("{path} is not a file"))),
         }
     }
 

@@ -190,7 +190,8 @@ fn crc_of(chunk: &ChunkInfo) -> Result<Algorithm, ClientError> {
 }
 
 fn unusable(found: &str) -> ClientError {
-    let text = format!("the key's checksum cannot be composed: it has {found}, CRCs are needed");
+    let text =
+        format!("failed to compute the composite CRC of the key: it has {found}, CRCs are needed");
     ClientError::Invalid(text)
 }
 

@@ -81,7 +81,7 @@ impl OzoneClient {
             return Err(ClientError::Invalid(text));
         }
         if info.suite() != CipherSuiteProto::AesCtrNopadding {
-            let text = format!("the cipher suite {} of an encrypted key is not known", info.suite);
+            let text = format!("unsupported cipher suite {} of an encrypted key", info.suite);
             return Err(ClientError::Invalid(text));
         }
         let encrypted = EncryptedKey {
@@ -93,8 +93,7 @@ impl OzoneClient {
         let key = self.key_provider().await?.acting_for(&self.user).decrypt(&encrypted).await?;
         Cipher::new(&key, &info.iv).ok_or_else(|| {
             let text = format!(
-                "the data key of an encrypted key has {} bytes and its IV {}; AES wants 16, 24 or 32, \
-                 and 16",
+                "invalid data encryption key: it has {} bytes and its IV {}; AES requires 16, 24 or 32, and 16",
                 key.0.len(),
                 info.iv.len()
             );

@@ -64,12 +64,12 @@ pub(super) fn decryptor(
         (Some(secret), Some(AES)) => Aes128::new_from_slice(secret.as_bytes()).ok(),
         _ => None,
     };
-    let cipher = cipher.ok_or_else(|| broken("it has no secret for AES"))?;
+    let cipher = cipher.ok_or_else(|| broken("its metadata has no valid AES secret"))?;
     Ok(Some(Decryptor { cipher, rest: BytesMut::new() }))
 }
 
 fn broken(what: &str) -> ClientError {
-    ClientError::Invalid(format!("a key under GDPR cannot be read: {what}"))
+    ClientError::Invalid(format!("failed to decrypt a key of a GDPR bucket: {what}"))
 }
 
 /// Encrypts a stream.
@@ -134,14 +134,14 @@ impl Decryptor {
             return Ok(Bytes::new());
         }
         if last.len() != BLOCK_BYTES {
-            return Err(broken("its end is missing"));
+            return Err(broken("the data are truncated"));
         }
         self.apply(&mut last);
         let padding = usize::from(last[BLOCK_BYTES - 1]);
         let is_padded = (1..=BLOCK_BYTES).contains(&padding)
             && last[BLOCK_BYTES - padding..].iter().all(|byte| usize::from(*byte) == padding);
         if !is_padded {
-            return Err(broken("its end is not what its secret would make it"));
+            return Err(broken("invalid padding: the data or the secret are corrupt"));
         }
         last.truncate(BLOCK_BYTES - padding);
         Ok(last.freeze())

@@ -460,7 +460,7 @@ impl OzoneClient {
                     ) => {}
                 Err(error) => return Err(error),
                 Ok(_) => {
-                    let text = format!("{key}: the Ozone Manager did not delete it");
+                    let text = format!("{key}: the Ozone Manager failed to delete the key");
                     return Err(OmError::new(Status::PartialDelete, text).into());
                 }
             }

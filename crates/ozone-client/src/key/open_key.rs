@@ -124,9 +124,9 @@ impl OzoneClient {
         let abort = Some(Box::new(AbortOnDrop::new(self, OpenKeyId::new(&info, session))));
         let ec = info.ec_replication_config.as_ref();
         let replication = hdds_proto::convert::replication(info.r#type, info.factor, ec)
-            .ok_or(ClientError::Malformed("a known replication"))?;
+            .ok_or(ClientError::Malformed("a known replication config"))?;
         if !matches!(replication, ReplicationConfig::Ratis(_)) {
-            let text = format!("keys of replication {replication} cannot be written yet");
+            let text = format!("writing keys with replication {replication} is not supported yet");
             return Err(ClientError::Invalid(text));
         }
         put_replication(&mut args, replication);
@@ -211,7 +211,7 @@ impl OpenKey {
     /// Makes all data durable. The OM is asked only for a new block: readers get the length of the last from its datanodes.
     pub async fn hsync(&mut self) -> Result<(), ClientError> {
         if self.args.multipart_number.is_some() || matches!(self.secret, Secret::Gdpr(_)) {
-            let text = "hsync is not supported for parts and for keys under GDPR";
+            let text = "hsync is not supported for multipart uploads and in GDPR buckets";
             return Err(ClientError::Invalid(text.to_owned()));
         }
         let rest = std::mem::take(&mut self.buffer);
@@ -355,7 +355,7 @@ impl OpenKey {
             if retries > settings.write_retries_max {
                 return Err(error.into());
             }
-            tracing::debug!(%error, retries, "writing goes on in another block");
+            tracing::debug!(%error, retries, "failed to write a block; retrying with a new block");
             tokio::time::sleep(self.client.settings.write_retry_interval).await;
             match self.send_again(&mut again).await? {
                 None => return Ok(()),

@@ -86,8 +86,10 @@ impl OzoneClient {
         };
         let is_cut = offset > 0 || length < key.summary.data_size;
         if is_cut && matches!(secret, Secret::Law(_)) {
-            let text =
-                format!("key {} is under GDPR; it can only be read as a whole", key.summary.name);
+            let text = format!(
+                "key {} is in a GDPR bucket, which does not support range reads",
+                key.summary.name
+            );
             return Err(ClientError::Invalid(text));
         }
         let pending = ranges(&key.locations, offset, length);
@@ -235,7 +237,7 @@ impl KeyReader {
             }
             None => Err(BlockError::Location {
                 block: self.key.locations[range.block].block,
-                message: "the block is shorter than the key says",
+                message: "the block is shorter than its length in the key's metadata",
             }),
         }
     }

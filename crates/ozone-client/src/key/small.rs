@@ -217,7 +217,7 @@ impl SmallKey {
         let written = match written {
             Ok(written) => written,
             Err(error) => {
-                tracing::debug!(%error, "failed to write a reserved block; the key is opened");
+                tracing::debug!(%error, "failed to write a reserved block; falling back to an open key");
                 avoid(&self.client, &mut self.exclude, &writer, &error);
                 return Ok(Put::MustOpen);
             }

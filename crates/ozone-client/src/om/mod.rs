@@ -212,7 +212,7 @@ impl OmClient {
         loop {
             match self.submit(request(rows)).await {
                 Err(ClientError::Rpc(_, Some(error))) if rows > 1 && error.is_answer_too_long() => {
-                    tracing::debug!(rows, %error, "asking for a smaller page");
+                    tracing::debug!(rows, %error, "retrying with a smaller page size");
                     rows /= 2;
                 }
                 other => return other,
@@ -463,7 +463,7 @@ impl OmClient {
     }
 
     pub(crate) fn tell(&self, reason: &str) {
-        tracing::debug!(reason, "waiting before the next try");
+        tracing::debug!(reason, "Ozone Manager request failed; waiting to retry");
         let observer = self.inner.observer.read().clone();
         if let Some(observer) = observer {
             observer(reason);
@@ -483,7 +483,7 @@ impl Inner {
         let text = text.strip_prefix(&format!("{place}: ")).unwrap_or(&text);
         let node = if target.node == place { place } else { format!("{} ({place})", target.node) };
         format!(
-            "Ozone Manager {node}: {text}; up to {tries} tries in {} s \
+            "Ozone Manager {node}: {text}; up to {tries} attempts in {} s \
              (ozone.client.failover.max.attempts)",
             most.as_secs()
         )
@@ -505,7 +505,7 @@ impl Inner {
         let places: Vec<String> =
             self.targets.iter().map(|target| target.rpc.to_string()).collect();
         format!(
-            "Could not determine or connect to OM Leader. {quorum}{tries} tries at {}; the last answer: {}",
+            "Could not determine or connect to OM Leader. {quorum}{tries} attempts at {}; last error: {}",
             places.join(", "),
             first_line(error)
         )
@@ -515,7 +515,7 @@ impl Inner {
 /// An answer, or the part of it that `T` has.
 pub(crate) fn decode<T: Message + Default>(answer: Bytes) -> Result<T, ClientError> {
     T::decode(answer).map_err(|error| {
-        ClientError::Rpc(format!("the Ozone Manager's answer cannot be read: {error}"), None)
+        ClientError::Rpc(format!("failed to decode the Ozone Manager's response: {error}"), None)
     })
 }
 

@@ -18,6 +18,25 @@ pub enum OmAddress {
     Named(String, Option<u16>),
 }
 
+impl OmAddress {
+    /// Parses the authority of an `ofs://` URI: `HOST`, `HOST:PORT`, a service ID, or nothing.
+    pub fn from_authority(authority: &str) -> Option<Self> {
+        Some(match authority.split_once(':') {
+            Some((host, port)) => Self::Named(host.to_owned(), Some(port.parse().ok()?)),
+            None if authority.is_empty() => Self::Configured,
+            None => Self::Named(authority.to_owned(), None),
+        })
+    }
+
+    /// Splits the authority of an `o3fs://` URI, `BUCKET.VOLUME[.OM]`, into these three parts.
+    pub fn split_bucket_authority(authority: &str) -> Option<(&str, &str, Self)> {
+        let (bucket, rest) = authority.split_once('.')?;
+        let (volume, om) = rest.split_once('.').unwrap_or((rest, ""));
+        let om = Self::from_authority(om)?;
+        (!bucket.is_empty() && !volume.is_empty()).then_some((bucket, volume, om))
+    }
+}
+
 /// One Ozone Manager.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OmTarget {

@@ -34,7 +34,7 @@ pub enum PrefixCommand {
 /// Options of the commands that change entries.
 #[derive(Args, Debug)]
 pub struct ModifyAclArgs {
-    /// Address
+    /// Address of the volume, bucket, key or prefix
     #[arg(value_name = "value")]
     address: String,
     /// Entries like user:anna:rw or group:staff:a[DEFAULT], separated by commas; rights are
@@ -55,19 +55,19 @@ pub struct ModifyAclArgs {
 /// Options of `getacl`.
 #[derive(Args, Debug)]
 pub struct GetAclArgs {
-    /// Address
+    /// Address of the volume, bucket, key or prefix
     #[arg(value_name = "value")]
     address: String,
-    /// JSON, else one line
+    /// Print JSON; with false, one line
     #[arg(
         long, default_value_t = true, default_missing_value = "true", num_args = 0..=1,
         require_equals = true, action = ArgAction::Set
     )]
     json: bool,
-    /// One line
+    /// Print one line instead of JSON
     #[arg(long, hide = true, conflicts_with = "json")]
     no_json: bool,
-    /// What a user may do, and why; without a name, who may do what
+    /// Explain the effective permissions of a user; without a name, of all users
     #[arg(
         long, value_name = "user", num_args = 0..=1, default_missing_value = "", require_equals = true
     )]
@@ -79,7 +79,7 @@ pub struct GetAclArgs {
 /// Options of `getacl` of buckets.
 #[derive(Args, Debug)]
 pub struct GetBucketAclArgs {
-    /// Those of the bucket that a link leads to, instead of those of the link
+    /// For a bucket link, use the ACLs of its source bucket
     #[arg(
         long, default_value_t = false, default_missing_value = "true", num_args = 0..=1,
         require_equals = true, action = ArgAction::Set
@@ -98,7 +98,7 @@ impl From<GetBucketAclArgs> for AclCommand {
 /// Which store's object is meant.
 #[derive(Args, Debug)]
 struct StoreOption {
-    /// OZONE or S3
+    /// Store type: OZONE or S3
     #[arg(short = 's', long, value_name = "value", default_value = "OZONE", value_parser = store_type)]
     store: StoreType,
 }
@@ -182,7 +182,7 @@ pub fn run(session: &Session, command: AclCommand, kind: Kind) -> Result<(), Fai
                 let user = Some(user.as_str()).filter(|user| !user.is_empty());
                 let verdicts = client.verdicts(&object, user).await?;
                 if verdicts.is_empty() {
-                    let text = "this Ozone Manager does not explain rights";
+                    let text = "this Ozone Manager does not support explaining permissions";
                     return Err(Failure::new(text.to_owned()));
                 }
                 let widest = verdicts.iter().map(|verdict| verdict.who.len()).max().unwrap_or(0);
@@ -220,7 +220,7 @@ async fn source_of(
             None => return Ok(format!("/{volume}/{bucket}")),
         }
     }
-    Err(Failure::new(format!("{volume}/{bucket} is in a loop of links")))
+    Err(Failure::new(format!("detected a loop in bucket links at {volume}/{bucket}")))
 }
 
 fn entries(texts: &[String]) -> Result<Vec<Acl>, Failure> {

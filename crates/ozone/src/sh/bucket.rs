@@ -34,11 +34,11 @@ pub enum BucketCommand {
     /// List the buckets of a volume
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Make a bucket
+    /// Create a bucket
     Create(CreateArgs),
-    /// Limit a bucket
+    /// Set the quota of a bucket
     Setquota(SetQuotaArgs),
-    /// Make a link to another bucket
+    /// Create a link to another bucket
     Link(LinkArgs),
     /// Delete a bucket
     Delete(DeleteArgs),
@@ -50,11 +50,11 @@ pub enum BucketCommand {
     Getacl(GetBucketAclArgs),
     /// Replace all access control entries
     Setacl(ModifyAclArgs),
-    /// Lift limits of a bucket
+    /// Clear the quota of a bucket
     Clrquota(ClearQuotaArgs),
-    /// Set the replication of new keys
+    /// Set the default replication config for new keys
     SetReplicationConfig(SetReplicationArgs),
-    /// Encrypt new keys with this key of the key management server
+    /// Set the KMS key that encrypts new keys of a bucket
     #[command(hide = true)]
     SetEncryptionKey(SetEncryptionKeyArgs),
     /// Change a bucket's owner
@@ -90,13 +90,13 @@ pub struct CreateArgs {
     /// Name of the encryption key
     #[arg(short = 'k', long = "bucketkey", value_name = "bekName")]
     encryption_key: Option<String>,
-    /// Keys of deleted data are forgotten (data protection law)
+    /// Enforce GDPR: encrypt each key with a secret that is erased when the key is deleted
     #[arg(short = 'g', long = "enforcegdpr")]
     gdpr: bool,
-    /// Owner (default: you)
+    /// Owner (default: the current user)
     #[arg(short, long, value_name = "ownerName")]
     user: Option<String>,
-    /// fso (directories), obs (flat names) or legacy
+    /// Bucket layout: fso (FILE_SYSTEM_OPTIMIZED), obs (OBJECT_STORE) or legacy
     #[arg(short, long, value_name = "layout")]
     layout: Option<String>,
     #[command(flatten)]
@@ -117,10 +117,10 @@ pub struct SetQuotaArgs {
 /// Parameters of `link`.
 #[derive(Args, Debug)]
 pub struct LinkArgs {
-    /// The bucket to point to
+    /// Address of the source bucket
     #[arg(value_name = "source")]
     source: String,
-    /// The link to make
+    /// Address of the link to create
     #[arg(value_name = "target")]
     target: String,
 }
@@ -130,10 +130,10 @@ pub struct LinkArgs {
 pub struct DeleteArgs {
     #[command(flatten)]
     at: AddressArg,
-    /// Delete its keys first
+    /// Delete recursively, with all keys
     #[arg(short = 'r')]
     recursive: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

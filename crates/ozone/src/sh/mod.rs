@@ -32,16 +32,16 @@ pub struct ShArgs {
 /// Nouns of `ozone sh`.
 #[derive(Subcommand, Debug)]
 pub enum ShCommand {
-    /// Volumes: the roots of tenants
+    /// Manage volumes, which contain buckets
     #[command(visible_alias = "vol")]
     Volume(volume::VolumeArgs),
-    /// Buckets: containers of keys within a volume
+    /// Manage buckets, which contain keys
     Bucket(bucket::BucketArgs),
-    /// Keys: objects and files within a bucket
+    /// Manage keys: the objects and files of a bucket
     Key(key::KeyArgs),
-    /// Prefixes of keys, for access control
+    /// Manage the ACLs of key prefixes
     Prefix(acl::PrefixArgs),
-    /// Tokens with which jobs act as you, in a secure cluster
+    /// Manage delegation tokens in a secure cluster
     Token(token::TokenArgs),
 }
 

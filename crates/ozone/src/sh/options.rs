@@ -10,7 +10,7 @@ use super::Session;
 /// How much of a list to show.
 #[derive(Args, Clone, Debug)]
 pub struct ListOptions {
-    /// Show at most this many
+    /// Maximum number of results
     #[arg(
         short = 'l',
         long,
@@ -20,13 +20,13 @@ pub struct ListOptions {
         conflicts_with = "all"
     )]
     pub length: i32,
-    /// Show all
+    /// List all results
     #[arg(short = 'a', long)]
     pub all: bool,
-    /// Begin after this one
+    /// Start the listing after this name
     #[arg(short = 's', long, value_name = "startItem", allow_hyphen_values = true)]
     pub start: Option<String>,
-    /// Only names that begin so
+    /// List only names with this prefix
     #[arg(short = 'p', long, value_name = "prefix", allow_hyphen_values = true)]
     pub prefix: Option<String>,
 }
@@ -50,7 +50,7 @@ impl ListOptions {
 /// How to make data redundant.
 #[derive(Args, Clone, Debug)]
 pub struct ReplicationOptions {
-    /// RATIS or EC
+    /// Replication type: RATIS or EC
     #[arg(short = 't', long = "type", alias = "replication-type", value_name = "type")]
     pub kind: Option<String>,
     /// ONE or THREE for RATIS; CODEC-DATA-PARITY-CHUNK for EC, e.g. rs-6-3-1024k
@@ -61,7 +61,7 @@ pub struct ReplicationOptions {
 /// As [`ReplicationOptions`], where both must be given.
 #[derive(Args, Clone, Debug)]
 pub struct MandatoryReplicationOptions {
-    /// RATIS or EC
+    /// Replication type: RATIS or EC
     #[arg(short = 't', long = "type", alias = "replication-type", value_name = "type")]
     pub kind: String,
     /// ONE or THREE for RATIS; CODEC-DATA-PARITY-CHUNK for EC, e.g. rs-6-3-1024k
@@ -116,10 +116,10 @@ impl ReplicationOptions {
 /// Limits to set.
 #[derive(Args, Clone, Debug, Default)]
 pub struct QuotaOptions {
-    /// Most bytes on all disks, e.g. 10GB
+    /// Space quota, counting all replicas, e.g. 10GB
     #[arg(long, alias = "quota", value_name = "quotaInBytes", allow_negative_numbers = true)]
     pub space_quota: Option<String>,
-    /// Most buckets of a volume, or keys of a bucket
+    /// Namespace quota: maximum number of buckets in a volume, or of keys in a bucket
     #[arg(long, value_name = "quotaInNamespace", allow_negative_numbers = true)]
     pub namespace_quota: Option<String>,
 }
@@ -146,10 +146,10 @@ impl QuotaOptions {
 /// Limits to lift.
 #[derive(Args, Clone, Debug)]
 pub struct ClearQuotaOptions {
-    /// Lift the limit in bytes
+    /// Clear the space quota
     #[arg(long)]
     pub space_quota: bool,
-    /// Lift the limit in buckets or keys
+    /// Clear the namespace quota
     #[arg(long)]
     pub namespace_quota: bool,
 }

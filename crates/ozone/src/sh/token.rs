@@ -23,23 +23,23 @@ pub struct TokenArgs {
 /// Verbs of `ozone sh token`.
 #[derive(Subcommand, Debug)]
 pub enum TokenCommand {
-    /// Get a token, with which a job can act as you
+    /// Get a delegation token for the current user
     Get(GetArgs),
-    /// Make a token useless
+    /// Cancel a delegation token
     Cancel(FileArgs),
-    /// Renew a token, as the renewer that it names
+    /// Renew a delegation token; only its renewer may
     Renew(FileArgs),
-    /// Show what a token says
+    /// Print a delegation token
     Print(FileArgs),
 }
 
 /// Options of `get`.
 #[derive(Args, Debug)]
 pub struct GetArgs {
-    /// The cluster, e.g. o3://SERVICE/, where it is not the configured one
+    /// Address of the cluster, e.g. o3://SERVICE/ (default: from the configuration)
     #[arg(value_name = "uri")]
     uri: Option<String>,
-    /// Who may renew it; you if nobody is named
+    /// User who may renew the token (default: the current user)
     #[arg(short, long, value_name = "renewer")]
     renewer: Option<String>,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub struct GetArgs {
 /// The file that keeps the token.
 #[derive(Args, Debug)]
 pub struct FileArgs {
-    /// The file with the token, as HADOOP_TOKEN_FILE_LOCATION names it
+    /// Token file, for use in HADOOP_TOKEN_FILE_LOCATION
     #[arg(short, long = "token", value_name = "tokenFile")]
     token: PathBuf,
 }
@@ -134,7 +134,7 @@ fn load(path: &Path) -> Result<Option<Token>, Failure> {
     let failed = |what: String| Failure::new(format!("{}: {what}", path.display()));
     let found = read_tokens(path).map_err(|error| failed(error.to_string()))?;
     let token = found.into_iter().find(|token| token.kind == delegation::KIND);
-    token.map(Some).ok_or_else(|| failed("no token of Ozone is in it".to_owned()))
+    token.map(Some).ok_or_else(|| failed("the file contains no Ozone delegation token".to_owned()))
 }
 
 fn of(session: &Session, token: &Token) -> Result<ozone_client::OmAddress, Failure> {

@@ -28,7 +28,7 @@ pub enum VolumeCommand {
     /// List volumes
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Make a volume
+    /// Create a volume
     Create(CreateArgs),
     /// Change a volume's owner
     Update(UpdateArgs),
@@ -42,9 +42,9 @@ pub enum VolumeCommand {
     Setacl(ModifyAclArgs),
     /// List access control entries
     Getacl(GetAclArgs),
-    /// Limit a volume
+    /// Set the quota of a volume
     Setquota(SetQuotaArgs),
-    /// Lift limits of a volume
+    /// Clear the quota of a volume
     Clrquota(ClearQuotaArgs),
 }
 
@@ -64,7 +64,7 @@ pub struct ListArgs {
     address: String,
     #[command(flatten)]
     list: ListOptions,
-    /// Volumes of this user; without meaning beside --all
+    /// List the volumes of this user; ignored with --all
     #[arg(short, long, value_name = "userName")]
     user: Option<String>,
 }
@@ -74,7 +74,7 @@ pub struct ListArgs {
 pub struct CreateArgs {
     #[command(flatten)]
     at: AddressArg,
-    /// Owner (default: you)
+    /// Owner (default: the current user)
     #[arg(short, long, value_name = "ownerName")]
     user: Option<String>,
     #[command(flatten)]
@@ -96,13 +96,13 @@ pub struct UpdateArgs {
 pub struct DeleteArgs {
     #[command(flatten)]
     at: AddressArg,
-    /// Delete its buckets and all that is in them first
+    /// Delete recursively, with all buckets and keys
     #[arg(short = 'r')]
     recursive: bool,
-    /// Accepted for compatibility; deletion needs no threads here
+    /// Accepted for compatibility; has no effect
     #[arg(short = 't', long = "threads", alias = "thread", value_name = "threadNo", hide = true)]
     threads: Option<i32>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

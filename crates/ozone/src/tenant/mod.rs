@@ -16,7 +16,7 @@ use crate::sh::bucket;
 /// `ozone tenant`.
 #[derive(Args, Debug)]
 pub struct TenantArgs {
-    /// Service id of the Ozone Managers, where there are several services
+    /// OM service ID; required if several are configured
     #[arg(long = "om-service-id", value_name = "omServiceID", global = true)]
     service: Option<String>,
     #[command(subcommand)]
@@ -25,12 +25,12 @@ pub struct TenantArgs {
 
 #[derive(Subcommand, Debug)]
 enum TenantCommand {
-    /// Make a tenant, and a volume of its name
+    /// Create a tenant, and a volume of the same name
     Create {
         /// Name of the tenant
         #[arg(value_name = "tenantId")]
         tenant: String,
-        /// Take the volume if it is there
+        /// Use the volume if it already exists
         #[arg(short, long)]
         force: bool,
     },
@@ -48,10 +48,10 @@ enum TenantCommand {
         #[arg(short, long)]
         json: bool,
     },
-    /// Users and administrators of tenants
+    /// Manage the users and administrators of tenants
     #[command(subcommand)]
     User(user::UserCommand),
-    /// Show a bucket in another volume, too
+    /// Create a link to a bucket in another volume
     Linkbucket(bucket::LinkArgs),
 }
 

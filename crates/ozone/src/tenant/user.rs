@@ -19,7 +19,7 @@ pub enum UserCommand {
         #[arg(short, long)]
         json: bool,
     },
-    /// Give a user the access id TENANT$USER, and show its secret
+    /// Assign a user to a tenant with the access ID TENANT$USER, and print its secret
     Assign {
         /// Name of the user
         #[arg(value_name = "userPrincipal")]
@@ -30,18 +30,18 @@ pub enum UserCommand {
         #[arg(short, long, alias = "accessId", hide = true)]
         access_id: Option<String>,
     },
-    /// Take an access id away; what its user owns stays
+    /// Revoke an access ID; the user's data are kept
     Revoke(AccessId),
-    /// Let an access id manage the users and buckets of its tenant
+    /// Assign the tenant administrator role to an access ID
     #[command(visible_alias = "assignadmin")]
     AssignAdmin {
         #[command(flatten)]
         admin: Admin,
-        /// It may name other administrators
+        /// Delegated administrator, who may assign other administrators
         #[arg(short, long)]
         delegated: bool,
     },
-    /// Make an administrator a user again
+    /// Revoke the tenant administrator role
     #[command(visible_alias = "revokeadmin")]
     RevokeAdmin(Admin),
     /// List the users of a tenant
@@ -50,7 +50,7 @@ pub enum UserCommand {
         /// Name of the tenant
         #[arg(value_name = "tenantId")]
         tenant: String,
-        /// Only those whose names begin so
+        /// List only users with this prefix
         #[arg(short, long)]
         prefix: Option<String>,
         /// Print JSON

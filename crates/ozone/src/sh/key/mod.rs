@@ -34,9 +34,9 @@ pub enum KeyCommand {
     /// List keys of a bucket, of all buckets of a volume, or of a snapshot
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Store a file as a key
+    /// Upload a file as a key
     Put(PutArgs),
-    /// Fetch a key into a file
+    /// Download a key to a file
     Get(GetArgs),
     /// Print a key's data
     Cat(AddressArg),
@@ -44,7 +44,7 @@ pub enum KeyCommand {
     Cp(CopyArgs),
     /// Rename a key within its bucket
     Rename(RenameArgs),
-    /// Store a key's data anew with another replication
+    /// Rewrite a key with another replication config
     Rewrite(RewriteArgs),
     /// Delete a key
     Delete(AddressArg),
@@ -56,7 +56,7 @@ pub enum KeyCommand {
     Setacl(ModifyAclArgs),
     /// List access control entries
     Getacl(GetAclArgs),
-    /// Checksum of a key's data
+    /// Print the checksum of a key
     Checksum(ChecksumArgs),
 }
 
@@ -83,7 +83,7 @@ pub struct ListArgs {
 pub struct PutArgs {
     #[command(flatten)]
     at: AddressArg,
-    /// File to store
+    /// File to upload
     #[arg(value_name = "fileName")]
     file: PathBuf,
     #[command(flatten)]
@@ -91,14 +91,14 @@ pub struct PutArgs {
     /// Accepted for compatibility; data always streams
     #[arg(long, hide = true)]
     stream: bool,
-    /// Replace the key only if it is of this generation
+    /// Overwrite the key only if it has this generation
     #[arg(
         long = "expectedGeneration",
         value_name = "expectedGeneration",
         allow_negative_numbers = true
     )]
     expected_generation: Option<i64>,
-    /// Store all files below a directory; the address is a bucket or a prefix
+    /// Upload a directory recursively; the address is a bucket or a prefix
     #[arg(short = 'R', long, conflicts_with = "expected_generation")]
     recursive: bool,
 }
@@ -114,7 +114,7 @@ pub struct GetArgs {
     /// Overwrite the file
     #[arg(short, long)]
     force: bool,
-    /// Fetch all keys of a bucket or below a prefix into a directory
+    /// Download all keys of a bucket or prefix to a directory
     #[arg(short = 'R', long)]
     recursive: bool,
 }
@@ -128,7 +128,7 @@ pub struct RenameArgs {
     /// The key
     #[arg(value_name = "fromKey")]
     from: String,
-    /// Its new name
+    /// New key name
     #[arg(value_name = "toKey")]
     to: String,
 }

@@ -148,7 +148,9 @@ pub fn get(session: &Session, args: &GetArgs) -> Result<(), Failure> {
 pub fn join(directory: &Path, key: &str) -> Result<PathBuf, Failure> {
     if key.split('/').any(|part| part == "..") {
         let place = directory.display();
-        return Err(Failure::new(format!("{key} would not lie in {place}: name a file instead")));
+        return Err(Failure::new(format!(
+            "{key} would be written outside {place}: specify a file name instead"
+        )));
     }
     Ok(directory.join(key.trim_start_matches('/')))
 }

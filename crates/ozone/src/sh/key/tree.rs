@@ -114,11 +114,10 @@ fn file_of(
     }
     let refused = |why: &str| Failure::new(format!("{}: {why}", entry.path().display()));
     if !entry.file_type().is_file() {
-        return Err(refused("This is neither a file nor a directory"));
+        return Err(refused("Not a regular file or directory"));
     }
     let below = entry.path().strip_prefix(root).ok().and_then(Path::to_str);
-    let below = below
-        .ok_or_else(|| refused("The name of this file is not UTF-8 text: give it another one"))?;
+    let below = below.ok_or_else(|| refused("File name is not valid UTF-8; rename the file"))?;
     Ok(Some((format!("{prefix}{below}"), entry.into_path())))
 }
 
@@ -151,7 +150,7 @@ pub fn get(session: &Session, args: &GetArgs) -> Result<(), Failure> {
     if any.get() || address.key.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(format!("No key begins with {}", address.key_path())))
+    Err(Failure::new(format!("No key has the prefix {}", address.key_path())))
 }
 
 async fn save(mut reader: KeyReader, path: &Path, existing: Existing) -> Result<(), Failure> {
