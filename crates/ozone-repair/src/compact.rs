@@ -18,10 +18,10 @@ pub struct CompactArgs {
     /// The column family
     #[arg(long, visible_aliases = ["column_family", "cf"], value_name = "columnFamilyName")]
     column_family: String,
-    /// Service id of the Ozone Managers (default: the only one)
+    /// OM service ID; required if several are configured
     #[arg(long, visible_alias = "om-service-id", value_name = "omServiceId")]
     service_id: Option<String>,
-    /// The Ozone Manager; required if the service has several
+    /// OM node ID; required if the service has several OMs
     #[arg(long, value_name = "nodeId")]
     node_id: Option<String>,
     #[command(flatten)]

@@ -31,18 +31,18 @@ pub enum RepairCommand {
     #[cfg(feature = "daemons")]
     #[command(flatten)]
     Member(members::MemberCommand),
-    /// Ozone Managers
+    /// Repair an Ozone Manager
     #[command(subcommand)]
     Om(OmCommand),
-    /// A stopped SCM
+    /// Repair a stopped SCM
     #[cfg(feature = "daemons")]
     #[command(subcommand)]
     Scm(ScmCommand),
-    /// A stopped datanode
+    /// Repair a stopped datanode
     #[cfg(feature = "daemons")]
     #[command(subcommand)]
     Datanode(DatanodeCommand),
-    /// A RocksDB database of any stopped daemon
+    /// Compact a RocksDB database of a stopped daemon
     #[cfg(feature = "daemons")]
     #[command(subcommand)]
     Ldb(LdbCommand),
@@ -51,18 +51,18 @@ pub enum RepairCommand {
 /// `ozone repair om`.
 #[derive(Subcommand, Debug)]
 pub enum OmCommand {
-    /// The usage that buckets and volumes record
+    /// Repair the quota usage of buckets and volumes
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
     /// Compact a column family of a running Ozone Manager, in the background
     Compact(compact::CompactArgs),
-    /// Delete the files and directories that no bucket reaches; the Ozone Manager must be stopped
+    /// Delete orphaned files and directories of FSO buckets; the Ozone Manager must be stopped
     #[cfg(feature = "daemons")]
     FsoTree(fso_tree::FsoTreeArgs),
     /// Set the last applied term and index; the Ozone Manager must be stopped
     #[cfg(feature = "daemons")]
     UpdateTransaction(transaction_info::UpdateArgs),
-    /// Replace an entry of the Raft log by one without effect; the Ozone Manager must be stopped
+    /// Replace a Raft log entry with a no-op; the Ozone Manager must be stopped
     #[cfg(feature = "daemons")]
     #[command(visible_alias = "srt")]
     SkipRatisTransaction(skip_transaction::SkipArgs),
@@ -72,7 +72,7 @@ pub enum OmCommand {
 #[cfg(feature = "daemons")]
 #[derive(Subcommand, Debug)]
 pub enum ScmCommand {
-    /// The certificates of this SCM
+    /// Repair the certificates of this SCM
     #[command(subcommand)]
     Cert(CertCommand),
     /// Set the last applied term and index
@@ -91,9 +91,9 @@ pub enum CertCommand {
 #[cfg(feature = "daemons")]
 #[derive(Subcommand, Debug)]
 pub enum DatanodeCommand {
-    /// Give small blocks a file each, as Java Ozone needs them, before its datanode takes over
+    /// Convert packed small blocks to one file per block, which a Java datanode requires
     Unpack {
-        /// Only say which containers have them in packs
+        /// Only list the containers with packs and count their packed blocks
         #[arg(long = "dry-run")]
         dry_run: bool,
     },
@@ -113,7 +113,7 @@ struct Mode {
     /// Only print what would be changed
     #[arg(long)]
     dry_run: bool,
-    /// Accepted as by the Java tool; the files of a running daemon are never changed
+    /// Accepted for compatibility; the files of a running daemon are never changed
     #[arg(long)]
     force: bool,
 }

@@ -8,9 +8,9 @@ use ozone_cli::service::ServiceOrHost;
 /// Verbs of `ozone repair om quota`.
 #[derive(Subcommand, Debug)]
 pub enum QuotaCommand {
-    /// Recount, in the background
+    /// Recalculate quota usage in the background
     Start(QuotaArgs),
-    /// How the last count went
+    /// Print the status of the last quota repair
     Status(ServiceOrHost),
 }
 
@@ -19,13 +19,13 @@ pub enum QuotaCommand {
 pub struct QuotaArgs {
     #[command(flatten)]
     om: ServiceOrHost,
-    /// Only these: /volume/bucket,/volume/bucket…
+    /// Only these buckets: /volume/bucket,/volume/bucket…
     #[arg(long, value_delimiter = ',', value_name = "buckets")]
     buckets: Vec<String>,
-    /// Only say what would be done
+    /// Only print what would be done
     #[arg(long = "dry-run")]
     dry_run: bool,
-    /// Accepted as by the Java tool; there is nothing to force
+    /// Accepted for compatibility; has no effect
     #[arg(long, hide = true)]
     force: bool,
 }

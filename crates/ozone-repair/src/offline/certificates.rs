@@ -86,7 +86,8 @@ fn recover(
     let roots = || all.iter().filter(|it| it.is_root());
     let root =
         roots().rfind(|it| it.about.subject == own.about.issuer && it.number() < own.number());
-    let root = root.context("scm.db lacks the root that signed the certificate of this SCM")?;
+    let root = root
+        .context("scm.db lacks the root CA certificate that signed the certificate of this SCM")?;
     repair.note(&format!("Sub cert serialID for this host: {}", own.about.serial));
     repair.note(&format!("Root cert serialID: {}", root.about.serial));
 

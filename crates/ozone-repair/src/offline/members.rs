@@ -11,18 +11,18 @@ use ozone_daemon::recovery::Repair;
 /// Each keeps what it replaces, as `NAME.before-TIME`.
 #[derive(Subcommand, Debug)]
 pub enum MemberCommand {
-    /// Make a stopped member the only one of its service, with the state of a backup
+    /// Restore a stopped OM or SCM from a backup, as the only member of its Raft group
     Restore {
-        /// What `ozone admin backup` has written
+        /// Directory written by `ozone admin backup`
         #[arg(value_name = "DIR")]
         directory: PathBuf,
         /// Whose state.
         #[command(flatten)]
         target: Target,
     },
-    /// Make the lone survivor of a service its only member
+    /// Recover from the loss of quorum: make this stopped OM or SCM the only member of its Raft group
     Recover(Target),
-    /// Set the state of a stopped member aside, so that it gets that of the leader
+    /// Move the state of a stopped OM or SCM aside, so that it installs the leader's snapshot
     Reset(Target),
 }
 

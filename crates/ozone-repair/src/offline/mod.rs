@@ -31,7 +31,7 @@ impl Mode {
     ) -> Result<(), Failure> {
         const MARK: &str = "[dry run] ";
         if !self.dry_run {
-            let user = system_user();
+            let user = ozone_client::user::process_user();
             confirm(&format!(
                 "ATTENTION: Running as user {user}. Make sure this is the same user used to run the Ozone \
                  process. Are you sure you want to continue (y/N)? "
@@ -64,13 +64,6 @@ impl Mode {
             Err(error) => Err(error).with_context(|| format!("failed to lock {}", path.display())),
         }
     }
-}
-
-/// The owner of the files that this process creates.
-fn system_user() -> String {
-    // SAFETY: geteuid has no preconditions and cannot fail.
-    let id = unsafe { libc::geteuid() };
-    ozone_client::user::user_name(id).unwrap_or_else(|| id.to_string())
 }
 
 fn confirm(question: &str) -> anyhow::Result<()> {

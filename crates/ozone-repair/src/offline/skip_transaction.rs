@@ -49,7 +49,10 @@ fn skip(args: &SkipArgs, repair: &mut Repair<'_>) -> anyhow::Result<()> {
     let segment = match (&args.segment_path, &args.ratis_log_dir) {
         (Some(path), _) => path.clone(),
         (None, directory) => {
-            let path = find_segment(directory.as_deref().context("no log is given")?, index)?;
+            let path = find_segment(
+                directory.as_deref().context("a segment file or a log directory is required")?,
+                index,
+            )?;
             repair.note(&format!(
                 "Segment file \"{}\" contains the index ({index}).",
                 path.display()
@@ -139,7 +142,7 @@ fn find_entry(segment: &[u8], index: u64) -> anyhow::Result<(Range<usize>, LogEn
 fn replace_request(entry: &mut LogEntryProto) -> anyhow::Result<String> {
     let Some(LogEntryBody::StateMachineLogEntry(body)) = &mut entry.log_entry_body else {
         bail!(
-            "entry {} belongs to Raft itself, and is no transaction. Nothing was changed",
+            "entry {} is a Raft configuration or metadata entry, not a transaction. Nothing was changed",
             entry.index
         )
     };

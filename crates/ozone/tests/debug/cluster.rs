@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{OZONE, Outcome, files, keys, ozone};
+use crate::{OZONE, Outcome, contents, files, keys, ozone};
 
 const DEADLINE: Duration = Duration::from_secs(180);
 /// Larger than a block that is packed.
@@ -30,11 +30,12 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    fn start() -> Self {
+    fn start(options: &[&str]) -> Self {
         let home = tempfile::tempdir().unwrap();
         let mut command = Command::new(OZONE);
         command.args(["local", "run", "--scm-port", "0", "--om-port", "0"]);
         command.arg("-Dozone.scm.close.container.wait.duration=1s");
+        command.args(options).env("OZONE_LOG_DIR", home.path().join("logs"));
         command.arg("--data-dir").arg(home.path().join("cluster"));
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut lines =
@@ -93,7 +94,7 @@ impl Cluster {
 
 #[test]
 fn a_running_cluster_is_inspected_and_its_damaged_replicas_are_named() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start(&[]);
     let all = cluster.until(&format!("{ALL_CHECKS} --all-results /"), |all| all["pass"] == true);
     assert_eq!(all["keys"].as_array().unwrap().len(), 2);
     assert_eq!(all["keys"][0]["blocks"][0]["replicas"][2]["checks"][2]["type"], "containerState");
@@ -109,6 +110,34 @@ fn a_running_cluster_is_inspected_and_its_damaged_replicas_are_named() {
     databases_and_logs_are_read(&cluster);
     packed_blocks_are_exported_as_files(&cluster);
     damaged_replicas_are_named(&cluster);
+}
+
+#[test]
+fn a_dry_run_of_unpack_writes_nothing_and_counts_as_the_real_run() {
+    let mut cluster = Cluster::start(&["--datanodes", "1"]);
+    // A container with a block in a pack and a block in a file.
+    let container =
+        |key| cluster.first_block(key)[0]["blockData"]["blockID"]["containerID"].clone();
+    let id = container("/vol/obs/small");
+    assert!((0..100).any(|_| {
+        cluster.run("sh key put /vol/obs/large large").ok();
+        container("/vol/obs/large") == id
+    }));
+    cluster.run(&format!("admin container close {id}")).ok();
+    cluster.until(&format!("{CONTAINERS} info --container {id}"), |info| info["closed"] == true);
+    let unpack = "repair -Dhdds.datanode.dir=cluster/dn1/data -Dozone.metadata.dirs=cluster/dn1/metadata datanode unpack";
+    let dry_run = format!("{unpack} --dry-run");
+    let expected = format!("container {id} [dry run] has 1 blocks\n1 containers had packs\n");
+    assert_eq!(cluster.run(&dry_run).ok(), expected);
+
+    cluster.process.kill().unwrap();
+    cluster.process.wait().unwrap();
+    let datanode = cluster.home.path().join("cluster/dn1");
+    let before = contents(&datanode);
+    assert_eq!(cluster.run(&dry_run).ok(), expected);
+    assert!(contents(&datanode) == before, "the dry run changed files");
+    assert_eq!(cluster.run(unpack).ok(), expected.replace("[dry run] has", "unpacked:"));
+    assert_eq!(cluster.run(&dry_run).ok(), "0 containers had packs\n");
 }
 
 fn databases_and_logs_are_read(cluster: &Cluster) {

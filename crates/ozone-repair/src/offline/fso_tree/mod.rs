@@ -181,7 +181,7 @@ impl Purge<'_> {
         let mut path = PurgePathRequest::default();
         for row in rows {
             let file = tables::FILE.def.get(&**self.store, &row.clone().into_bytes())?;
-            let mut file = file.context("the row has gone")?;
+            let mut file = file.context("row not found")?;
             // The purge derives the row from these fields, and must not remove another if they are corrupt.
             let (parent, name) = self.tree.split(row)?;
             (file.parent_id, file.key_name) = (Some(parent), name.to_owned());
@@ -195,7 +195,7 @@ impl Purge<'_> {
         let names = (self.bucket.volume_name.as_str(), self.bucket.bucket_name.as_str());
         for row in rows {
             let directory = tables::DIRECTORY.def.get(&**self.store, &row.clone().into_bytes())?;
-            let mut directory = directory.context("the row has gone")?;
+            let mut directory = directory.context("row not found")?;
             let (parent, name) = self.tree.split(row)?;
             directory.parent_id = parent;
             path.mark_deleted_sub_dirs.push(folder_as_key(
