@@ -1,7 +1,7 @@
-//! Holds `read.txt`, `standing.tsv`, `own.tsv` and `docs/settings.md` against the sources.
+//! Checks `read.txt` and the `.tsv` tables against the sources, and generates `docs/settings.md`.
 //!
-//! After a setting was added: `OZONIDE_WRITE=1 cargo test -p ozone-config settings` writes the first and the
-//! last anew.
+//! After adding a setting, describe it in `descriptions.tsv` (Ozone's and Hadoop's keys) or `own.tsv`, and run
+//! `OZONIDE_WRITE=1 cargo test -p ozone-config settings` twice. It regenerates `read.txt`, then the page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -23,6 +23,21 @@ const PASSED_OVER: [&str; 8] = [
     "crates/tidy/",
     "/test",
     "/build.rs",
+];
+
+/// Keys that the code builds by appending suffixes to a prefix from elsewhere, which the search for literals misses.
+const COMPOSED: [(&[&str], &[&str]); 4] = [
+    (&["ozone.om.kerberos.principal"], &["pattern"]),
+    (&["ssl.server.keystore", "ssl.client.keystore"], &["location", "password", "keypassword"]),
+    (&["ssl.server.truststore", "ssl.client.truststore"], &["location", "password"]),
+    (
+        &[
+            "hadoop.security.group.mapping.ldap.bind",
+            "hadoop.security.group.mapping.ldap.ssl.keystore",
+            "hadoop.security.group.mapping.ldap.ssl.truststore",
+        ],
+        &["password", "password.alias", "password.file"],
+    ),
 ];
 
 /// Where this runs, which is not always where it was compiled: checkouts may share a directory for builds.
@@ -79,6 +94,11 @@ fn read_by_the_code() -> BTreeSet<String> {
     let all: BTreeSet<&str> =
         DEFAULTS.iter().chain(HADOOP_DEFAULTS.iter()).map(|(key, _)| *key).collect();
     let mut found = BTreeSet::new();
+    for (prefixes, suffixes) in COMPOSED {
+        for prefix in prefixes {
+            found.extend(suffixes.iter().map(|suffix| format!("{prefix}.{suffix}")));
+        }
+    }
     for text in &texts {
         let words = literals(text);
         let is_key = |word: &&&str| all.contains(**word) || looks_like_a_key(word);
@@ -99,10 +119,12 @@ fn read_by_the_code() -> BTreeSet<String> {
 
 /// Compares a file with what it should be, or writes it.
 fn hold(path: &Path, expected: &str) {
-    if std::env::var_os("OZONIDE_WRITE").is_some() {
-        fs::write(path, expected).unwrap();
-    }
     let found = fs::read_to_string(path).unwrap_or_default();
+    // Touching an unchanged `read.txt` would recompile every crate.
+    if found != expected && std::env::var_os("OZONIDE_WRITE").is_some() {
+        fs::write(path, expected).unwrap();
+        return;
+    }
     let lines = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
     let (old, new) = (lines(&found), lines(expected));
     assert!(
@@ -174,63 +196,91 @@ fn cell(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("`{}`", text.replace('|', "\\|")) }
 }
 
-fn shown(key: &str) -> String {
-    match standing(key) {
-        Some(Standing::InEffect) => "**in effect**".to_owned(),
-        Some(Standing::WithoutMeaning(note)) => format!("without meaning here: {note}"),
-        Some(Standing::NotYet(note)) => format!("*not yet*: {note}"),
-        None => panic!("{key}"),
-    }
+/// A setting that is in effect.
+struct Described {
+    key: &'static str,
+    default: &'static str,
+    text: &'static str,
 }
 
+/// The settings in effect, by topic. `descriptions.tsv` has lines `# Topic`, and rows of key, description and,
+/// where it differs from Ozone's, the default.
+fn topics() -> Vec<(&'static str, Vec<Described>)> {
+    let mut topics: Vec<(_, Vec<Described>)> = Vec::new();
+    for line in include_str!("descriptions.tsv").lines() {
+        if let Some(title) = line.strip_prefix("# ") {
+            topics.push((title, Vec::new()));
+            continue;
+        }
+        let (key, rest) = line.split_once('\t').expect(line);
+        let usual = effective_default(key).unwrap_or_default();
+        let (text, default) = rest.split_once('\t').unwrap_or((rest, usual));
+        topics.last_mut().unwrap().1.push(Described { key, default, text });
+    }
+    let own = own().into_iter().map(|(key, (default, text))| Described { key, default, text });
+    topics.push(("Ozonide extensions", own.collect()));
+    topics
+}
+
+#[test]
+fn every_setting_in_effect_has_exactly_one_description() {
+    // A key with an example service id is described without that suffix.
+    let is_listed = |key: &&str| !UNDOCUMENTED.contains(key) && !key.contains(".EXAMPLE");
+    let mut missing: BTreeSet<&str> = READ.iter().copied().filter(is_listed).collect();
+    for Described { key, text, .. } in topics().into_iter().flat_map(|(_, rows)| rows) {
+        assert!(missing.remove(key), "{key} is described twice, or is not in effect");
+        assert!(!text.is_empty() && !text.contains('|'), "{key}: {text:?} is not a table cell");
+    }
+    assert!(missing.is_empty(), "descriptions.tsv has no row for {missing:#?}");
+}
+
+const INTRODUCTION: &str = "\
+# Settings
+
+Ozonide uses the configuration files and keys of Apache Ozone 2.2.0. It reads `core-site.xml`, `hdfs-site.xml` and
+`ozone-site.xml`, in that order, from the directory given by `--config` or `OZONE_CONF_DIR`. A later file overrides an
+earlier one, and `-D key=value` overrides them all. Settings can also come from [environment variables](containers.md).
+`ozone getconf confKey KEY` prints the configured value, or else Java Ozone's default.
+
+Durations take a unit (`ms`, `s`, `m`, `h`, `d`). Sizes take a binary unit (`KB`, `MB`, `GB`, `TB`). Lists are
+comma-separated. A malformed value is an error that names the file and the key.
+
+The settings in effect come first, by topic. The last four sections list the other keys.
+
+";
+
 fn page() -> String {
-    let count = |wanted: fn(Standing) -> bool| {
-        DEFAULTS.iter().filter_map(|(key, _)| standing(key)).filter(|found| wanted(*found)).count()
-    };
-    let mut page = format!(
-        "# Settings\n\n\
-         Ozonide reads the site files of Apache Ozone 2.2.0 as Java Ozone does: `core-site.xml`, `hdfs-site.xml`, \
-         then `ozone-site.xml` of the directory that `--config` or `OZONE_CONF_DIR` names, then `-D key=value`. \
-         `ozone getconf confKey KEY` prints what counts.\n\n\
-         Of the {} settings of Ozone 2.2.0, {} are in effect, {} have no meaning here, and {} are not there yet. \
-         A daemon names those of the last kind that are set to something else than the default, and does not \
-         start where one guards rights or data (last table).\n\n\
-         This page is made from the code: `{WRITE}`.\n\n\
-         ## Ozone's settings\n\n| key | default | here |\n|---|---|---|\n",
-        DEFAULTS.len(),
-        count(|found| found == Standing::InEffect),
-        count(|found| matches!(found, Standing::WithoutMeaning(_))),
-        count(|found| matches!(found, Standing::NotYet(_))),
-    );
-    for (key, default) in DEFAULTS.iter() {
-        let _ = writeln!(page, "| `{key}` | {} | {} |", cell(default), shown(key));
-    }
-    page.push_str(
-        "\n## Settings that Ozone's code has without a default\n\n| key | here |\n|---|---|\n",
-    );
-    for key in WITHOUT_DEFAULT.iter().copied().collect::<BTreeSet<_>>() {
-        let _ = writeln!(page, "| `{key}` | {} |", shown(key));
-    }
-    page.push_str("\n## Ozonide's own\n\n| key | default | what it does |\n|---|---|---|\n");
-    for (key, (default, text)) in own() {
-        let _ = writeln!(page, "| `{key}` | {} | {text} |", cell(default));
-    }
-    page.push_str("\n## Hadoop's settings in effect\n\n| key | default |\n|---|---|\n");
-    for (key, default) in HADOOP_DEFAULTS.iter() {
-        if READ.contains(key) && default_of(key).is_none() {
-            let _ = writeln!(page, "| `{key}` | {} |", cell(default));
+    let mut body = String::new();
+    for (title, rows) in topics() {
+        let _ = writeln!(body, "\n## {title}\n\n| Key | Default | Description |\n|---|---|---|");
+        for Described { key, default, text } in rows {
+            let _ = writeln!(body, "| `{key}` | {} | {text} |", cell(default));
         }
     }
-    page.push_str("\n## Old names\n\nBoth names are one setting; the one that is written last counts.\n\n| old | new |\n|---|---|\n");
+    write_guards(&mut body);
+    write_ignored(&mut body);
+    body.push_str(
+        "\n## Deprecated names\n\nBoth names refer to the same setting. If both are set, the later one applies.\n\n\
+         | Deprecated key | Current key |\n|---|---|\n",
+    );
     for line in include_str!("deprecated.tsv").lines() {
         let (old, new) = line.split_once('\t').unwrap();
-        let _ = writeln!(page, "| `{old}` | `{new}` |");
+        let _ = writeln!(body, "| `{old}` | `{new}` |");
     }
+    let mut page = INTRODUCTION.to_owned();
+    for title in body.lines().filter_map(|line| line.strip_prefix("## ")) {
+        let anchor = title.to_lowercase().replace([',', ':'], "").replace(' ', "-");
+        let _ = writeln!(page, "- [{title}](#{anchor})");
+    }
+    format!("{page}{body}\nThis page is generated by `{WRITE}`.\n")
+}
+
+fn write_guards(page: &mut String) {
     page.push_str(
         "\n## Settings that keep a daemon from starting\n\n\
-         They guard rights or data, and what they ask for is missing. Lists of who may call a service \
-         (`*.protocol.acl`, also in `hadoop-policy.xml`) do so, too, when `hadoop.security.authorization` is on.\n\n\
-         | key | daemon | asks for | accepted |\n|---|---|---|---|\n",
+         Ignoring these settings would weaken security or put data at risk. A daemon therefore fails to start \
+         if one of them has a value that Ozonide does not support.\n\n\
+         | Key | Daemon | Unsupported feature | Accepted values |\n|---|---|---|---|\n",
     );
     for guard in GUARDS.iter() {
         let accepted = match guard.safe.strip_prefix('>') {
@@ -245,5 +295,27 @@ fn page() -> String {
             guard.key, guard.daemons, guard.asks_for
         );
     }
-    page
+}
+
+fn write_ignored(page: &mut String) {
+    let keys = DEFAULTS.iter().map(|(key, _)| *key).chain(WITHOUT_DEFAULT.iter().copied());
+    let (mut unsupported, mut inapplicable) = (String::new(), String::new());
+    for key in keys.collect::<BTreeSet<_>>() {
+        let (table, note) = match standing(key).expect(key) {
+            Standing::InEffect => continue,
+            Standing::NotYet(note) => (&mut unsupported, note),
+            Standing::WithoutMeaning(note) => (&mut inapplicable, note),
+        };
+        let default = cell(default_of(key).unwrap_or_default());
+        let _ = writeln!(table, "| `{key}` | {default} | {note} |");
+    }
+    let _ = write!(
+        page,
+        "\n## Unsupported settings\n\n\
+         These settings have no effect yet. At startup, a daemon logs each one that differs from its default.\n\n\
+         | Key | Default in Java Ozone | Unsupported feature |\n|---|---|---|\n{unsupported}\
+         \n## Settings that do not apply\n\n\
+         These settings control parts of Java Ozone that have no counterpart in Ozonide. They are ignored.\n\n\
+         | Key | Default in Java Ozone | Reason |\n|---|---|---|\n{inapplicable}"
+    );
 }
