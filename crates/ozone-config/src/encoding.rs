@@ -28,7 +28,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
         return Ok(encoding_rs::mem::decode_latin1(bytes).into_owned());
     }
     let encoding = Encoding::for_label(label.as_bytes())
-        .ok_or_else(|| format!("its encoding {label:?} is not known; save it as UTF-8"))?;
+        .ok_or_else(|| format!("unsupported encoding {label:?}; save it as UTF-8"))?;
     // A file that begins with `<?xml`, a byte for each letter, is not UTF-16, whatever it says.
     let wide = encoding == UTF_16LE || encoding == UTF_16BE;
     strict(if wide { UTF_8 } else { encoding }, bytes)
@@ -52,7 +52,7 @@ fn strict(encoding: &'static Encoding, bytes: &[u8]) -> Result<String, String> {
     }
     let name = encoding.name();
     if encoding != UTF_8 {
-        return Err(format!("it holds bytes that are not {name}; save it as UTF-8"));
+        return Err(format!("the file is not valid {name}; save it as UTF-8"));
     }
     let valid = std::str::from_utf8(bytes).err().map_or(0, |error| error.valid_up_to());
     let line = bytes[..valid].iter().filter(|byte| **byte == b'\n').count() + 1;
@@ -68,7 +68,7 @@ fn utf_32(bytes: &[u8], number: fn([u8; 4]) -> u32) -> Result<String, String> {
     letters
         .map(|number| number.and_then(char::from_u32))
         .collect::<Option<String>>()
-        .ok_or_else(|| "it holds bytes that are not UTF-32; save it as UTF-8".to_owned())
+        .ok_or_else(|| "the file is not valid UTF-32; save it as UTF-8".to_owned())
 }
 
 #[cfg(test)]

@@ -32,8 +32,7 @@ impl Entities {
         let Some(start) = text.find("<!DOCTYPE") else { return Ok(entities) };
         if let Some(name) = parameter(&text[start..]) {
             return Err(format!(
-                "%{name}; in the DOCTYPE stands for other declarations, and these are not looked for; \
-                 write them out in its place"
+                "the parameter entity %{name}; in the DOCTYPE is not supported; replace it with its declarations"
             ));
         }
         let declarations = declarations(&text[start..]);
@@ -71,7 +70,7 @@ impl Entities {
         }
         if growth(text, &sizes) > GROWTH_BYTES_MAX {
             let megabytes = GROWTH_BYTES_MAX >> 20;
-            return Err(format!("its entities stand for more than {megabytes} MB of text"));
+            return Err(format!("XML entities expand to more than {megabytes} MB of text"));
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ pub enum ConfigError {
     #[error("configuration directory {0} does not exist; check --config or OZONE_CONF_DIR")]
     NoDirectory(PathBuf),
     /// A file could not be read.
-    #[error("cannot read {path}: {source}")]
+    #[error("failed to read {path}: {source}")]
     Read {
         /// The file.
         path: PathBuf,
@@ -51,8 +51,8 @@ pub enum ConfigError {
     },
     /// Settings that guard rights or data are on, and nothing here would heed them.
     #[error(
-        "not started: these settings guard rights or data and are not supported yet\n  {0}\nRemove them to \
-         go on without what they guard, or run this daemon with Java Ozone"
+        "failed to start: these settings protect access or data and are not supported yet\n  {0}\nRemove \
+         them to run without that protection, or run this daemon with Java Ozone"
     )]
     Unguarded(
         /// A line for each: place, key, value, what it asks for.

@@ -9,7 +9,7 @@
 mod place;
 mod rolling;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
@@ -43,10 +43,17 @@ pub struct Entry {
     pub failure: Option<String>,
 }
 
+/// What waits in the queue.
+enum Line {
+    Operation(Entry),
+    Event(tracing::Level, Vec<String>),
+}
+
 /// An open audit log.
 pub struct AuditLog {
     logger: &'static str,
-    queue: SyncSender<(SystemTime, Entry)>,
+    path: PathBuf,
+    queue: SyncSender<(SystemTime, Line)>,
     dropped: Counter,
     written: Counter,
 }
@@ -67,11 +74,19 @@ impl AuditLog {
         let Some(place) = place::find(conf, kind, logger, host)? else { return Ok(None) };
         match Self::start(&place.path, logger) {
             Err(error) if !place.is_required => {
-                tracing::error!(path = %place.path.display(), %error, "no audit log is written");
+                tracing::error!(path = %place.path.display(), %error, "failed to open the audit log; audit logging is disabled");
                 Ok(None)
             }
             started => started.map(Some),
         }
+    }
+
+    /// Opens another log in the same directory, for [`Self::event`].
+    ///
+    /// # Errors
+    /// The file or the thread cannot be created.
+    pub fn sibling(&self, file_name: &str, logger: &'static str) -> anyhow::Result<Arc<Self>> {
+        Self::start(&self.path.with_file_name(file_name), logger)
     }
 
     fn start(path: &Path, logger: &'static str) -> anyhow::Result<Arc<Self>> {
@@ -83,16 +98,25 @@ impl AuditLog {
         let shown = path.display().to_string();
         thread::Builder::new().name("audit".to_owned()).spawn(move || {
             if let Err(error) = write(&lines, file, logger) {
-                tracing::error!(path = shown, %error, "the audit log cannot be written; it ends here");
+                tracing::error!(path = shown, %error, "failed to write the audit log; audit logging is disabled until the daemon restarts");
             }
         })?;
         let (dropped, written) = (Counter::default(), Counter::default());
-        Ok(Arc::new(Self { logger, queue, dropped, written }))
+        Ok(Arc::new(Self { logger, path: path.to_owned(), queue, dropped, written }))
     }
 
     /// Notes an operation. Never waits.
     pub fn note(&self, entry: Entry) {
-        match self.queue.try_send((SystemTime::now(), entry)) {
+        self.send(Line::Operation(entry));
+    }
+
+    /// Logs `TIME | LEVEL | FIELD | … |`. Never waits.
+    pub fn event(&self, level: tracing::Level, fields: Vec<String>) {
+        self.send(Line::Event(level, fields));
+    }
+
+    fn send(&self, line: Line) {
+        match self.queue.try_send((SystemTime::now(), line)) {
             Ok(()) => self.written.inc(),
             Err(_) => self.dropped.inc(),
         }
@@ -121,7 +145,7 @@ pub fn operation(kind: &str) -> String {
 
 /// Writes until the log is closed. What is buffered goes out when no more comes for a while.
 fn write(
-    lines: &Receiver<(SystemTime, Entry)>,
+    lines: &Receiver<(SystemTime, Line)>,
     mut file: RollingFile,
     logger: &str,
 ) -> std::io::Result<()> {
@@ -133,8 +157,12 @@ fn write(
             lines.recv().map_err(|_| RecvTimeoutError::Disconnected)
         };
         match next {
-            Ok((time, entry)) => {
-                file.write(time, &line(time, &entry, logger))?;
+            Ok((time, queued)) => {
+                let text = match queued {
+                    Line::Operation(entry) => line(time, &entry, logger),
+                    Line::Event(level, fields) => event_line(time, level, &fields),
+                };
+                file.write(time, &text)?;
                 buffered = true;
             }
             Err(RecvTimeoutError::Timeout) => {
@@ -149,7 +177,7 @@ fn write(
 /// The form of Ozone's `log4j2` settings and of `AuditMessage`.
 fn line(time: SystemTime, entry: &Entry, logger: &str) -> String {
     let Entry { user, ip, operation, parameters, failure } = entry;
-    let time = DateTime::<Local>::from(time).format("%Y-%m-%d %H:%M:%S,%3f");
+    let time = timestamp(time);
     let (level, verdict) =
         if failure.is_none() { ("INFO ", "SUCCESS") } else { ("ERROR", "FAILURE") };
     let user = if user.is_empty() { "null" } else { user };
@@ -159,6 +187,15 @@ fn line(time: SystemTime, entry: &Entry, logger: &str) -> String {
         "{time} | {level} | {logger} | user={user} | ip={ip} | op={operation} {{{parameters}}} | \
          ret={verdict} | {cause}\n"
     )
+}
+
+fn event_line(time: SystemTime, level: tracing::Level, fields: &[String]) -> String {
+    let fields: Vec<String> = fields.iter().map(|it| it.replace(['\n', '\r', '|'], " ")).collect();
+    format!("{} | {:<5} | {} |  \n", timestamp(time), level.as_str(), fields.join(" | "))
+}
+
+fn timestamp(time: SystemTime) -> impl std::fmt::Display {
+    DateTime::<Local>::from(time).format("%Y-%m-%d %H:%M:%S,%3f")
 }
 
 /// What clients choose must not look like another line or another field.

@@ -24,7 +24,7 @@ pub fn metadata_directory(conf: &Configuration, key: &str) -> anyhow::Result<Pat
             1 => {
                 let path = location::directory(&listed.remove(0));
                 durable::create_directory(&path)
-                    .with_context(|| format!("{key}: cannot create {}", path.display()))?;
+                    .with_context(|| format!("{key}: failed to create {}", path.display()))?;
                 permissions::restrict(&path, permissions::mode(conf, permissions_key(key))?);
                 return Ok(path);
             }
@@ -86,7 +86,7 @@ pub fn ratis_directory(metadata: &Path, component: Component) -> anyhow::Result<
     for folder in component.folders() {
         let path = metadata.join(folder);
         let written = last_written(&path).with_context(|| {
-            format!("cannot read {}, which may hold a Raft log", path.display())
+            format!("failed to read {}, which may hold a Raft log", path.display())
         })?;
         let Some(written) = written else { continue };
         match &found {
@@ -96,8 +96,8 @@ pub fn ratis_directory(metadata: &Path, component: Component) -> anyhow::Result<
                 tracing::warn!(
                     newer = %newer.display(),
                     older = %older.display(),
-                    "two Raft logs; the one that was written last goes on. Java Ozone takes the one in the \
-                     older folder unless a setting names the directory"
+                    "found two Raft logs; using the most recently written one. Java Ozone uses the one in the legacy \
+                     directory unless the Ratis storage directory is configured"
                 );
                 if written > *newest {
                     found = Some((written, path));

@@ -72,7 +72,7 @@ pub fn await_readers<T: ?Sized>(held: &Arc<T>, name: &str) -> anyhow::Result<()>
     while Arc::strong_count(held) > 1 {
         anyhow::ensure!(
             Instant::now() < end,
-            "somebody reads {name} for longer than {READERS_TIMEOUT:?}"
+            "timed out after {READERS_TIMEOUT:?} waiting for readers of {name} to finish"
         );
         std::thread::sleep(Duration::from_millis(5));
     }

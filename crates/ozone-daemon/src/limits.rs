@@ -27,8 +27,10 @@ pub fn raise_open_files() -> io::Result<u64> {
 /// [`raise_open_files`] for the start of a daemon, which goes on with the old limit if need be.
 pub fn raise() {
     match raise_open_files() {
-        Ok(files) => tracing::debug!(files, "open files allowed"),
-        Err(error) => tracing::warn!(%error, "the limit of open files stays as it is"),
+        Ok(files) => tracing::debug!(files, "open file limit"),
+        Err(error) => {
+            tracing::warn!(%error, "failed to raise the open file limit; check ulimit -n or LimitNOFILE")
+        }
     }
 }
 

@@ -39,8 +39,8 @@ pub fn directory(value: &str) -> PathBuf {
     if is_used(&literal) {
         tracing::warn!(
             used = %literal.display(), meant = %location.path.display(),
-            "a directory is taken by the letters of its setting, because that folder is in use; move it and \
-             name it by its path"
+            "using a configured directory as a literal path, because that path already holds data; move the \
+             data and configure a plain path"
         );
         return literal;
     }

@@ -29,7 +29,7 @@ impl MasterKeys {
         let load = || {
             ensure!(
                 std::fs::metadata(path)?.permissions().mode() & 0o077 == 0,
-                "others may read it; chmod 600 it"
+                "the file is accessible to other users; restrict it with chmod 600"
             );
             Self::read(&decode_text(&std::fs::read(path)?).map_err(|error| anyhow!(error))?)
         };
@@ -54,15 +54,17 @@ impl MasterKeys {
                 .with_context(|| format!("line {number} is not of the form name = key"))?;
             let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
             let key = key.with_context(|| {
-                format!("line {number}: a key has 32 bytes, in Base64 (openssl rand -base64 32)")
+                format!(
+                    "line {number}: a key must be 32 bytes, in Base64 (openssl rand -base64 32)"
+                )
             })?;
             ensure!(
                 keys.insert(name.to_owned(), key).is_none(),
-                "line {number}: {name} is there twice"
+                "line {number}: duplicate key name {name}"
             );
             usual.get_or_insert_with(|| name.to_owned());
         }
-        Ok(Self { keys, usual: usual.context("there is no key")? })
+        Ok(Self { keys, usual: usual.context("the file contains no key")? })
     }
 }
 

@@ -21,7 +21,7 @@ pub fn mode(conf: &Configuration, key: &str) -> Result<u32, ConfigError> {
     conf.typed(
         key,
         OWNER_ONLY,
-        "a mode with all rights for the owner, such as 750 or rwxr-x---",
+        "a mode with all permissions for the owner, such as 750 or rwxr-x---",
         parse,
     )
 }
@@ -50,7 +50,7 @@ pub fn restrict(directory: &Path, mode: u32) {
 fn try_restrict(directory: &Path, mode: u32) -> io::Result<()> {
     let current = fs::metadata(directory)?.permissions().mode() & 0o7777;
     if current & STICKY != 0 {
-        return Err(io::Error::other("all users share it; use a directory below it"));
+        return Err(io::Error::other("the directory is shared by all users; use a subdirectory"));
     }
     if current & 0o777 == mode {
         return Ok(());

@@ -55,8 +55,8 @@ impl Racks {
             "" | "ScriptBasedMapping" => path(SCRIPT)?.map(Self::Script),
             _ => {
                 tracing::warn!(
-                    "{MAPPING} names {class}, a Java class, which does not run here: all datanodes count as one rack. \
-                     Use org.apache.hadoop.net.TableMapping or ScriptBasedMapping"
+                    "{MAPPING} names the unsupported Java class {class}; all datanodes are placed in one rack. Use \
+                     org.apache.hadoop.net.TableMapping or ScriptBasedMapping"
                 );
                 None
             }
@@ -168,7 +168,11 @@ async fn look_up(
 fn read_table(path: &Path) -> anyhow::Result<String> {
     let name = || format!("{TABLE}: {}", path.display());
     let length = std::fs::metadata(path).with_context(name)?.len();
-    ensure!(length <= TABLE_BYTES_MAX, "{}: {length} bytes are no table of racks", name());
+    ensure!(
+        length <= TABLE_BYTES_MAX,
+        "{}: the topology table is too large ({length} bytes)",
+        name()
+    );
     let bytes = std::fs::read(path).with_context(name)?;
     decode_text(&bytes).map_err(anyhow::Error::msg).with_context(name)
 }
@@ -190,19 +194,31 @@ async fn ask(script: &Path, address: &str) -> anyhow::Result<String> {
     let mut command = Command::new(script);
     command.arg(address).stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
     let answer = tokio::time::timeout(SCRIPT_TIMEOUT, command.output()).await;
-    let answer =
-        answer.with_context(|| format!("{} takes too long", name()))?.with_context(name)?;
+    let answer = answer
+        .with_context(|| format!("topology script {} timed out", name()))?
+        .with_context(name)?;
     let said = String::from_utf8_lossy(&answer.stderr);
-    ensure!(answer.status.success(), "{} ended with {}: {}", name(), answer.status, said.trim());
+    ensure!(
+        answer.status.success(),
+        "topology script {} failed with {}: {}",
+        name(),
+        answer.status,
+        said.trim()
+    );
     let output = String::from_utf8_lossy(&answer.stdout);
-    checked(output.split_whitespace().next().with_context(|| format!("{} prints nothing", name()))?)
+    checked(
+        output
+            .split_whitespace()
+            .next()
+            .with_context(|| format!("topology script {} printed no rack", name()))?,
+    )
 }
 
 /// A rack as a path below the root, without a slash at its end.
 fn checked(rack: &str) -> anyhow::Result<String> {
     let path = rack.trim_end_matches('/');
     let is_path = path.starts_with('/') && !path.contains("//");
-    ensure!(is_path, "{rack:?} is no rack; write one as /rack1");
+    ensure!(is_path, "invalid rack {rack:?}; expected a path such as /rack1");
     Ok(path.to_owned())
 }
 

@@ -15,7 +15,7 @@ static GAVE_UP: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::def
 /// A part of this process cannot go on: whoever waits in [`Stop::requested`] ends the whole, so that its supervisor
 /// starts it again.
 pub fn give_up(reason: &str) {
-    tracing::error!(reason, "this process cannot go on");
+    tracing::error!(reason, "fatal error; shutting down");
     GAVE_UP.send_replace(true);
 }
 
@@ -82,7 +82,7 @@ impl Stop {
             _ = self.interrupt.recv() => SignalKind::interrupt(),
             Ok(_) = gave_up.wait_for(|gave_up| *gave_up) => return self.begin(EXIT_CODE_FAILED),
         };
-        tracing::info!("asked to stop");
+        tracing::info!("received a signal; shutting down");
         let exit_code = u8::try_from(128 + number.as_raw_value()).unwrap_or(u8::MAX);
         self.begin(exit_code)
     }

@@ -35,13 +35,15 @@ pub fn costs(conf: &Configuration) -> anyhow::Result<Vec<u32>> {
     let Some(path) = places.into_iter().flatten().find(|path| path.exists()) else {
         let known = BUILT_IN.iter().find(|(known, _)| *known == name);
         return known.map(|(_, costs)| costs.to_vec()).with_context(|| {
-            format!("{KEY}: there is no file {name}, also not beside ozone-site.xml")
+            format!(
+                "{KEY}: file {name} not found, neither as a path nor in the configuration directory"
+            )
         });
     };
     let read = || {
         ensure!(
             path.metadata()?.len() <= FILE_BYTES_MAX,
-            "it has more than {FILE_BYTES_MAX} bytes"
+            "the file is larger than {FILE_BYTES_MAX} bytes"
         );
         parse(&decode_text(&std::fs::read(&path)?).map_err(|error| anyhow!(error))?)
     };
@@ -60,7 +62,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<u32>> {
         {
             Ok([*root].into_iter().chain(inner.iter().map(|(_, cost)| *cost)).collect())
         }
-        _ => bail!("the layers have to lead from one root over inner nodes to one leaf"),
+        _ => bail!("the layers must be one root, then any inner nodes, then one leaf"),
     }
 }
 
@@ -69,14 +71,14 @@ fn layer(kind: Option<&str>, cost: Option<&str>) -> anyhow::Result<(Kind, u32)> 
         "root" => Kind::Root,
         "innernode" => Kind::Inner,
         "leaf" | "leafnode" => Kind::Leaf,
-        other => bail!("{other} is no type of a layer: Root, InnerNode or Leaf"),
+        other => bail!("invalid layer type {other}; expected Root, InnerNode or Leaf"),
     };
     let cost = cost.unwrap_or("0");
     Ok((
         kind,
         cost.parse()
             .ok()
-            .with_context(|| format!("the cost {cost} is no whole number from 0 on"))?,
+            .with_context(|| format!("the cost must be a non-negative integer, got {cost}"))?,
     ))
 }
 
@@ -93,13 +95,14 @@ fn of_xml(text: &str) -> anyhow::Result<Vec<(Kind, u32)>> {
     }
     let document = Document::parse(text)?;
     let root = document.root_element();
-    ensure!(field(root, "layoutversion") == Some("1"), "<layoutversion> has to be 1");
+    ensure!(field(root, "layoutversion") == Some("1"), "<layoutversion> must be 1");
     let path = field(root, "path").context("<topology> has no <path>")?;
     let layers = path.split('/').filter(|id| !id.is_empty()).map(|id| {
         let found = root
             .descendants()
             .find(|node| node.has_tag_name("layer") && node.attribute("id") == Some(id));
-        let found = found.with_context(|| format!("the path names {id}, which is no layer"))?;
+        let found =
+            found.with_context(|| format!("the path refers to the undefined layer {id}"))?;
         layer(field(found, "type"), field(found, "cost"))
     });
     layers.collect()
@@ -152,10 +155,10 @@ mod tests {
     #[test]
     fn a_mistake_is_named() {
         for (text, told) in [
-            (XML.replace("/site/", "/room/"), "room, which is no layer"),
-            (XML.replace("/world/site", "/site/world"), "from one root"),
+            (XML.replace("/site/", "/room/"), "undefined layer room"),
+            (XML.replace("/world/site", "/site/world"), "must be one root"),
             (YAML.replace("10", "-1"), "the cost -1"),
-            (YAML.replace("LEAF_NODE", "twig"), "twig is no type"),
+            (YAML.replace("LEAF_NODE", "twig"), "invalid layer type twig"),
         ] {
             assert!(parse(&text).unwrap_err().to_string().contains(told), "{told}");
         }

@@ -39,7 +39,7 @@ pub enum DaemonlogCommand {
         /// Java class or package, or a target such as om::rpc
         #[arg(value_name = "LOGGER")]
         logger: String,
-        /// How to reach it
+        /// Protocol of that address
         #[arg(long, value_enum, default_value_t)]
         protocol: Protocol,
     },
@@ -55,7 +55,7 @@ pub enum DaemonlogCommand {
         /// OFF, ERROR, WARN, INFO, DEBUG or TRACE
         #[arg(value_name = "LEVEL")]
         level: String,
-        /// How to reach it
+        /// Protocol of that address
         #[arg(long, value_enum, default_value_t)]
         protocol: Protocol,
     },
@@ -67,7 +67,7 @@ pub enum Protocol {
     /// Plain text
     #[default]
     Http,
-    /// TLS; whom to trust is in ssl-client.xml
+    /// TLS, with the trust store of ssl-client.xml
     Https,
 }
 
@@ -94,8 +94,8 @@ pub fn run(global: &GlobalArgs, args: &DaemonlogArgs) -> Result<(), Failure> {
     output::line(&format!("Connecting to {server}{path}"))?;
     let page = session.block_on(async {
         let asked = timeout(TIMEOUT, pages.get(address, &path, ANSWER_BYTES_MAX)).await;
-        let page = asked.map_err(|_| Failure::new(format!("{server} does not answer")))?;
-        page.map_err(|error| Failure::new(format!("cannot ask {server}: {error:#}")))
+        let page = asked.map_err(|_| Failure::new(format!("the request to {server} timed out")))?;
+        page.map_err(|error| Failure::new(format!("the request to {server} failed: {error:#}")))
     })?;
     for line in lines(&String::from_utf8_lossy(&page)) {
         output::line(&line)?;

@@ -22,17 +22,17 @@ pub struct GetconfArgs {
 /// What `ozone getconf` prints.
 #[derive(Subcommand, Debug)]
 pub enum GetconfCommand {
-    /// The value of a key, or its default
+    /// Print the value of a configuration key, or its default
     #[command(name = "confKey", aliases = ["confkey", "key"])]
     ConfKey {
         /// The key
         #[arg(value_name = "confKey")]
         key: String,
     },
-    /// Hosts of the Ozone Managers
+    /// Print the hosts of the Ozone Managers
     #[command(name = "ozonemanagers")]
     OzoneManagers,
-    /// Hosts of the Storage Container Managers
+    /// Print the hosts of the Storage Container Managers
     #[command(name = "storagecontainermanagers")]
     StorageContainerManagers,
 }

@@ -30,7 +30,7 @@ use crate::cli::{self, Cli, Command};
 /// How a tool takes several commands.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ManyArgs {
-    /// Take commands from a prompt, or from standard input
+    /// Read commands from a prompt or from standard input
     #[arg(long, conflicts_with = "execute")]
     pub interactive: bool,
     /// Run this command; may be given several times
@@ -113,7 +113,7 @@ pub fn run(global: &GlobalArgs, tool: Tool, batch: &[String]) -> ExitCode {
     match taken {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell!("lines cannot be read: {error}");
+            tell!("failed to read input: {error}");
             ExitCode::from(EXIT_FAILED)
         }
     }
@@ -137,8 +137,8 @@ fn read(global: &GlobalArgs, tool: Tool) -> io::Result<()> {
 /// Lines that a person types.
 fn converse(global: &GlobalArgs, tool: Tool) -> io::Result<()> {
     if tool == Tool::All {
-        println!("Ozonide {}: commands of `ozone`, without that word.", crate::version::SHORT);
-        println!("`help` lists them, Tab completes, `exit` or Ctrl-D ends.");
+        println!("Ozonide {}: enter commands without the leading `ozone`.", crate::version::SHORT);
+        println!("`help` lists the commands, Tab completes, `exit` or Ctrl-D quits.");
     }
     let config =
         Config::builder().auto_add_history(true).completion_type(CompletionType::List).build();
@@ -160,7 +160,7 @@ fn converse(global: &GlobalArgs, tool: Tool) -> io::Result<()> {
 /// One line.
 fn line(global: &GlobalArgs, tool: Tool, text: &str) -> Ended {
     let Some(mut words) = shlex::split(text) else {
-        tell!("A quote is not closed: {}", text.trim());
+        tell!("Unterminated quote: {}", text.trim());
         return Ended::Done;
     };
     match words.first().map(String::as_str) {
@@ -193,7 +193,7 @@ fn execute(global: &GlobalArgs, mut inner: Cli) -> Ended {
         _ => false,
     };
     if nested {
-        tell!("Not available in here");
+        tell!("This command is not available in the interactive shell");
         return Ended::Done;
     }
     inner.global = under(global, inner.global);

@@ -47,7 +47,7 @@ impl RollingFile {
             let path = self.path.clone();
             thread::Builder::new().name("audit-gzip".to_owned()).spawn(move || {
                 if let Err(error) = compress(&aside).and_then(|()| remove_old(&path)) {
-                    tracing::warn!(path = %aside.display(), %error, "an old audit log cannot be compressed");
+                    tracing::warn!(path = %aside.display(), %error, "failed to compress a rotated audit log");
                 }
             })?;
         }

@@ -70,7 +70,7 @@ pub fn init_with(options: Options<'_>) {
     }
     if let Some(Err(error)) = parsed {
         let text = wanted.unwrap_or_default();
-        tracing::warn!(text, error, "not a log level; use e.g. INFO, or om=debug,info");
+        tracing::warn!(text, error, "invalid log level; use e.g. INFO, or om=debug,info");
     }
 }
 
@@ -91,7 +91,9 @@ fn parse(text: &str) -> Result<Targets, String> {
 /// # Errors
 /// The log was not set up by [`init`].
 pub fn set_levels(targets: &[&str], level: LevelFilter) -> Result<(), String> {
-    let handle = LEVELS.get().ok_or("this process does not log through ozone-daemon")?;
+    let handle = LEVELS
+        .get()
+        .ok_or("failed to change the log level: logging is not initialized in this process")?;
     let change = |all: &mut Targets| {
         let default = if targets.is_empty() { Some(level) } else { all.default_level() };
         let kept = all.iter().filter(|(target, _)| !targets.contains(target));

@@ -53,19 +53,19 @@ impl LocalCluster {
         let sites = site::prepare(&mut plan, secure.as_ref(), overrides)?;
         room::check(plan.directory(), &sites.client)?;
         site::save(&plan, &sites.client)?;
-        let s3 = Gateway::start(&sites.gateway).await.context("starting the S3 gateway")?;
+        let s3 = Gateway::start(&sites.gateway).await.context("failed to start the S3 gateway")?;
         let scms = start_scms(sites.scms, plan.scms.before.into()).await?;
         let members =
             usize::from(if plan.oms.before == 0 { plan.oms.now } else { plan.oms.before });
         plan.record_oms(members)?;
         for conf in &sites.oms {
-            om::init(conf).await.context("initializing the Ozone Manager")?;
+            om::init(conf).await.context("failed to initialize the Ozone Manager")?;
         }
         let mut datanodes = Vec::new();
         for (n, conf) in sites.datanodes.into_iter().enumerate() {
             let name = format!("dn{}", n + 1);
             let datanode = Datanode::start(&conf).await;
-            let datanode = datanode.with_context(|| format!("starting {name}"))?;
+            let datanode = datanode.with_context(|| format!("failed to start {name}"))?;
             let addresses = (datanode.rpc_address(), datanode.http_address());
             datanodes.push(Member { name, conf, addresses, running: Mutex::new(Some(datanode)) });
         }
@@ -76,7 +76,7 @@ impl LocalCluster {
             let is_new = n + 1 > members;
             let start = if is_new { Start::Newcomer { force: true } } else { Start::Member };
             let om = Om::start_as(&conf, start).await;
-            let om = om.with_context(|| format!("starting the Ozone Manager {name}"))?;
+            let om = om.with_context(|| format!("failed to start the Ozone Manager {name}"))?;
             if is_new {
                 plan.record_oms(n + 1)?;
             }
@@ -104,7 +104,7 @@ impl LocalCluster {
                 }
             }
             if tokio::time::Instant::now() > deadline {
-                bail!("the cluster is not ready after {timeout:?}: {missing}");
+                bail!("startup timed out: the cluster is not ready after {timeout:?}: {missing}");
             }
             tokio::time::sleep(READY_POLL).await;
         }
@@ -118,7 +118,7 @@ impl LocalCluster {
                 let running = member.running.lock().await;
                 let failed = running.as_ref().and_then(|scm| scm.failed().now_or_never());
                 if let Some(reason) = failed {
-                    return format!("{} cannot go on: {reason}", member.name);
+                    return format!("{} failed: {reason}", member.name);
                 }
             }
             tokio::time::sleep(FAILURE_POLL).await;
@@ -214,17 +214,20 @@ impl LocalCluster {
         self.s3.shutdown().await;
         for member in self.oms {
             if let Some(om) = member.running.into_inner() {
-                om.shutdown().await.with_context(|| format!("stopping {}", member.name))?;
+                om.shutdown().await.with_context(|| format!("failed to stop {}", member.name))?;
             }
         }
         for member in self.datanodes {
             if let Some(datanode) = member.running.into_inner() {
-                datanode.shutdown().await.with_context(|| format!("stopping {}", member.name))?;
+                datanode
+                    .shutdown()
+                    .await
+                    .with_context(|| format!("failed to stop {}", member.name))?;
             }
         }
         for member in self.scms {
             if let Some(scm) = member.running.into_inner() {
-                scm.shutdown().await.with_context(|| format!("stopping {}", member.name))?;
+                scm.shutdown().await.with_context(|| format!("failed to stop {}", member.name))?;
             }
         }
         Ok(self.directory)
@@ -240,8 +243,8 @@ async fn start_scms(confs: Vec<Configuration>, before: usize) -> anyhow::Result<
     let mut started = try_join_all(confs[..members].iter().map(Scm::start)).await;
     if let Ok(started) = &mut started {
         for conf in &confs[members..] {
-            scm::bootstrap(conf).await.context("preparing another SCM")?;
-            started.push(Scm::start(conf).await.context("starting another SCM")?);
+            scm::bootstrap(conf).await.context("failed to bootstrap an additional SCM")?;
+            started.push(Scm::start(conf).await.context("failed to start an additional SCM")?);
         }
     }
     let started = started.context("starting SCM")?;

@@ -22,9 +22,9 @@ const LINE_BYTES_MAX: usize = 256;
 /// `ozone local stop|start`.
 #[derive(Args, Clone, Debug)]
 pub struct MemberArgs {
-    /// Which one: om1, om2, … or dn1, dn2, …
+    /// Name of the daemon, such as om1, scm2 or dn3
     pub name: String,
-    /// Where the cluster lives [default: ~/.ozone/local]
+    /// Data directory of the cluster [default: ~/.ozone/local]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 }
@@ -37,7 +37,7 @@ pub async fn serve(cluster: &LocalCluster) {
     let listener = match UnixListener::bind(&path) {
         Ok(listener) => listener,
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "members cannot be stopped from another terminal");
+            tracing::warn!(path = %path.display(), %error, "failed to open the control socket; `ozone local stop` and `start` are unavailable");
             return std::future::pending().await;
         }
     };
@@ -45,11 +45,11 @@ pub async fn serve(cluster: &LocalCluster) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 if let Err(error) = answer(cluster, stream).await {
-                    tracing::debug!(%error, "whoever asked has gone");
+                    tracing::debug!(%error, "failed to respond on the control socket");
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot be asked");
+                tracing::warn!(%error, "failed to accept a connection on the control socket");
                 tokio::time::sleep(LINE_TIMEOUT).await;
             }
         }
@@ -63,7 +63,7 @@ async fn answer(cluster: &LocalCluster, stream: UnixStream) -> anyhow::Result<()
     let done = match line.split_once(' ') {
         Some(("stop", name)) => cluster.switch(name, false).await,
         Some(("start", name)) => cluster.switch(name, true).await,
-        _ => Err(anyhow::anyhow!("not understood: {line:?}")),
+        _ => Err(anyhow::anyhow!("invalid control request: {line:?}")),
     };
     let text = match done {
         Ok(text) => format!("ok {text}\n"),
@@ -87,7 +87,10 @@ pub async fn ask(args: &MemberArgs, verb: &str) -> anyhow::Result<String> {
         },
     };
     let stream = UnixStream::connect(directory.join(SOCKET)).await.with_context(|| {
-        format!("no cluster runs from {}; start one with `ozone local run`", directory.display())
+        format!(
+            "no cluster is running from {}; start one with `ozone local run`",
+            directory.display()
+        )
     })?;
     let mut stream = BufReader::new(stream);
     stream.write_all(format!("{verb} {}\n", args.name).as_bytes()).await?;
@@ -96,6 +99,6 @@ pub async fn ask(args: &MemberArgs, verb: &str) -> anyhow::Result<String> {
     match text.trim_end().split_once(' ') {
         Some(("ok", text)) => Ok(text.to_owned()),
         Some((_, reason)) => bail!("{reason}"),
-        None => bail!("the cluster ended meanwhile"),
+        None => bail!("the cluster stopped before it responded"),
     }
 }

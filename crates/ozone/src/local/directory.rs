@@ -47,7 +47,7 @@ impl Directory {
         let shown = path.display();
         let is_new = !path.join(PORTS_FILE).exists();
         if is_new && args.format == Format::Never {
-            bail!("there is no cluster in {shown}; leave out --format never to make one");
+            bail!("there is no cluster in {shown}; omit --format never to create one");
         }
         // A start that was interrupted early leaves the lock alone.
         let is_foreign = is_new && !path.join(LOCK_FILE).exists();
@@ -55,7 +55,7 @@ impl Directory {
             bail!("{shown} is not empty and holds no local cluster; not deleting it");
         }
         let unusable =
-            || format!("cannot write to {shown}; name a directory of yours with --data-dir");
+            || format!("failed to write to {shown}; choose a writable directory with --data-dir");
         let made =
             path.ancestors().take_while(|folder| !folder.exists() && folder.file_name().is_some());
         let made = made.map(Path::to_owned).collect();
@@ -91,7 +91,7 @@ impl Directory {
         clear(&self.path)?;
         fs::remove_file(self.path.join(LOCK_FILE))
             .and_then(|()| remove_if_empty(&self.path))
-            .with_context(|| format!("cannot delete {}", self.path.display()))
+            .with_context(|| format!("failed to delete {}", self.path.display()))
     }
 }
 
@@ -114,7 +114,8 @@ pub fn chosen(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(directory) = named {
         return Ok(directory.to_owned());
     }
-    let home = std::env::var_os("HOME").context("HOME is not set; name a directory: --data-dir")?;
+    let home =
+        std::env::var_os("HOME").context("HOME is not set; specify a directory with --data-dir")?;
     Ok(Path::new(&home).join(".ozone/local"))
 }
 
@@ -164,7 +165,7 @@ fn own(directory: &Path) -> io::Result<Vec<PathBuf>> {
 fn clear(directory: &Path) -> anyhow::Result<()> {
     for path in own(directory)? {
         if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }
-            .with_context(|| format!("cannot delete {}", path.display()))?;
+            .with_context(|| format!("failed to delete {}", path.display()))?;
     }
     Ok(remove_if_empty(&directory.join("conf"))?)
 }

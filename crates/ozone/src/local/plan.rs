@@ -41,8 +41,8 @@ impl Count {
         let now = asked.unwrap_or(known.max(1));
         if now < known {
             bail!(
-                "this cluster has {known} {what}, and {now} may be no majority of them: leave out --{kind}, or begin \
-                 anew with --format always"
+                "this cluster has {known} {what}, and {now} might not form a quorum: omit --{kind}, or delete \
+                 all data and create a new cluster with --format always"
             );
         }
         Ok(Self { now, before })
@@ -146,7 +146,7 @@ impl Plan {
             .into_iter()
             .chain(any)
             .find(|port| self.is_free(*port))
-            .with_context(|| format!("no port of {} is free", self.host))?;
+            .with_context(|| format!("failed to find a free port on {}", self.host))?;
         self.ports.insert(name.to_owned(), port);
         Ok(port)
     }
@@ -162,12 +162,12 @@ impl Plan {
         match TcpListener::bind(address) {
             Ok(_) => Ok(()),
             Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(
-                "port {port} of {} is taken, perhaps by another cluster; stop that one, or name another port with {option} \
-                 (0: any free one)",
+                "port {port} of {} is already in use, perhaps by another cluster; stop that one, or choose \
+                 another port with {option} (0: any free port)",
                 self.host
             ),
             Err(error) => Err(error).with_context(|| {
-                format!("cannot listen on {address}; name another port with {option}")
+                format!("failed to listen on {address}; choose another port with {option}")
             }),
         }
     }
@@ -223,7 +223,7 @@ pub fn folder(kind: &str, n: usize) -> String {
 
 /// What is said of a file that cannot be written.
 pub fn cannot_write(path: &Path) -> String {
-    format!("cannot write {}", path.display())
+    format!("failed to write {}", path.display())
 }
 
 /// The address behind `--host`.

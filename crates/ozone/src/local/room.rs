@@ -14,7 +14,7 @@ use crate::local::site::MIN_FREE_BYTES;
 pub fn check(directory: &Directory, conf: &Configuration) -> anyhow::Result<()> {
     let path = directory.path();
     let disk = rustix::fs::statvfs(path)
-        .with_context(|| format!("cannot ask for the disk of {}", path.display()))?;
+        .with_context(|| format!("failed to get the free space of {}", path.display()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let needed = conf.size("ozone.scm.container.size", 5 << 30)? + MIN_FREE_BYTES;
     if free > needed {
@@ -27,8 +27,8 @@ pub fn check(directory: &Directory, conf: &Configuration) -> anyhow::Result<()> 
         needed >> 20
     );
     if directory.is_new() {
-        bail!("{found}; make room, or name a directory on another disk with --data-dir");
+        bail!("{found}; free up space, or choose a directory on another disk with --data-dir");
     }
-    eprintln!("Note: {found}. What is stored can be read and deleted; new objects may be refused.");
+    eprintln!("Note: {found}. Existing objects can be read and deleted; writes may fail.");
     Ok(())
 }

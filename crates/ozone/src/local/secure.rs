@@ -30,7 +30,8 @@ pub fn prepare(directory: &Directory, is_asked: bool) -> anyhow::Result<Option<S
     let user = ozone_client::user::current();
     if !own.exists() {
         let line = Keys::read(&cluster)?.give(&user);
-        let line = line.with_context(|| format!("{user:?} is no name that can have a key"))?;
+        let line =
+            line.with_context(|| format!("failed to create a key: invalid user name {user:?}"))?;
         if let Some(folder) = own.parent() {
             ozone_daemon::durable::create_directory(folder)?;
         }

@@ -25,13 +25,16 @@ pub async fn store_and_read(cluster: &LocalCluster) -> anyhow::Result<()> {
     let started = Instant::now();
     let client = OzoneClient::new(cluster.client_conf(), &OmAddress::Configured)?;
     unless_there(client.create_volume(VOLUME, NewVolume::default()).await)
-        .with_context(|| format!("creating volume {VOLUME}"))?;
+        .with_context(|| format!("failed to create volume {VOLUME}"))?;
     unless_there(client.create_bucket(VOLUME, BUCKET, NewBucket::default()).await)
-        .with_context(|| format!("creating bucket {VOLUME}/{BUCKET}"))?;
+        .with_context(|| format!("failed to create bucket {VOLUME}/{BUCKET}"))?;
     put(&client).await.with_context(|| format!("storing /{VOLUME}/{BUCKET}/{KEY}"))?;
     let stored = started.elapsed();
     let found = get(&client).await.with_context(|| format!("reading /{VOLUME}/{BUCKET}/{KEY}"))?;
-    ensure!(found == TEXT.as_bytes(), "/{VOLUME}/{BUCKET}/{KEY} was stored, but reads differently");
+    ensure!(
+        found == TEXT.as_bytes(),
+        "verification failed: /{VOLUME}/{BUCKET}/{KEY} differs from the data written"
+    );
     println!(
         "Stored /{VOLUME}/{BUCKET}/{KEY} on {} datanodes in {:.0} ms and read it back in {:.0} ms: {TEXT}",
         cluster.datanodes().min(3),

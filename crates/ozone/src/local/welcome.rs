@@ -51,11 +51,11 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
     let host = oms.first().map(|om| om.1.ip()).filter(|host| !host.is_loopback());
     match (cluster.keys(), host) {
         (Some(keys), _) => {
-            println!("Nobody gets in without a key. For others than you, e.g. alice:");
+            println!("Every client needs a key. To create one for another user, e.g. alice:");
             println!("  ozone -D {KEY_FILE}={} keys give alice -o alice.keys", quoted(&keys));
         }
         (None, Some(host)) => println!(
-            "Whoever reaches {host} can read and delete everything, unless you add --secure."
+            "Any client that reaches {host} can read and delete everything, unless you add --secure."
         ),
         (None, None) => {}
     }
@@ -70,7 +70,7 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
         println!("  {} {command}", call.word);
     }
     if oms.len() > 1 {
-        println!("Stop a member, and see what the others do:");
+        println!("To try a failover, stop a member:");
         println!("  {} local stop om1", call.word);
         println!("  {} admin om roles", call.word);
         println!("  {} local start om1", call.word);
