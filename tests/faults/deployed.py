@@ -41,7 +41,7 @@ class AdminByHost(Admin):
 
 class Deployed(Operated):
     BASE_SETTINGS = {"hdds.datanode.volume.min.free.space": "256MB"}
-    POLL_SECONDS = 3
+    POLL_SECONDS = 5
 
     def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object] | None) -> None:
         self.network = network

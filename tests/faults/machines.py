@@ -169,8 +169,11 @@ class Machines(cluster.Separate):
         def are_closed() -> bool:
             self.admin.close_containers()
             states = self.admin.containers()
-            replicas = [replica for id in states for replica in self.admin.replicas(id).values()]
-            return set(states.values()) <= {"CLOSED", "DELETING"} and all(replica["state"] == "CLOSED" for replica in replicas)
+            replicas = {id: self.admin.replicas(id).values() for id in states}
+            if self.options.on_hosts:
+                # A container that was never written stays CLOSING for several runs of the replication manager, 5 minutes apart.
+                states = {id: state for id, state in states.items() if replicas[id] or state != "CLOSING"}
+            return set(states.values()) <= {"CLOSED", "DELETING"} and all(replica["state"] == "CLOSED" for id in states for replica in replicas[id])
 
         self.until("all containers are closed", are_closed, self.replica_states)
 

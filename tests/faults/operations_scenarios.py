@@ -1,12 +1,17 @@
 """The scenarios of `operations` without Kerberos."""
 
 import contextlib
+import pathlib
 import re
 import shutil
 import threading
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 
+import cluster
+import hosts
+from admin import Admin
 from deployed import GATEWAY, GATEWAY_MACHINE, MACHINES, Deployed, daemons_of, deployed, machine_of, registered_host
 from machines import BUCKET, Options
 from operated import SIZES, remove, require
@@ -20,6 +25,24 @@ COMPARISON_SECONDS = 10
 FULL_SECONDS = 80
 LOG_LINES_PER_SECOND_MAX = 2
 BY_HOST_NAME = {"hdds.datanode.use.datanode.hostname": "true"}
+
+
+class LocalHa(cluster.Cluster):
+    @property
+    def conf(self) -> pathlib.Path:
+        return self.root / "data" / "conf"
+
+    def start(self, *flags: str) -> None:
+        (self.root / "local.log").unlink(missing_ok=True)
+        process = self.spawn("local", "local", "run", "--data-dir", str(self.conf.parent), "--om", "3", "--scm", "3", *flags)
+        self.wait_for("ozone local run", lambda: "OZONE_CONF_DIR" in process.log.read_text(), process)
+
+
+def is_live(address: str) -> bool:
+    try:
+        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/health/live", timeout=5).status == 200
+    except OSError:
+        return False
 
 
 def seconds_of(action: Callable[[], object]) -> float:
@@ -55,6 +78,28 @@ def repeating(*writes: Callable[[], None]) -> Iterator[list[str]]:
 def require_full_host_names(it: Deployed) -> None:
     names = sorted(map(registered_host, it.admin.datanodes().values()))
     require(names == [it.host(name) for name in it.datanodes], f"the datanodes registered as {names}")
+
+
+def local_becomes_secure(options: Options) -> str:
+    """`ozone local run` with three OMs and three SCMs is restarted with --secure, and stays secure without it."""
+    source = options.root / "source"
+    source.write_text("written while open")
+    with hosts.network(options.root / "hosts", []) as network, network.entered():
+        local = LocalHa(options.binary, options.root, {})
+        admin = Admin(local)
+        try:
+            for start, flags in enumerate(([], ["--secure"], [])):
+                local.start(*flags)
+                if start == 0:
+                    admin.run("fs", "-mkdir", "-p", BUCKET)
+                admin.run("sh", "key", "put", f"{BUCKET}/key{start}", source)
+                require(admin.run("sh", "key", "cat", f"{BUCKET}/key0") == source.read_text(), "the key has wrong bytes")
+                anonymous = admin.attempt("-D", "ozonide.security.key.file=", "-D", "ozone.security.enabled=false", "sh", "volume", "list")
+                require(bool(anonymous.returncode) == (start > 0), f"without a key after start {start}: {anonymous}")
+                local.stop()
+        finally:
+            local.kill()
+    return "read and written after each start"
 
 
 def primordial_scm_lost(options: Options) -> str:
@@ -234,8 +279,10 @@ def quorum_lost(options: Options) -> str:
             error = it.admin.attempt("-D", "ozone.client.failover.max.attempts=6", "sh", "key", "list", BUCKET).stderr
             rates = {name: (it.log(name).count("\n") - lines[name]) / (time.monotonic() - began) for name in left}
             ready = [name for name in ("om3", "scm3") if it.readiness(name)["ready"]]
+            not_live = [name for name in left if not is_live(it.http_address(name))]
             stops = {name: seconds_of(lambda name=name: it.down(name)) for name in reversed(left)}
         require("quorum" in error, f"the client reported: {error}")
+        require(not not_live, f"not live without a quorum: {not_live}")
         require(not ready, f"ready without a quorum: {ready}")
         require(max(rates.values()) < LOG_LINES_PER_SECOND_MAX, f"log lines per second: {rates}")
         require(max(stops.values()) < STOP_SECONDS_MAX, f"seconds to stop: {stops}")
@@ -261,6 +308,7 @@ def datanode_metadata_lost(options: Options) -> str:
 
 
 ALL = (
+    local_becomes_secure,
     primordial_scm_lost,
     s3_volume_agrees,
     full_host_names,
