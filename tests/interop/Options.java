@@ -9,6 +9,8 @@ public class Options {
     {"s3", "org.apache.hadoop.ozone.shell.s3.S3Shell"},
     {"tenant", "org.apache.hadoop.ozone.shell.tenant.TenantShell"},
     {"admin", "org.apache.hadoop.ozone.admin.OzoneAdmin"},
+    {"debug", "org.apache.hadoop.ozone.debug.OzoneDebug"},
+    {"repair", "org.apache.hadoop.ozone.repair.OzoneRepair"},
   };
 
   public static void main(String[] arguments) throws Exception {

@@ -37,6 +37,11 @@
     </dependency>
     <dependency>
       <groupId>org.apache.ozone</groupId>
+      <artifactId>ozone-cli-repair</artifactId>
+      <version>${ozone.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.ozone</groupId>
       <artifactId>ozone-freon</artifactId>
       <version>${ozone.version}</version>
     </dependency>
