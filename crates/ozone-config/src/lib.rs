@@ -15,6 +15,7 @@ mod defaults;
 mod deprecated;
 mod encoding;
 mod entities;
+mod environment;
 mod error;
 mod expand;
 mod load;
@@ -63,7 +64,7 @@ impl Entry {
 /// Where a value was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// This file.
+    /// This file; or `$NAME` for an environment variable that adds to a file, such as `OZONE-SITE.XML_key`.
     File(PathBuf),
     /// `-D key=value` on the command line.
     CommandLine,
@@ -74,7 +75,7 @@ pub enum Source {
 /// The settings of one process: what was written, expanded and typed on request.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
-    entries: BTreeMap<String, Entry>,
+    entries: Arc<BTreeMap<String, Entry>>,
     /// Keys that later files cannot change.
     finals: BTreeSet<String>,
     /// Written in files that Ozone's defaults override.
@@ -101,9 +102,9 @@ impl Configuration {
     pub fn reloaded(&self) -> Result<Self, ConfigError> {
         let Some(sources) = &self.sources else { return Ok(self.clone()) };
         let mut conf = load::load(sources)?;
-        for (key, entry) in &self.entries {
+        for (key, entry) in self.entries.iter() {
             if entry.source == Source::Program {
-                conf.entries.insert(key.clone(), entry.clone());
+                Arc::make_mut(&mut conf.entries).insert(key.clone(), entry.clone());
             }
         }
         Ok(conf)
@@ -120,7 +121,7 @@ impl Configuration {
     /// # Errors
     /// It cannot be read, or is no configuration.
     pub fn of_file(&self, name: &str) -> Result<Option<Self>, ConfigError> {
-        load::of_file(self.directory.as_deref(), Path::new(name))
+        load::of_file(self.directory.as_deref(), name)
     }
 
     /// Settings of the command line only: texts of the form `key=value`.
@@ -133,6 +134,18 @@ impl Configuration {
         Ok(conf)
     }
 
+    /// The settings of `OZONE-SITE.XML_key` and similar environment variables, with `overrides` (`key=value`) on top.
+    /// No file is read.
+    ///
+    /// # Errors
+    /// An override has no `=`.
+    pub fn from_environment(overrides: &[String]) -> Result<Self, ConfigError> {
+        let mut conf = Self::default();
+        load::add_site_files(&mut conf, None)?;
+        load::add_overrides(&mut conf, overrides)?;
+        Ok(conf)
+    }
+
     /// Sets a value, as a program does.
     pub fn set(&mut self, key: impl Into<String>, value: impl Into<String>) {
         self.put(&key.into(), value, Source::Program);
@@ -141,7 +154,7 @@ impl Configuration {
     fn put(&mut self, key: &str, value: impl Into<String>, source: Source) {
         let old_name = deprecated::new_name(key.trim()).is_some().then(|| key.trim().to_owned());
         let entry = Entry { raw: value.into(), source, line: None, old_name };
-        self.entries.insert(deprecated::current(key).to_owned(), entry);
+        Arc::make_mut(&mut self.entries).insert(deprecated::current(key).to_owned(), entry);
     }
 
     fn entry(&self, key: &str) -> Option<&Entry> {

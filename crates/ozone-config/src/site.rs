@@ -34,8 +34,8 @@ pub struct Property {
     pub is_final: bool,
     /// Where it stands.
     pub path: Arc<Path>,
-    /// Line of `<property>`, from 1.
-    pub line: usize,
+    /// Line of `<property>`, from 1; `None` for an environment variable.
+    pub line: Option<usize>,
 }
 
 /// Reads a file and what it includes. `directory` is the one of the site files: Java finds names there
@@ -85,7 +85,7 @@ impl Reader<'_> {
             ..ParsingOptions::default()
         };
         let document = Document::parse_with_options(&text, options)
-            .map_err(|error| wrong(format!("not well-formed: {error}")))?;
+            .map_err(|error| wrong(format!("the XML is not well-formed: {error}")))?;
         let mut state = State {
             path: path.into(),
             depth,
@@ -187,7 +187,7 @@ impl Reader<'_> {
                         value: state.value.clone(),
                         is_final: state.is_final,
                         path: Arc::clone(&state.path),
-                        line: state.line,
+                        line: Some(state.line),
                     });
                 }
             }
@@ -216,7 +216,9 @@ impl Reader<'_> {
             )));
         }
         let target = local(href).ok_or_else(|| {
-            wrong(format!("includes {href}, which is no local file; save it beside this one"))
+            wrong(format!(
+                "includes {href}, which is not a local file; copy it to the configuration directory"
+            ))
         })?;
         // Java looks beside the site files first, then beside the file that was named at first; the
         // last place is where others look.

@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::LazyLock;
 
-use crate::{ConfigError, Configuration, default_of, effective_default, site};
+use crate::{ConfigError, Configuration, default_of, effective_default, load};
 
 /// What comes of a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,6 +65,10 @@ pub(crate) fn known(key: &str) -> Option<&str> {
     let exists = |key: &str| {
         default_of(key).is_some() || READ.contains(key) || WITHOUT_DEFAULT.contains(key)
     };
+    // Hadoop's keys take no such suffixes: `hadoop.security.group.mapping.ldap.url` is a key of its own.
+    if key.starts_with("hadoop.") {
+        return exists(key).then_some(key);
+    }
     let mut name = key;
     loop {
         if exists(name) {
@@ -87,7 +91,11 @@ pub struct NotYet {
 
 impl fmt::Display for NotYet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} has no effect yet ({}); it is set in {}", self.key, self.missing, self.place)
+        write!(
+            f,
+            "{} has no effect yet (not supported: {}); it is set in {}",
+            self.key, self.missing, self.place
+        )
     }
 }
 
@@ -159,10 +167,6 @@ const POLICY_FILE: &str = "hadoop-policy.xml";
 pub fn refuse_unguarded(conf: &Configuration, name: &str) -> Result<(), ConfigError> {
     let mut found = Vec::new();
     for (key, _) in conf.written() {
-        // These configure a supported mapping; they are not the guarded key with the suffix of a node.
-        if key.strip_prefix(GROUPS).is_some_and(|rest| rest.starts_with(".ldap.")) {
-            continue;
-        }
         let guard = GUARDS.iter().find(|guard| guard.key == known(key).unwrap_or(key));
         let Some(guard) = guard.filter(|guard| ["all", name].contains(&guard.daemons)) else {
             continue;
@@ -171,7 +175,11 @@ pub fn refuse_unguarded(conf: &Configuration, name: &str) -> Result<(), ConfigEr
         // Without ACLs nobody is asked for groups.
         let is_idle = key == GROUPS && !conf.boolean("ozone.acl.enabled", false)?;
         if !is_idle && !is_default(conf, key) && !is_safe(guard.safe, &value) {
-            found.push(format!("{}: {key} = {value} asks for {}", conf.place(key), guard.asks_for));
+            found.push(format!(
+                "{}: {key} = {value} (not supported: {})",
+                conf.place(key),
+                guard.asks_for
+            ));
         }
     }
     if found.is_empty() { Ok(()) } else { Err(ConfigError::Unguarded(found.join("\n  "))) }
@@ -182,9 +190,7 @@ pub(crate) fn in_policy_file(
     conf: &Configuration,
     key: &str,
 ) -> Result<Option<String>, ConfigError> {
-    let path = conf.directory.as_ref().map(|directory| directory.join(POLICY_FILE));
-    let Some(path) = path.filter(|path| path.exists()) else { return Ok(None) };
-    let properties = site::read(&path, conf.directory.as_deref())?;
+    let properties = load::properties(conf.directory.as_deref(), POLICY_FILE)?.unwrap_or_default();
     let found = properties.into_iter().rfind(|property| property.key == key);
     Ok(found.map(|property| property.value.unwrap_or_default().trim().to_owned()))
 }

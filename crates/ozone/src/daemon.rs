@@ -14,13 +14,15 @@ use ozone_daemon::{limits, logging};
 use s3_gateway::Gateway;
 use scm::{Preparation, Scm};
 
+use crate::entrypoint;
+
 /// Options of `ozone scm`.
 #[derive(Args, Debug)]
 pub struct ScmArgs {
-    /// Prepare the metadata directory of a new cluster, then leave
+    /// Initialize the metadata directory of a new cluster, then exit
     #[arg(long)]
     pub init: bool,
-    /// Prepare the metadata directory of an SCM that joins those that run, then leave
+    /// Initialize the metadata directory of an SCM that joins a running HA service, then exit
     #[arg(long, conflicts_with = "init")]
     pub bootstrap: bool,
     /// Cluster id to use with --init (default: a new one)
@@ -31,16 +33,16 @@ pub struct ScmArgs {
 /// Options of `ozone om`.
 #[derive(Args, Debug)]
 pub struct OmArgs {
-    /// Ask SCM for the cluster and prepare the metadata directory, then leave
+    /// Initialize the metadata directory with the cluster id from SCM, then exit
     #[arg(long)]
     pub init: bool,
     /// Start, and serve writes again after `ozone admin om prepare`
     #[arg(long, visible_alias = "downgrade", conflicts_with = "init")]
     pub upgrade: bool,
-    /// Join the Ozone Managers that run: for a new one, or one whose directory was lost
+    /// Start and join a running HA service, as a new member or in place of a lost one
     #[arg(long, conflicts_with_all = ["init", "upgrade"])]
     pub bootstrap: bool,
-    /// With --bootstrap: do not ask whether the others have this one in their configuration
+    /// With --bootstrap: skip the check that the other members' configuration lists this one
     #[arg(long, requires = "bootstrap")]
     pub force: bool,
     /// Start with an empty namespace although the cluster has data
@@ -75,12 +77,16 @@ pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
                     tracing::info!(?initialized, "SCM is initialized");
                 }
                 Some(initialized) => {
-                    tracing::info!(?initialized, "SCM is ready to join the others: start it now");
+                    tracing::info!(
+                        ?initialized,
+                        "SCM is bootstrapped; start it to join the HA service"
+                    );
                 }
             }
             return Ok(None);
         }
-        let scm = Scm::start(&conf).await.context("starting SCM")?;
+        entrypoint::ensure_scm(&conf).await?;
+        let scm = Scm::start(&conf).await.context("failed to start SCM")?;
         tracing::info!(address = %scm.rpc_address(), http = ?scm.http_address(), "SCM is running");
         Ok(Some(scm))
     };
@@ -93,7 +99,7 @@ pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
             tokio::select! {
                 _ = stop.requested() => {}
                 () = scm.removed() => {}
-                reason = scm.failed() => anyhow::bail!("SCM cannot go on: {reason}"),
+                reason = scm.failed() => anyhow::bail!("SCM failed: {reason}"),
             }
             scm.shutdown().await
         },
@@ -111,6 +117,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
             tracing::info!(?initialized, "Ozone Manager is initialized");
             return Ok(None);
         }
+        entrypoint::ensure_om(&conf).await?;
         if args.upgrade {
             om::cancel_prepare(&conf)?;
         }
@@ -119,7 +126,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
         } else {
             om::choose_start(&conf, args.empty).await?
         };
-        let om = Om::start_as(&conf, start).await.context("starting the Ozone Manager")?;
+        let om = Om::start_as(&conf, start).await.context("failed to start the Ozone Manager")?;
         tracing::info!(
             address = %om.rpc_address(),
             http = ?om.http_address(),
@@ -148,7 +155,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
 /// The daemon could not be started.
 pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
-        let datanode = Datanode::start(&conf).await.context("starting the datanode")?;
+        let datanode = Datanode::start(&conf).await.context("failed to start the datanode")?;
         tracing::info!(
             address = %datanode.rpc_address(),
             http = ?datanode.http_address(),
@@ -174,7 +181,7 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
 /// The gateway could not be started.
 pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
-        let gateway = Gateway::start(&conf).await.context("starting the S3 gateway")?;
+        let gateway = Gateway::start(&conf).await.context("failed to start the S3 gateway")?;
         tracing::info!(address = %gateway.address(), "S3 gateway is running");
         Ok(Some(gateway))
     };
@@ -214,12 +221,16 @@ fn run<D>(
     let runtime = runtime(workers)?;
     let ended = runtime.block_on(async {
         let mut stop = Stop::listen()?.within(SHUTDOWN_TIMEOUT);
-        match stop.before(start(conf)).await {
+        let starting = async {
+            entrypoint::wait().await?;
+            start(conf).await
+        };
+        match stop.before(Box::pin(starting)).await {
             Ok(Ok(Some(daemon))) => {
                 crate::background::report_started();
                 if !is_secure {
                     tracing::info!(
-                        "this cluster is open: whoever reaches its ports can read, change and delete \
+                        "security is disabled: any client that reaches the ports can read, change and delete \
                          everything (docs/security.md)"
                     );
                 }
@@ -264,7 +275,7 @@ fn report(conf: &Configuration) {
     }
     for (key, place) in conf.overridden_by_defaults() {
         tracing::warn!(
-            "{key} has no effect in {place}: Ozone's defaults come after that file; set it in \
+            "{key} has no effect in {place}: Ozone's defaults override that file; set it in \
              ozone-site.xml"
         );
     }

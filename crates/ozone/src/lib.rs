@@ -25,6 +25,8 @@ pub mod completion;
 #[cfg(feature = "daemons")]
 pub mod daemon;
 pub mod daemonlog;
+#[cfg(feature = "daemons")]
+mod entrypoint;
 pub mod genconf;
 pub mod getconf;
 #[cfg(feature = "daemons")]

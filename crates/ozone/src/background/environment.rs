@@ -66,7 +66,7 @@ impl Environment {
     /// The part of the file names that distinguishes instances on one host.
     pub fn ident(&self) -> String {
         let named = self.get("IDENT_STRING").or_else(|| self.variable("USER"));
-        named.map_or_else(login_name, |name| name.to_string_lossy().into_owned())
+        named.map_or_else(ozone_client::user::process_user, |name| name.to_string_lossy().into_owned())
     }
 
     pub fn host(&self) -> String {
@@ -82,14 +82,6 @@ impl Environment {
     pub fn niceness(&self) -> anyhow::Result<i32> {
         self.number("NICENESS", 0)
     }
-}
-
-fn login_name() -> String {
-    let uid = nix::unistd::geteuid();
-    nix::unistd::User::from_uid(uid)
-        .ok()
-        .flatten()
-        .map_or_else(|| uid.to_string(), |user| user.name)
 }
 
 /// The environment after a shell has sourced the script, with the variables that it does not export.

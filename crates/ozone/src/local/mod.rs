@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use clap::{Args, Subcommand, ValueEnum};
 use ozone_cli::GlobalArgs;
-use ozone_config::{ConfigError, Configuration, Daemon};
+use ozone_config::{Configuration, Daemon};
 use ozone_daemon::limits;
 use ozone_daemon::stop::Stop;
 
@@ -45,19 +45,19 @@ pub struct LocalArgs {
 pub enum LocalCommand {
     /// Start a cluster and keep it running until Ctrl-C
     Run(RunArgs),
-    /// Stop a member of the cluster that runs, to see what the others do
+    /// Stop one daemon of the running cluster, for example to test failover
     Stop(MemberArgs),
-    /// Start it again
+    /// Start a stopped daemon of the running cluster
     Start(MemberArgs),
 }
 
 /// What happens to a data directory that exists or does not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum Format {
-    /// Create a cluster where there is none
+    /// Create a cluster if none exists
     #[default]
     IfNeeded,
-    /// Delete what is there and create a new cluster
+    /// Delete all existing data and create a new cluster
     Always,
     /// Only start a cluster that exists
     Never,
@@ -66,7 +66,7 @@ pub enum Format {
 /// Options of `ozone local run`.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
-    /// Where the cluster lives [default: ~/.ozone/local]
+    /// Data directory of the cluster [default: ~/.ozone/local]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Whether to create a cluster
@@ -75,10 +75,10 @@ pub struct RunArgs {
     /// Number of datanodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=50))]
     pub datanodes: u16,
-    /// Number of Ozone Managers, which replicate each other: 3 survive the loss of one [default: as last time, else 1]
+    /// Number of Ozone Managers; 3 tolerate one failure [default: as in the previous run, or 1]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
     pub om: Option<u16>,
-    /// Number of SCMs, likewise
+    /// Number of SCMs; 3 tolerate one failure [default: as in the previous run, or 1]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
     pub scm: Option<u16>,
     /// Address or name of this machine that all daemons listen on and advertise
@@ -90,10 +90,10 @@ pub struct RunArgs {
     /// Port of the first Ozone Manager (0: any free port)
     #[arg(long, default_value_t = 9862)]
     pub om_port: u16,
-    /// Let nobody in without a key: TLS, tokens and ACLs. A cluster that was secure once stays so
+    /// Enable key-based authentication, TLS, tokens and ACLs. The cluster stays secure in later runs
     #[arg(long)]
     pub secure: bool,
-    /// Delete the data directory on the way out
+    /// Delete the data directory on exit
     #[arg(long)]
     pub ephemeral: bool,
     /// How long to wait until the cluster is ready, in seconds
@@ -115,7 +115,7 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
         LocalCommand::Stop(member) => return switch(&member, "stop"),
         LocalCommand::Start(member) => return switch(&member, "start"),
     };
-    let asked = Configuration::from_overrides(&global.set)?;
+    let asked = Configuration::from_environment(&global.set)?;
     Daemon::ALL.iter().try_for_each(|daemon| asked.refuse_unguarded(*daemon))?;
     limits::raise();
     crate::memory::tend();
@@ -123,7 +123,8 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let mut stop = Stop::listen()?;
-        let overrides = overrides(&global.set)?;
+        let overrides: Vec<_> =
+            asked.written().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let start = LocalCluster::start(&args, &overrides);
         let cluster = if args.ephemeral {
             // Only one that runs can be ended without a trace; any other may be left as by a crash.
@@ -172,17 +173,6 @@ async fn open(cluster: &LocalCluster, args: &RunArgs, started: Instant) -> anyho
         trial::store_and_read(cluster).await?;
     }
     Ok(())
-}
-
-/// `-D key=value`, taken apart.
-fn overrides(set: &[String]) -> Result<Vec<(String, String)>, ConfigError> {
-    set.iter()
-        .map(|text| {
-            let (key, value) =
-                text.split_once('=').ok_or_else(|| ConfigError::Override(text.clone()))?;
-            Ok((key.to_owned(), value.to_owned()))
-        })
-        .collect()
 }
 
 #[cfg(test)]
