@@ -242,6 +242,17 @@ fn only_the_daemon_that_a_guard_is_for_refuses_and_only_values_that_close_someth
 }
 
 #[test]
+fn a_hadoop_key_is_not_taken_for_a_shorter_one_with_a_suffix() {
+    for name in ["ldap.conversion.rule", "ldap.unknown", "providers"] {
+        let key = format!("hadoop.security.group.mapping.{name}");
+        assert_eq!(standing(&key), None, "{key}");
+        conf(&[(key.as_str(), "x")]).refuse_unguarded(Daemon::OzoneManager).unwrap();
+    }
+    let password = "hadoop.security.group.mapping.ldap.bind.password";
+    assert_eq!(standing(password), Some(Standing::InEffect));
+}
+
+#[test]
 fn a_list_of_who_may_call_a_service_stands_in_either_file() {
     let dir = tempfile::tempdir().unwrap();
     let list = "ozone.om.security.client.protocol.acl";
