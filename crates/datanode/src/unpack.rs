@@ -18,19 +18,15 @@ use crate::settings::DatanodeSettings;
 pub struct Unpacked {
     /// The container.
     pub id: ContainerId,
-    /// Blocks that have a file now; of a dry run all blocks that it has.
+    /// Blocks that have a file now.
     pub blocks: u64,
 }
 
-/// Unpacks all containers of the datanode of this configuration, or only tells which it would. Blocks on the disks.
+/// Unpacks all containers of the datanode of this configuration. Blocks on the disks.
 ///
 /// # Errors
 /// The datanode runs, there is none, or a disk refuses: a repetition goes on.
-pub fn unpack(
-    conf: &Configuration,
-    dry_run: bool,
-    mut tell: impl FnMut(Unpacked),
-) -> anyhow::Result<()> {
+pub fn unpack(conf: &Configuration, mut tell: impl FnMut(Unpacked)) -> anyhow::Result<()> {
     let settings = DatanodeSettings::load(conf)?;
     let disks = settings.disks();
     let (cluster, datanode) = owner(&disks)?;
@@ -38,6 +34,7 @@ pub fn unpack(
         datanode: &datanode,
         disks: &disks,
         databases: &settings.store.database_dirs,
+        cluster_layout: None,
     };
     let layout = layout::open(&settings.metadata, &cluster, &around)?;
     let store = ContainerStore::open(
@@ -52,10 +49,7 @@ pub fn unpack(
     packed.retain(|container| container.layout() == ChunkLayout::Packed);
     packed.sort_by_key(|container| container.id());
     for container in packed {
-        let blocks = match dry_run {
-            true => container.blocks().unsigned_abs(),
-            false => store.unpack(&container)?,
-        };
+        let blocks = store.unpack(&container)?;
         tell(Unpacked { id: container.id(), blocks });
     }
     Ok(store.close()?)

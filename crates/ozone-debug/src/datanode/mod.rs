@@ -91,7 +91,7 @@ pub fn count_packed_blocks(
     mut report: impl FnMut(ContainerId, u64),
 ) -> Result<(), Failure> {
     each(&Volumes::find(conf)?, None, |replica| {
-        if replica.has_packs() {
+        if replica.has_packs() && !replica.descriptor.is_leftover() {
             let mut blocks = 0;
             replica.each_packed(|_, _| {
                 blocks += 1;

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use container_store::descriptor::Descriptor;
-use container_store::{ChunkLayout, PackPlace, Schema, tables};
+use container_store::{ChunkLayout, PackPlace, Schema, container, tables};
 use hdds_proto::datanode::BlockData;
 use hdds_proto::hdds::DeletedBlocksTransaction;
+use hdds_types::ContainerId;
 use ozone_cli::Failure;
 use ozone_db::Range;
 
@@ -43,14 +44,14 @@ pub(super) struct Aggregates {
 impl Replica {
     pub fn open(found: &ContainerDir) -> Result<Self, Failure> {
         let ContainerDir { id, dir, volume } = found;
-        let file = dir.join(format!("metadata/{id}.container"));
+        let file = container::descriptor_path(dir, ContainerId(*id));
         let text = fs::read_to_string(&file).map_err(|error| Failure::file(&file, &error))?;
         let descriptor = Descriptor::parse(&file, &text, true)
             .map_err(|error| Failure::new(error.to_string()))?;
         let version = &descriptor.schema_version;
         let schema = Schema::from_version(version)
             .ok_or_else(|| Failure::new(format!("unknown schema version {version}")))?;
-        let own = dir.join(format!("metadata/{id}-dn-container.db"));
+        let own = container::database_path(dir, ContainerId(*id));
         let (database, database_path) = match schema {
             Schema::Three => (volume.database()?, volume.database_path.clone()),
             _ => (Rc::new(Database::open(&own, &tables::ALL)?), own),

@@ -46,8 +46,9 @@ impl Logs {
     }
 
     fn container(&self, words: &str) -> Result<String, String> {
-        let words: Vec<_> = words.split(' ').collect();
-        run(&[&["debug", "log", "container"], &words[..], &["--db", &self.path("db")]].concat())
+        let database = self.path("db");
+        let words = "debug log container".split(' ').chain(words.split(' '));
+        run(&words.chain(["--db", database.as_str()]).collect::<Vec<_>>())
     }
 
     fn parse(&self) -> Result<String, String> {
@@ -221,6 +222,7 @@ fn the_health_of_containers_follows_from_their_events() {
          Total containers that might have duplicate OPEN state : 2\n"
     );
     let limited = logs.container("list --lifecycle CLOSED -l 2").unwrap();
+    assert!(limited.lines().nth(3).unwrap().contains("| b "), "not by container: {limited}");
     assert!(limited.ends_with("entries.\nNumber of containers listed: 2\n"), "{limited}");
     assert_eq!(logs.container("info 99").unwrap(), "Missing container with ID: 99\n");
     for wrong in ["list", "list --lifecycle OPEN --health UNHEALTHY", "list --lifecycle OPEN -l 0"]

@@ -20,7 +20,7 @@ pub(crate) fn run(session: &Session, dry_run: bool) -> Result<(), Failure> {
             report(Unpacked { id, blocks })
         })?;
     } else {
-        datanode::unpack::unpack(&session.conf, false, report)?;
+        datanode::unpack::unpack(&session.conf, report)?;
     }
     printed?;
     session.print(&format!("{containers} containers had packs"))

@@ -92,7 +92,7 @@ pub(super) fn each_replica(
              SELECT rowid FROM DatanodeContainerLogTable
              WHERE datanode_id = replica.datanode_id AND container_id = replica.container_id
              ORDER BY timestamp DESC, rowid DESC LIMIT 1)
-         ORDER BY replica.datanode_id, replica.container_id",
+         ORDER BY replica.container_id, replica.datanode_id",
     )?;
     for row in statement.query_map([state], event)? {
         if visit(row?)?.is_break() {
