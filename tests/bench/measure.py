@@ -60,8 +60,12 @@ def daemons(cluster, names=None):
 
 def cpu_seconds(cluster, names=None):
     """CPU time that daemons have taken since their start, user and system."""
+    return cpu_seconds_of(daemons(cluster, names))
+
+
+def cpu_seconds_of(pids: list[int]) -> float:
     total = 0
-    for pid in daemons(cluster, names):
+    for pid in pids:
         fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
         total += int(fields[11]) + int(fields[12])
     return total / TICKS
@@ -69,8 +73,12 @@ def cpu_seconds(cluster, names=None):
 
 def resident_mib(cluster, names=None):
     """Resident memory of daemons."""
+    return resident_mib_of(daemons(cluster, names))
+
+
+def resident_mib_of(pids: list[int]) -> float:
     total = 0
-    for pid in daemons(cluster, names):
+    for pid in pids:
         total += int(re.search(r"VmRSS:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text()).group(1))
     return total / 1024
 
@@ -103,3 +111,9 @@ def wait_ready(cluster):
 def number(value, form):
     """A figure, or a dash where there is none."""
     return form.format(value) if value is not None else "–"
+
+
+def fill_bucket(database: pathlib.Path, volume: str, bucket: str, keys: int, program: pathlib.Path | None = None) -> None:
+    """Writes keys like the bucket's only one into the om.db of a stopped Ozone Manager. Cargo builds `program` unless it is given."""
+    command = [str(program.resolve())] if program else ["cargo", "bench", "-q", "-p", "benches", "--bench", "fill_bucket", "--"]
+    subprocess.run([*command, str(database), volume, bucket, str(keys)], cwd=HERE.parents[1], stdout=subprocess.DEVNULL, check=True)

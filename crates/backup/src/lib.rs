@@ -54,7 +54,7 @@ pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
     for (place, file) in manifest.files(daemon) {
         let path = directory.join(&file.path);
         ensure!(
-            file.is_intact(directory)?,
+            file.is_intact(directory, 0)?,
             "the backup is corrupt: {} is missing or has changed",
             path.display()
         );

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use ozone_daemon::archive::Throttled;
 use ozone_daemon::durable;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -14,7 +15,7 @@ use crate::Daemon;
 
 pub const NAME: &str = "backup.json";
 pub const FORMAT: u32 = 1;
-const READ_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 128 << 10;
 
 /// By their path below the daemon's directory.
 pub type Files = BTreeMap<String, Stored>;
@@ -39,8 +40,9 @@ pub struct Stored {
 }
 
 impl Stored {
-    pub fn of(directory: &Path, path: PathBuf) -> io::Result<Self> {
-        let mut file = File::open(directory.join(&path))?;
+    /// Reads the file at no more than `bytes_per_second`; 0 means no limit.
+    pub fn of(directory: &Path, path: PathBuf, bytes_per_second: u64) -> io::Result<Self> {
+        let mut file = Throttled::new(File::open(directory.join(&path))?, bytes_per_second);
         let (mut hash, mut buffer, mut bytes) = (Sha256::new(), vec![0; READ_BYTES], 0);
         loop {
             match file.read(&mut buffer)? {
@@ -53,8 +55,8 @@ impl Stored {
         }
     }
 
-    pub fn is_intact(&self, directory: &Path) -> anyhow::Result<bool> {
-        match Self::of(directory, self.path.clone()) {
+    pub fn is_intact(&self, directory: &Path, bytes_per_second: u64) -> anyhow::Result<bool> {
+        match Self::of(directory, self.path.clone(), bytes_per_second) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             found => {
                 let failed = || format!("failed to read {}", directory.join(&self.path).display());
@@ -107,7 +109,8 @@ mod tests {
     fn backup_with(place: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("file"), "rows").unwrap();
-        let om = [(place.to_owned(), Stored::of(directory.path(), "file".into()).unwrap())].into();
+        let om =
+            [(place.to_owned(), Stored::of(directory.path(), "file".into(), 0).unwrap())].into();
         let cluster_id = "CID-1".to_owned();
         let manifest =
             Manifest { format: FORMAT, cluster_id, taken_millis: 0, om, scm: Files::new() };

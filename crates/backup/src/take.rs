@@ -1,9 +1,9 @@
 //! Takes a backup.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use ozone_daemon::exchange::sync_directory;
@@ -21,6 +21,9 @@ const LOCK: &str = "backup.lock";
 /// Rounds over the members, which outlast an election.
 const ROUNDS: u32 = 3;
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
+/// Files are read for their checksums this many times as fast as they are downloaded: the backup may share a machine
+/// with a daemon.
+const HASH_SPEEDUP: u64 = 4;
 
 /// Where the members serve HTTP, each as `host:port`. The leader is best named first.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +33,8 @@ pub struct Sources {
     pub om: Vec<String>,
     /// The SCMs.
     pub scm: Vec<String>,
+    /// Limits the download, so that the leaders keep their latency; 0 means no limit.
+    pub bytes_per_second: u64,
 }
 
 /// What a backup has of one database.
@@ -67,7 +72,8 @@ pub async fn take(
     let (taken_millis, none) = (now().as_millis() as u64, Files::new());
     let part = async |daemon, members| {
         let known = previous.as_ref().map_or(&none, |previous| previous.files(daemon));
-        let part = Part { directory, daemon, known }.take(client, members).await;
+        let part =
+            Part { directory, daemon, known }.take(client, members, sources.bytes_per_second).await;
         part.with_context(|| format!("failed to back up {}.db", daemon.name()))
     };
     let (om, of_om) = part(Daemon::OzoneManager, &sources.om).await?;
@@ -113,6 +119,10 @@ fn lock(directory: &Path) -> anyhow::Result<File> {
     }
 }
 
+fn modified(path: &Path) -> std::io::Result<SystemTime> {
+    path.metadata()?.modified()
+}
+
 /// The files of one daemon.
 struct Part<'a> {
     directory: &'a Path,
@@ -126,14 +136,20 @@ impl Part<'_> {
         &self,
         client: &PageClient,
         members: &[String],
+        bytes_per_second: u64,
     ) -> anyhow::Result<(Files, Taken)> {
+        let (hash_rate, mut intact) =
+            (bytes_per_second.saturating_mul(HASH_SPEEDUP), HashMap::new());
         for file in self.known.values() {
-            if !file.is_intact(self.directory)? {
+            if file.is_intact(self.directory, hash_rate)? {
+                intact
+                    .insert(file.path.clone(), (file, modified(&self.directory.join(&file.path))?));
+            } else {
                 durable::remove(&self.directory.join(&file.path))?;
             }
         }
         let (source, checkpoint::Fetched { places, received }) =
-            self.download(client, members).await?;
+            self.download(client, members, bytes_per_second).await?;
         let transaction = match self.verify(&places) {
             Ok(transaction) => transaction,
             Err(error) => {
@@ -146,8 +162,13 @@ impl Part<'_> {
         };
         let mut files = Files::new();
         for (place, path) in places {
-            let path = path.strip_prefix(self.directory)?.to_owned();
-            files.insert(place, Stored::of(self.directory, path)?);
+            let relative = path.strip_prefix(self.directory)?;
+            let stored = match intact.get(relative) {
+                // Unless the leader has sent it again.
+                Some(&(file, time)) if time == modified(&path)? => file.clone(),
+                _ => Stored::of(self.directory, relative.to_owned(), hash_rate)?,
+            };
+            files.insert(place, stored);
         }
         let (daemon, bytes) = (self.daemon, files.values().map(|file| file.bytes).sum());
         Ok((files, Taken { daemon, source, transaction, bytes, transferred_bytes: received }))
@@ -158,6 +179,7 @@ impl Part<'_> {
         &self,
         client: &PageClient,
         members: &[String],
+        bytes_per_second: u64,
     ) -> anyhow::Result<(String, checkpoint::Fetched)> {
         let mut failures = Vec::new();
         for round in 0..ROUNDS {
@@ -167,7 +189,9 @@ impl Part<'_> {
                 let name = source.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
                 let folder = self.directory.join(self.daemon.name()).join(name);
                 durable::create_directory(&folder)?;
-                match checkpoint::fetch(client, source, &folder, true).await {
+                match checkpoint::fetch_throttled(client, source, &folder, true, bytes_per_second)
+                    .await
+                {
                     Ok(fetched) => {
                         sync_directory(&folder)?;
                         return Ok((source.clone(), fetched));

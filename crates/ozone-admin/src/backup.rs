@@ -22,8 +22,16 @@ pub struct BackupArgs {
     /// Service id of the Ozone Managers (default: the only one)
     #[arg(long = "om-service-id", value_name = "serviceID")]
     om_service: Option<String>,
+    /// Maximum download rate per second, which protects the latency of the leaders; 0 means no limit
+    #[arg(long, value_name = "SIZE", default_value = "32MB", value_parser = bandwidth)]
+    bandwidth: u64,
     #[command(flatten)]
     scm: ScmOption,
+}
+
+fn bandwidth(text: &str) -> Result<u64, &'static str> {
+    let bytes = ozone_config::parse_size(text).filter(|bytes| *bytes == 0 || *bytes >= 1 << 20);
+    bytes.ok_or("expected a size of at least 1MB, or 0 for no limit")
 }
 
 pub(super) fn run(session: &Session, args: &BackupArgs) -> Result<(), Failure> {
@@ -34,6 +42,7 @@ pub(super) fn run(session: &Session, args: &BackupArgs) -> Result<(), Failure> {
         let info = scm.get_scm_info().await.map_err(anyhow::Error::from)?;
         let members = Members::probe(conf, args.om_service.as_deref(), &user::current()).await?;
         let mut sources = backup::Sources::default();
+        sources.bytes_per_second = args.bandwidth;
         sources.om = leader_first(members.ozone_managers, "Ozone Manager")?;
         sources.scm = leader_first(members.scms, "SCM")?;
         Ok(Box::pin(backup::take(&args.directory, &info.cluster_id, &client, &sources)).await?)

@@ -14,7 +14,9 @@ use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use ozone_daemon::archive::{COMPLETE, PIECES_MAX, Pieces, file_name, is_file_name, save};
+use ozone_daemon::archive::{
+    COMPLETE, PIECES_MAX, Pieces, Throttled, file_name, is_file_name, save,
+};
 
 use tar::Archive;
 use tokio::sync::mpsc;
@@ -62,20 +64,37 @@ pub async fn fetch(
     folder: &Path,
     with_version: bool,
 ) -> anyhow::Result<Fetched> {
+    fetch_throttled(pages, source, folder, with_version, 0).await
+}
+
+/// As [`fetch`], at no more than `bytes_per_second` (0: no limit). The leader reads its files only as fast as they are taken.
+///
+/// # Errors
+/// See [`fetch`].
+pub async fn fetch_throttled(
+    pages: &PageClient,
+    source: &str,
+    folder: &Path,
+    with_version: bool,
+    bytes_per_second: u64,
+) -> anyhow::Result<Fetched> {
     let page = format!("{PAGE}&includeVersionFile={with_version}");
     let mut before = held(folder)?;
     let mut received = 0;
     for _ in 0..PARTS_MAX {
         let body = ask(pages, source, &page, &before).await?;
-        if let Some(places) = part(body, source, folder, &mut received).await? {
+        if let Some(places) = part(body, source, folder, bytes_per_second, &mut received).await? {
             let places = places.into_iter().map(|(place, name)| (place, folder.join(name)));
             return Ok(Fetched { places: places.collect(), received });
         }
         let held = held(folder)?;
-        ensure!(held.len() > before.len(), "{source} sent a part of its state without any file");
+        ensure!(
+            held.len() > before.len(),
+            "{source} sent a checkpoint part that contains no new file"
+        );
         before = held;
     }
-    bail!("{source} sends its state in more than {PARTS_MAX} parts")
+    bail!("{source} sends its checkpoint in more than {PARTS_MAX} parts")
 }
 
 /// The files that arrived.
@@ -95,11 +114,13 @@ async fn part(
     mut body: Incoming,
     source: &str,
     folder: &Path,
+    bytes_per_second: u64,
     received: &mut u64,
 ) -> anyhow::Result<Option<BTreeMap<String, String>>> {
     let (pieces, rest) = mpsc::channel(PIECES_MAX);
     let folder = folder.to_owned();
-    let unpacking = tokio::task::spawn_blocking(move || unpack(Pieces::new(rest), &folder));
+    let archive = Throttled::new(Pieces::new(rest), bytes_per_second);
+    let unpacking = tokio::task::spawn_blocking(move || unpack(archive, &folder));
     loop {
         let frame = timeout(SILENCE_TIMEOUT, body.frame()).await;
         let piece = match frame {
@@ -114,7 +135,7 @@ async fn part(
             Ok(Some(Err(error))) => Err(io::Error::other(error)),
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("{source} sent nothing for {SILENCE_TIMEOUT:?}"),
+                format!("timed out: {source} sent nothing for {SILENCE_TIMEOUT:?}"),
             )),
         };
         let is_end = piece.is_err();
@@ -124,7 +145,7 @@ async fn part(
         }
     }
     drop(pieces);
-    unpacking.await?.with_context(|| format!("the state of {source} did not arrive whole"))
+    unpacking.await?.with_context(|| format!("failed to download the checkpoint of {source}"))
 }
 
 async fn ask(
@@ -151,18 +172,18 @@ async fn ask(
     let request = request.body(Full::new(Bytes::from(form)))?;
     let response = timeout(ANSWER_TIMEOUT, pages.send(source, page, request))
         .await
-        .with_context(|| format!("{source} does not answer"))?
-        .with_context(|| format!("asking {source} for its state"))?;
+        .with_context(|| format!("the checkpoint request to {source} timed out"))?
+        .with_context(|| format!("failed to request a checkpoint from {source}"))?;
     let status = response.status();
     ensure!(
         matches!(status, StatusCode::OK | StatusCode::CREATED),
-        "{source} does not hand out its state: {status}"
+        "{source} rejected the checkpoint request: {status}"
     );
     Ok(response.into_body())
 }
 
 /// Puts the files of an archive into the folder; says where they belong if this was the last part.
-fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<Option<BTreeMap<String, String>>> {
+fn unpack(archive: impl Read, folder: &Path) -> anyhow::Result<Option<BTreeMap<String, String>>> {
     let (mut places, mut is_complete) = (None, false);
     let mut archive = Archive::new(archive);
     for entry in archive.entries()? {
@@ -180,7 +201,7 @@ fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<Option<BTreeMap<Stri
         }
     }
     match (is_complete, places) {
-        (true, None) => bail!("the archive does not say where its files belong"),
+        (true, None) => bail!("the archive is incomplete: it has no {PLACES}"),
         (true, places) => Ok(places),
         (false, _) => Ok(None),
     }
@@ -194,7 +215,10 @@ fn read_places(entry: &mut impl Read) -> anyhow::Result<BTreeMap<String, String>
         let Some((place, name)) = line.split_once('\t') else { continue };
         let is_below =
             Path::new(place).components().all(|part| matches!(part, Component::Normal(_)));
-        ensure!(is_below && is_file_name(name), "the archive has {name:?} belong to {place:?}");
+        ensure!(
+            is_below && is_file_name(name),
+            "the archive has an invalid path: {name:?} at {place:?}"
+        );
         places.insert(place.to_owned(), name.to_owned());
     }
     Ok(places)
@@ -253,7 +277,7 @@ mod tests {
         }
         for line in ["../om.db/1\ta", "om.db/1\t../a"] {
             let error = unpacked(folder.path(), archive(&[(PLACES, line), (COMPLETE, "")]));
-            assert!(error.unwrap_err().to_string().contains("belong to"));
+            assert!(error.unwrap_err().to_string().contains("invalid path"));
         }
         assert!(held(folder.path()).unwrap().is_empty());
     }

@@ -7,7 +7,7 @@
 mod fetch;
 mod serve;
 
-pub use fetch::{Fetched, Places, SOURCE, fetch};
+pub use fetch::{Fetched, Places, SOURCE, fetch, fetch_throttled};
 pub use serve::{Source, routes};
 
 /// The entry of an archive that says where its files belong: lines of `place\tname`.
