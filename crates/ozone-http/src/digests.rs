@@ -74,19 +74,6 @@ pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Router
     Router::new().route(PATH, get(page))
 }
 
-/// Compares again and again, and names each difference in the log. Ends, with the reason, when a majority of the
-/// ring agrees on other rows than this member has: it must not serve them.
-pub async fn outvoted(
-    client: PageClient,
-    own: impl Fn() -> Digests,
-    others: Vec<Other>,
-    ours: Ours,
-) -> String {
-    Comparison::new(client, others, ours, Suspension::read(&Default::default()).unwrap())
-        .until_outvoted(own)
-        .await
-}
-
 /// Those that show no sums: they are of Java Ozone, or do not run.
 pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &Ours) -> Vec<String> {
     let mut silent = Vec::new();

@@ -18,6 +18,7 @@ use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
 use ozone_daemon::{durable, outvoted, permissions, recovery};
 use ozone_db::Store;
+use ozone_http::suspension::Suspension;
 use ozone_http::{HttpServer, PageClient, digests};
 use ozone_reconfig::Interval;
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -146,7 +147,14 @@ impl Scm {
             let (own, cluster) = (settings.own.clone(), identity.cluster_id.clone());
             tasks.spawn(ring.clone().join(own, cluster, client, stop_services.clone()));
         }
-        let ready = follow_leadership(&raft, group, &shared, &tasks, &stop_services)?;
+        let ready = follow_leadership(
+            &raft,
+            group,
+            &shared,
+            settings.suspension.clone(),
+            &tasks,
+            &stop_services,
+        )?;
         wait_for_leader(ready).await;
 
         let service = Service {
@@ -239,6 +247,7 @@ impl Scm {
             page_client,
             own,
             members,
+            settings.suspension.clone(),
             stop_services.clone(),
         ));
         tracing::info!(
@@ -467,6 +476,7 @@ fn follow_leadership(
     raft: &MultiRaft,
     group: GroupId,
     shared: &Arc<Shared>,
+    suspension: Suspension,
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) -> anyhow::Result<watch::Receiver<bool>> {
@@ -477,7 +487,8 @@ fn follow_leadership(
         let mut leading = None;
         loop {
             let now = leadership.borrow_and_update().clone();
-            take_role(&shared, &now, &mut leading);
+            let is_suspended = suspension.check().is_err();
+            take_role(&shared, &now, is_suspended, &mut leading);
             let follows = now.role == Role::Follower && now.leader.is_some();
             if follows {
                 // Each SCM counts for itself who is there, and leaves safe mode by itself.
@@ -486,6 +497,7 @@ fn follow_leadership(
             ready.send_replace(follows || leading.is_some());
             tokio::select! {
                 () = stop.cancelled() => return,
+                () = suspension.changed_from(is_suspended) => {}
                 changed = leadership.changed() => if changed.is_err() { return },
             }
         }
@@ -493,8 +505,9 @@ fn follow_leadership(
     Ok(result)
 }
 
-fn take_role(shared: &Shared, now: &Leadership, leading: &mut Option<u64>) {
-    let term = matches!(now.role, Role::Leader { ready: true }).then_some(now.term);
+/// A suspended SCM acts as a follower: it serves no client and sends no command to datanodes.
+fn take_role(shared: &Shared, now: &Leadership, is_suspended: bool, leading: &mut Option<u64>) {
+    let term = (now.role == Role::Leader { ready: true } && !is_suspended).then_some(now.term);
     if term == *leading {
         return;
     }

@@ -13,6 +13,7 @@ use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::{Component, metadata_directory, ratis_directory};
 use ozone_daemon::racks::Racks;
 use ozone_daemon::topology_schema;
+use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 use ozone_transport::Credentials;
 use scm_core::balancer::{self, Balancing};
@@ -29,6 +30,8 @@ const HTTP_PORT: u16 = 9876;
 /// Everything that SCM reads at start.
 #[derive(Clone, Debug)]
 pub struct ScmSettings {
+    /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
+    pub suspension: Suspension,
     /// How others reach this SCM.
     pub host: String,
     /// This SCM as the configuration has it.
@@ -118,6 +121,7 @@ impl ScmSettings {
                 "ozone.scm.security.service.bind.host",
             )?,
             host,
+            suspension: Suspension::read(conf)?,
             http: http(conf, &node)?,
             ratis: SocketAddr::new(client_bind, own.ratis.port),
             grpc: SocketAddr::new(client_bind, own.grpc.port),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use ozone_daemon::outvoted;
 use ozone_http::PageClient;
-use ozone_http::digests::{self, Other, Ours};
+use ozone_http::digests::{Comparison, Other, Ours};
+use ozone_http::suspension::Suspension;
 use tokio_util::sync::CancellationToken;
 
 use super::Member;
@@ -16,6 +17,7 @@ pub async fn watch(
     pages: PageClient,
     own: Member,
     members: Vec<Member>,
+    suspension: Suspension,
     stop: CancellationToken,
 ) {
     let others: Vec<Other> = members
@@ -29,7 +31,8 @@ pub async fn watch(
     if others.is_empty() {
         return;
     }
-    let compared = digests::outvoted(pages, || machine.digests(), others, Ours::default());
+    let compared = Comparison::new(pages, others, Ours::default(), suspension)
+        .until_outvoted(|| machine.digests());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     if let Err(error) = outvoted::note(machine.directory(), "scm", &reason) {
         tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");

@@ -10,6 +10,8 @@ use hdds_client::scm::{ScmClient, ScmClientSettings};
 use ozone_config::Configuration;
 use scm_core::Call;
 use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::sync::watch;
 
 use crate::replicate::{RaftReplicator, Replicator};
 use crate::{Scm, begins_service, bootstrap, init, tests};
@@ -227,4 +229,43 @@ async fn a_leader_without_a_quorum_answers_no_read_after_its_lease() {
     let error = client.list_pipelines().await.unwrap_err();
     assert!(error.to_string().contains("is not the leader"), "{error}");
     first.shutdown().await.unwrap();
+}
+
+/// Stands in for the HTTP port of another member, which shows these digests.
+async fn show_digests(listener: tokio::net::TcpListener, text: watch::Receiver<String>) {
+    while let Ok((stream, _)) = listener.accept().await {
+        let mut lines = BufReader::new(stream).lines();
+        while lines.next_line().await.ok().flatten().is_some_and(|line| !line.is_empty()) {}
+        let response = format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{}", *text.borrow());
+        let _ = lines.get_mut().write_all(response.as_bytes()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_scm_does_not_act_as_leader_while_it_differs_and_no_majority_agrees() {
+    let service = Service::new();
+    let second = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut conf = service.conf(0);
+    conf.set("ozone.scm.http-address.s.scm2", second.local_addr().unwrap().to_string());
+    conf.set("ozone.scm.http-address.s.scm3", format!("127.0.0.1:{}", free_port()));
+    let (shown, text) = watch::channel(String::new());
+    tokio::spawn(show_digests(second, text));
+    init(&conf).unwrap();
+    let scm = Scm::start(&conf).await.unwrap();
+    let leads = || scm.shared.read(|core| core.leader_term.is_some());
+    wait_until("leadership", leads).await;
+    assert!(agree(&scm, 1).await);
+
+    for (what, agrees) in [("the suspension", false), ("its end", true)] {
+        let has_happened = || {
+            let mut digests = scm.digests();
+            if !agrees {
+                digests.add("containers", b"other", None);
+            }
+            shown.send_replace(digests.to_text());
+            leads() == agrees
+        };
+        wait_until(what, has_happened).await;
+    }
+    scm.shutdown().await.unwrap();
 }
