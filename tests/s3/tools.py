@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -82,6 +83,20 @@ class Tools(unittest.TestCase):
         head = json.loads(self.run_tool("aws", "s3api", "head-object", "--bucket", self.bucket, "--key", "moved"))
         self.assertEqual(head["ContentLength"], 20_000_000)
         s3("rb", "--force", bucket)
+
+    def test_the_manual_example_grants_read_access_to_one_prefix(self) -> None:
+        manual = (pathlib.Path(__file__).resolve().parents[2] / "docs" / "s3-users.md").read_text()
+        section = manual.split("\n## Example: read access to one prefix\n")[1].split("\n## ")[0]
+        # Other tests have already created these users.
+        section = re.sub(r"\b(alice|bob)\b", rf"\1-{self.bucket}", section)
+        prelude = 'exec 2>&1; ozone() { "$OZONE" "$@"; }\n'
+        self.run_tool("bash", "-ec", prelude + "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL)))
+        lines = "".join(re.findall(r"```console\n(.*?)```", section, re.DOTALL)).splitlines()
+        output = self.run_tool("bash", "-c", prelude + "\n".join(line[2:] for line in lines if line.startswith("$ ")))
+        self.assertIn("AccessDenied", output)
+        for line in lines:
+            if not line.startswith("$ "):
+                self.assertIn(re.sub(r"^\d{4}-\S+ \S+", "", line), output)
 
     def test_s3cmd(self):
         (self.directory / "cfg").write_text(

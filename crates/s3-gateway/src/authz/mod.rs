@@ -4,7 +4,7 @@
 //! [`s3_authz::authorize`] decides.
 
 pub(crate) mod acl;
-mod actions;
+pub(crate) mod actions;
 pub(crate) mod admission;
 mod bucket_access;
 pub(crate) mod cache;

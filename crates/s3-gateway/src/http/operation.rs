@@ -293,6 +293,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_manual_lists_exactly_the_supported_operations_with_their_actions() {
+        let manual = include_str!("../../../../docs/s3-operations.md");
+        let (supported, others) = manual.split_once("\n## Other requests\n").unwrap();
+        for &operation in Operation::ALL {
+            let action = crate::authz::actions::of_operation(operation).name();
+            let row = format!("\n| `{operation:?}` | `{action}` |");
+            assert!(supported.contains(&row), "missing row: {row}");
+            assert!(!others.contains(&format!("\n| `{operation:?}` |")), "{operation:?}");
+        }
+        assert_eq!(supported.matches("\n| `").count(), Operation::ALL.len());
+    }
+
+    #[test]
     fn every_operation_is_selected_by_its_own_route() {
         for &operation in Operation::ALL {
             let Route { method, target, selector, .. } = *operation.route();
