@@ -8,10 +8,12 @@
 
 mod compaction;
 mod recovery;
+mod statistics;
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ozone_db::{Batch, DbError, Durability, Edit, Range, Store, Updates, UpdatesError, Visitor};
@@ -22,6 +24,7 @@ use rust_rocksdb::{
 };
 
 use crate::recovery::Opened;
+use crate::statistics::{JobListener, Statistics};
 
 /// The newest table format that RocksDB 7.7.3 reads.
 const TABLE_FORMAT_VERSION: i32 = 5;
@@ -44,7 +47,7 @@ const MARKS_WINDOW: usize = 4_096;
 const MARKS_PER_WINDOW_MAX: usize = 2_048;
 
 /// Properties of RocksDB that are shown as metrics, of each table and in sum (`RocksDBStoreMetrics`).
-const GAUGES: [&str; 13] = [
+const GAUGES: [&str; 14] = [
     "block-cache-capacity",
     "block-cache-usage",
     "block-cache-pinned-usage",
@@ -58,6 +61,7 @@ const GAUGES: [&str; 13] = [
     "compaction-pending",
     "mem-table-flush-pending",
     "live-sst-files-size",
+    "num-files-at-level0",
 ];
 
 /// How a database is opened.
@@ -98,6 +102,7 @@ pub struct RocksStore {
     path: PathBuf,
     tables: BTreeSet<&'static str>,
     settings: RocksSettings,
+    statistics: Arc<Statistics>,
 }
 
 impl RocksStore {
@@ -115,8 +120,9 @@ impl RocksStore {
         ozone_host::Host::default()
             .create_missing_dir_durably(path)
             .map_err(|e| error(path, e.to_string()))?;
-        let db = open(path, tables, settings)?;
-        Ok(Self::new(Opened::new(db), path, tables, settings))
+        let statistics = Arc::default();
+        let db = open(path, tables, settings, &statistics)?;
+        Ok(Self::new(Opened::new(db), path, tables, settings, statistics))
     }
 
     /// Opens `path` for reading and changes nothing there, not even after a crash. Of `tables`, those that
@@ -131,7 +137,7 @@ impl RocksStore {
     ) -> Result<Self, DbError> {
         let engine = |e: rust_rocksdb::Error| error(path, e.to_string());
         if !path.join("CURRENT").exists() {
-            return Err(error(path, "there is no database here".to_owned()));
+            return Err(error(path, "no database found: the file CURRENT is missing".to_owned()));
         }
         let mut options = options(settings);
         options.create_if_missing(false);
@@ -140,15 +146,22 @@ impl RocksStore {
         let families = families(names, settings);
         let db =
             DB::open_cf_descriptors_read_only(&options, path, families, false).map_err(engine)?;
-        Ok(Self::new(Opened::read_only(db), path, tables, settings))
+        Ok(Self::new(Opened::read_only(db), path, tables, settings, Arc::default()))
     }
 
-    fn new(opened: Opened, path: &Path, tables: &[&'static str], settings: &RocksSettings) -> Self {
+    fn new(
+        opened: Opened,
+        path: &Path,
+        tables: &[&'static str],
+        settings: &RocksSettings,
+        statistics: Arc<Statistics>,
+    ) -> Self {
         Self {
             opened,
             path: path.to_owned(),
             tables: tables.iter().copied().collect(),
             settings: settings.clone(),
+            statistics,
         }
     }
 
@@ -197,7 +210,11 @@ impl Store for RocksStore {
     fn get(&self, table: &'static str, key: &[u8]) -> Result<Option<Bytes>, DbError> {
         self.look(|db| {
             let Some(table) = self.known(db, table)? else { return Ok(None) };
-            let value = db.get_cf(table, key).map_err(|e| self.error(&e))?;
+            let value = self.statistics.gets.measure(|| db.get_cf(table, key));
+            let value = value.map_err(|e| self.error(&e))?;
+            if let Some(value) = &value {
+                self.statistics.bytes_read.add(value.len() as u64);
+            }
             Ok(value.map(Bytes::from))
         })
     }
@@ -215,7 +232,7 @@ impl Store for RocksStore {
                 read.set_iterate_upper_bound(to);
             }
             let mut rows = db.raw_iterator_cf_opt(table, read);
-            match range.from {
+            self.statistics.seeks.measure(|| match range.from {
                 Bound::Unbounded => rows.seek_to_first(),
                 Bound::Included(key) => rows.seek(key),
                 Bound::Excluded(key) => {
@@ -224,18 +241,21 @@ impl Store for RocksStore {
                         rows.next();
                     }
                 }
-            }
+            });
+            let mut nexts = 0;
             while let Some((key, value)) = rows.item() {
                 if let Bound::Included(last) = range.to
                     && key > last
                 {
-                    return Ok(());
+                    break;
                 }
                 if let ControlFlow::Break(()) = visitor(key, value) {
-                    return Ok(());
+                    break;
                 }
                 rows.next();
+                nexts += 1;
             }
+            self.statistics.nexts.add(nexts);
             rows.status().map_err(|e| self.error(&e))
         })
     }
@@ -264,6 +284,8 @@ impl Store for RocksStore {
                 Durability::Memory => options.disable_wal(true),
             }
             db.write_opt(&writes, &options).map_err(|e| self.error(&e))?;
+            self.statistics.keys_written.add(writes.len() as u64);
+            self.statistics.bytes_written.add(writes.size_in_bytes() as u64);
             self.opened.note_sequence(db.latest_sequence_number());
             Ok(())
         })?;
@@ -385,6 +407,7 @@ impl RocksStore {
         gauges.extend(all.map(|(gauge, sum)| (gauge.replace('-', "_"), sum)));
         let last = db.latest_sequence_number();
         gauges.push(("last_sequence_number".to_owned(), last));
+        gauges.extend(self.statistics.values());
         gauges
     }
 }
@@ -440,9 +463,15 @@ pub fn column_families(path: &Path) -> Result<Vec<String>, DbError> {
 }
 
 /// Opens a database for reading and writing, with `tables` and all others that it has.
-fn open(path: &Path, tables: &[&'static str], settings: &RocksSettings) -> Result<DB, DbError> {
+fn open(
+    path: &Path,
+    tables: &[&'static str],
+    settings: &RocksSettings,
+    statistics: &Arc<Statistics>,
+) -> Result<DB, DbError> {
     let engine = |e: rust_rocksdb::Error| error(path, e.to_string());
-    let options = options(settings);
+    let mut options = options(settings);
+    options.add_event_listener(JobListener(Arc::clone(statistics)));
     let mut names: BTreeSet<String> = tables.iter().map(|name| (*name).to_owned()).collect();
     names.insert("default".to_owned());
     if path.join("CURRENT").exists() {

@@ -199,19 +199,19 @@ impl RocksStore {
             return Err(reason.clone());
         }
         if let Err(refusal) = probe(&self.path) {
-            tracing::warn!(path = %self.path.display(), %reason, %refusal, "the disk of a database takes no writes");
+            tracing::warn!(path = %self.path.display(), %reason, %refusal, "database recovery failed: the disk is not writable; check its free space and health");
             return Err(reason.clone());
         }
         if let Some(db) = state.db.take() {
             db.cancel_all_background_work(true);
         }
         let tables: Vec<&'static str> = self.tables.iter().copied().collect();
-        let db = open(&self.path, &tables, &self.settings).inspect_err(|error| {
-            tracing::error!(path = %self.path.display(), %error, "a database cannot be opened again");
+        let db = open(&self.path, &tables, &self.settings, &self.statistics).inspect_err(|error| {
+            tracing::error!(path = %self.path.display(), %error, "failed to reopen the database after an I/O error");
         })?;
         let has_gap = !self.has_progress(&db)?;
         *state = State { db: Some(db), times: state.times + 1, has_gap };
-        tracing::warn!(path = %self.path.display(), %reason, has_gap, "a database was opened anew after an I/O error");
+        tracing::warn!(path = %self.path.display(), %reason, has_gap, "reopened the database after an I/O error");
         if has_gap { Err(self.gap()) } else { Ok(()) }
     }
 
@@ -250,12 +250,13 @@ impl RocksStore {
     }
 
     fn gap(&self) -> DbError {
-        let message = "Corruption: the disk lost what was written last before an error";
+        let message = "Corruption: the last writes before an I/O error were lost";
         error(&self.path, message.to_owned())
     }
 
     fn closed(&self) -> DbError {
-        let message = "IO error: closed after an error of its disk, and not yet opened again";
+        let message =
+            "IO error: the database was closed after a disk error and has not been reopened yet";
         error(&self.path, message.to_owned())
     }
 }

@@ -12,6 +12,25 @@ use crate::record::Records;
 pub struct Process {
     begun: Instant,
     load: Mutex<(Instant, Duration, f64)>,
+    /// When the system load was computed, from which ticks, and the result.
+    system_load: Mutex<Option<(Instant, CpuTicks, f64)>>,
+}
+
+/// Time of all CPUs of the machine since it booted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct CpuTicks {
+    busy: u64,
+    total: u64,
+}
+
+impl CpuTicks {
+    /// From `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal.
+    fn parse(stat: &str) -> Option<Self> {
+        let fields = stat.lines().next()?.split_whitespace().skip(1).take(8);
+        let ticks: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+        let total: u64 = ticks.iter().sum();
+        Some(Self { busy: total - ticks.get(3)? - ticks.get(4)?, total })
+    }
 }
 
 /// Threads by what they do.
@@ -31,7 +50,11 @@ const LOAD_WINDOW: Duration = Duration::from_secs(5);
 impl Default for Process {
     fn default() -> Self {
         let now = Instant::now();
-        Self { begun: now, load: Mutex::new((now, Duration::ZERO, 0.0)) }
+        Self {
+            begun: now,
+            load: Mutex::new((now, Duration::ZERO, 0.0)),
+            system_load: Mutex::default(),
+        }
     }
 }
 
@@ -60,13 +83,33 @@ impl Process {
             }
         }
         let threads = thread_states();
+        let service = records.service.clone();
         let mut jvm = records.record("JvmMetrics");
-        jvm.context("jvm").gauge("ThreadsRunnable", threads.running);
+        jvm.context("jvm").tag("processName", service).gauge("ThreadsRunnable", threads.running);
         jvm.gauge("ThreadsWaiting", threads.sleeping).gauge("ThreadsBlocked", threads.blocked);
         if let Some(anonymous) = kib("RssAnon:") {
             jvm.gauge("MemHeapUsedM", anonymous as f64 / f64::from(1 << 20));
         }
-        records.record("JvmMetricsCpu").context("jvm").gauge("JvmLoad", self.load(cpu));
+        let mut loads = records.record("JvmMetricsCpu");
+        loads.context("jvm").gauge("JvmLoad", self.load(cpu));
+        if let Some(load) = self.system_load() {
+            loads.gauge("SystemLoad", load);
+        }
+    }
+
+    /// Recent CPU utilization of the machine, 0 to 1.
+    fn system_load(&self) -> Option<f64> {
+        let mut last = self.system_load.lock();
+        let before = match *last {
+            Some((at, _, load)) if at.elapsed() < LOAD_WINDOW => return Some(load),
+            Some((_, ticks, _)) => ticks,
+            None => CpuTicks::default(),
+        };
+        let now = CpuTicks::parse(&fs::read_to_string("/proc/stat").ok()?)?;
+        let total = now.total.saturating_sub(before.total).max(1);
+        let load = now.busy.saturating_sub(before.busy) as f64 / total as f64;
+        *last = Some((Instant::now(), now, load));
+        Some(load)
     }
 
     /// Part of all cores that this process used lately, 0 to 1.
@@ -130,10 +173,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn idle_time_and_iowait_are_not_load() {
+        let ticks = CpuTicks::parse("cpu  10 1 4 70 10 2 2 1 5 0\ncpu0 1");
+        assert_eq!(ticks, Some(CpuTicks { busy: 20, total: 100 }));
+        assert_eq!(CpuTicks::parse("cpu 1 2"), None);
+    }
+
+    #[test]
     fn this_process_has_memory_threads_and_descriptors() {
         let mut records = Records::new("s", "h");
         Process::default().collect(&mut records);
         let text = crate::text(records);
+        assert!(text.contains("jvm_metrics_mem_heap_used_m{context=\"jvm\",processname=\"s\","));
         for name in ["process_resident_memory_bytes ", "process_open_fds ", "process_threads "] {
             let line = text.lines().find(|line| line.starts_with(name)).unwrap();
             let value: f64 = line.rsplit(' ').next().unwrap().parse().unwrap();

@@ -53,7 +53,7 @@ pub struct BeanName {
 /// Everything that one scrape found.
 #[derive(Debug, Default)]
 pub struct Records {
-    service: String,
+    pub(crate) service: String,
     host: String,
     samples: Vec<Sample>,
     beans: Vec<BeanName>,
@@ -188,6 +188,35 @@ impl Record<'_> {
         self.rate(name, summary.count, summary.average.as_secs_f64() * 1e3)
     }
 
+    /// As [`Self::timer_ms`], with `<name>60s99thPercentileLatency` and the other percentiles of Hadoop's RPC metrics.
+    pub fn percentiles_ms(&mut self, name: &str, timer: &Timer) -> &mut Self {
+        self.percentiles(name, "Latency", &timer.summary(), 1e6)
+    }
+
+    /// A rate, its percentiles and `<name>IMaxTime` in nanoseconds, as Ozone's `PerformanceMetrics`.
+    /// A timer that was never used has only the rate, which keeps the number of series low.
+    pub fn percentiles_ns(&mut self, name: &str, summary: &Summary) -> &mut Self {
+        if summary.count == 0 {
+            return self.rate(name, 0, 0.0);
+        }
+        self.gauge(&format!("{name}IMaxTime"), summary.max.as_nanos() as f64);
+        self.percentiles(name, "Time", summary, 1.0)
+    }
+
+    fn percentiles(
+        &mut self,
+        name: &str,
+        suffix: &str,
+        summary: &Summary,
+        unit_ns: f64,
+    ) -> &mut Self {
+        let in_unit = |time: Duration| time.as_nanos() as f64 / unit_ns;
+        for (percent, time) in Summary::PERCENTILES.iter().zip(summary.percentiles) {
+            self.gauge(&format!("{name}60s{percent}thPercentile{suffix}"), in_unit(time));
+        }
+        self.rate(name, summary.count, in_unit(summary.average))
+    }
+
     /// Quantiles in seconds and a count, as Dropwizard timers are shown.
     pub fn summary(&mut self, name: &str, timer: &Timer) -> &mut Self {
         let Summary { count, quantiles, .. } = timer.summary();
@@ -315,6 +344,25 @@ mod tests {
         assert!(text.contains("# TYPE om_metrics_num_keys counter\n"), "{text}");
         assert!(text.contains("om_metrics_num_keys{context=\"dfs\",hostname=\"h\"} 3\n"), "{text}");
         assert!(text.contains("om_client_protocol_counter{type=\"CreateKey\",hostname=\"h\"} 7\n"));
+    }
+
+    #[test]
+    fn percentiles_have_the_names_and_units_of_the_ozone_dashboards() {
+        let timer = Timer::default();
+        (1..=100).for_each(|millis| timer.took(Duration::from_millis(millis)));
+        let mut records = Records::new("s", "h");
+        records.record("rpc").percentiles_ms("RpcQueueTime", &timer);
+        records.record("S3").percentiles_ns("LatencyNs", &timer.summary());
+        let samples = records.sorted();
+        for (name, expected) in [
+            ("rpc_rpc_queue_time60s50th_percentile_latency", 50.0),
+            ("rpc_rpc_queue_time60s90th_percentile_latency", 90.0),
+            ("s3_latency_ns60s75th_percentile_time", 75e6),
+            ("s3_latency_ns_i_max_time", 100e6),
+        ] {
+            let value = samples.iter().find(|sample| sample.name == name).expect(name).value;
+            assert!((value / expected - 1.0).abs() <= 0.125, "{name} is {value}");
+        }
     }
 
     #[test]

@@ -154,11 +154,17 @@ pub struct Summary {
     pub average: Duration,
     /// Lately: the values at 0.5, 0.75, 0.95, 0.98, 0.99, 0.999.
     pub quantiles: [Duration; 6],
+    /// The recent values at [`Self::PERCENTILES`].
+    pub percentiles: [Duration; 5],
+    /// The recent maximum, with the precision of a quantile.
+    pub max: Duration,
 }
 
 impl Summary {
     /// Which quantiles there are, as the genuine servers tell (Dropwizard's).
     pub const QUANTILES: [f64; 6] = [0.5, 0.75, 0.95, 0.98, 0.99, 0.999];
+    /// The percentiles of Hadoop's `MutableQuantiles`.
+    pub const PERCENTILES: [u8; 5] = [50, 75, 90, 95, 99];
 }
 
 impl Default for Timer {
@@ -205,6 +211,9 @@ impl Timer {
             sum: Duration::from_nanos(sum),
             average: Duration::from_nanos(lately_sum.checked_div(number).unwrap_or(0)),
             quantiles: Summary::QUANTILES.map(|q| quantile(&lately, number, q)),
+            percentiles: Summary::PERCENTILES
+                .map(|p| quantile(&lately, number, f64::from(p) / 100.0)),
+            max: quantile(&lately, number, 1.0),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ozone_metrics::{Rate, Records};
+use ozone_metrics::{Counter, Records, Timer};
 
 use crate::http::operation::Operation;
 
@@ -41,8 +41,17 @@ fn name_of(operation: Operation) -> String {
 
 #[derive(Default)]
 struct Outcomes {
-    succeeded: Rate,
-    failed: Rate,
+    succeeded: Timer,
+    failed: Timer,
+}
+
+/// Transfers of object data of one kind.
+#[derive(Default)]
+pub struct Transfers {
+    /// Plaintext bytes: of a write when it is committed, of a read as they are sent.
+    pub bytes: Counter,
+    /// The time to look up or open the key, before any data move.
+    pub metadata: Timer,
 }
 
 /// Counts of one gateway.
@@ -50,6 +59,11 @@ pub struct Metrics {
     /// By operation: where it is counted. Some operations share a name.
     places: Vec<usize>,
     outcomes: Vec<(String, Outcomes)>,
+    pub gets: Transfers,
+    pub puts: Transfers,
+    pub copies: Transfers,
+    /// Objects and common prefixes that listings returned.
+    pub listed_keys: Counter,
 }
 
 impl Metrics {
@@ -65,25 +79,36 @@ impl Metrics {
             })
         };
         let places = Operation::ALL.iter().map(place).collect();
-        Self { places, outcomes }
+        let (gets, puts, copies, listed_keys) = Default::default();
+        Self { places, outcomes, gets, puts, copies, listed_keys }
     }
 
     /// A call has ended. Data may still be on their way to the client.
     pub fn ended(&self, operation: Operation, took: Duration, has_failed: bool) {
         let (_, outcomes) = &self.outcomes[self.places[operation as usize]];
-        let rate = if has_failed { &outcomes.failed } else { &outcomes.succeeded };
-        rate.took(took);
+        let timer = if has_failed { &outcomes.failed } else { &outcomes.succeeded };
+        timer.took(took);
     }
 
     /// For the pages.
     pub fn collect(&self, records: &mut Records) {
         let mut record = records.record("S3GatewayMetrics");
         for (name, Outcomes { succeeded, failed }) in &self.outcomes {
-            for (outcome, rate) in [("Success", succeeded), ("Failure", failed)] {
-                record.counter(&format!("{name}{outcome}"), rate.count());
-                record.rate_ns(&format!("{name}{outcome}LatencyNs"), rate);
+            for (outcome, timer) in [("Success", succeeded), ("Failure", failed)] {
+                let summary = timer.summary();
+                record.counter(&format!("{name}{outcome}"), summary.count);
+                record.percentiles_ns(&format!("{name}{outcome}LatencyNs"), &summary);
             }
         }
+        for (bytes, metadata, transfers) in [
+            ("GetKeySuccessLength", "GetKeyMetadataLatencyNs", &self.gets),
+            ("PutKeySuccessLength", "PutKeyMetadataLatencyNs", &self.puts),
+            ("CopyObjectSuccessLength", "CopyKeyMetadataLatencyNs", &self.copies),
+        ] {
+            record.counter(bytes, transfers.bytes.get());
+            record.percentiles_ns(metadata, &transfers.metadata.summary());
+        }
+        record.counter("ListKeyCount", self.listed_keys.get());
     }
 }
 

@@ -32,7 +32,7 @@ pub struct Service {
     pub buckets: KnownBuckets,
     pub masters: Arc<Masters>,
     audit: Option<Arc<AuditLog>>,
-    metrics: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
     pub room: Room,
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ozone_metrics::{Counter, Rate, Records, Timer};
+use ozone_metrics::{Counter, Records, Timer};
 
 /// Calls that take longer count as slow.
 const SLOW: Duration = Duration::from_secs(5);
@@ -11,7 +11,7 @@ const SLOW: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct RpcMetrics {
     /// From the frame's turn to the begin of service.
-    queue: Rate,
+    queue: Timer,
     /// From the begin of service to the answer in the output queue.
     processing: Timer,
     slow: Counter,
@@ -50,8 +50,8 @@ impl RpcMetrics {
         rpc.tag("port", port).tag("serverName", name).context("rpc");
         rpc.counter("ReceivedBytes", self.received_bytes.get());
         rpc.counter("SentBytes", self.sent_bytes.get());
-        rpc.rate_ms("RpcQueueTime", &self.queue);
-        rpc.timer_ms("RpcProcessingTime", &self.processing);
+        rpc.percentiles_ms("RpcQueueTime", &self.queue);
+        rpc.percentiles_ms("RpcProcessingTime", &self.processing);
         rpc.counter("RpcSlowCalls", self.slow.get());
         rpc.counter("RpcCallFailures", self.failed.get());
         rpc.counter("NumDroppedConnections", self.refused_connections.get());

@@ -1,7 +1,7 @@
 //! `CopyObject` and `UploadPartCopy`.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{Extensions, HeaderMap, HeaderValue};
@@ -104,7 +104,7 @@ fn check_self_copy(input: &CopyObjectInput, source: &Key, target: &Target) -> S3
         || target.secret.is_some()
         || target.checksum.is_some();
     let text = if !changes {
-        "an object can be copied to itself only with other properties (x-amz-metadata-directive: REPLACE)"
+        "copying an object to itself must change its metadata (x-amz-metadata-directive: REPLACE), storage class or encryption"
     } else if source.is_hsynced() {
         "an object that is open for writing cannot be copied to itself"
     } else {
@@ -272,14 +272,18 @@ impl Service {
         let _share = self.room.for_copying(&client.settings().blocks, size).await?;
         let reader = source.object.read(&source.client, 0..size).await?;
         let Target { new, tags, condition, secret, .. } = target;
+        let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
         let writer = ObjectWriter::new(opened.await.map_err(errors::of)?, sums, secret, 0)?;
+        self.metrics.copies.metadata.took(start.elapsed());
         let bucket = self.bucket_of_request(&request, &input.bucket).await;
         let is_unversioned = bucket.is_ok_and(|bucket| !bucket.metadata.contains_key(VERSIONING));
         let delay = if is_unversioned { keep_alive::INTERVAL } else { VERSION_ID_WAIT };
         keep_alive(&request.extensions, size, delay, &headers);
-        Ok(copy_response(Box::pin(writer.copy(reader)).await?, headers))
+        let written = Box::pin(writer.copy(reader)).await?;
+        self.metrics.copies.bytes.add(size);
+        Ok(copy_response(written, headers))
     }
 
     pub(crate) async fn upload_part_copy(
@@ -311,7 +315,9 @@ impl Service {
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
         let length = range.end - range.start;
         let _share = self.room.for_copying(&client.settings().blocks, length).await?;
+        let start = Instant::now();
         let writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
+        self.metrics.copies.metadata.took(start.elapsed());
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let headers = source.headers(writer.upload_properties(), customer.as_ref());
         let sums = Wanted::of_upload(writer.upload_properties())
@@ -320,6 +326,7 @@ impl Service {
         let reader = source.object.read(&source.client, range).await?;
         keep_alive(&request.extensions, length, keep_alive::INTERVAL, &headers);
         let (summed, _) = Box::pin(writer.copy(reader)).await?;
+        self.metrics.copies.bytes.add(length);
         let sums = summed.checksums;
         let result = CopyPartResult {
             e_tag: Some(ETag::Strong(summed.etag)),

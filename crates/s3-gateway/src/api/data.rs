@@ -11,6 +11,7 @@ use om_proto::object::{self, OF_UPLOAD};
 use om_proto::s3::NULL_VERSION;
 use ozone_client::OzoneClient;
 use ozone_client::key::{Key, KeyPart, KeyReader, KeyWriter};
+use ozone_metrics::Counter;
 use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
@@ -229,6 +230,7 @@ impl ObjectWriter {
         mut self,
         body: Option<StreamingBlob>,
         length: Option<i64>,
+        committed_bytes: &Counter,
     ) -> S3Result<Written> {
         let mut written = 0;
         if let Some(mut body) = body {
@@ -239,8 +241,9 @@ impl ObjectWriter {
                 written += piece.len() as u64;
                 // Its share of the memory follows from its length.
                 if let Some(length) = length.filter(|length| length.cast_unsigned() < written) {
-                    let text =
-                        format!("the body is longer than the {length} bytes that its headers name");
+                    let text = format!(
+                        "the body is longer than the declared content length of {length} bytes"
+                    );
                     return Err(S3Error::with_message(S3ErrorCode::IncompleteBody, text));
                 }
                 self.write(piece).await?;
@@ -249,7 +252,7 @@ impl ObjectWriter {
         if length.is_some_and(|length| length.cast_unsigned() != written) {
             return Err(S3Error::new(S3ErrorCode::IncompleteBody));
         }
-        self.commit().await
+        self.commit().await.inspect(|_| committed_bytes.add(written))
     }
 
     /// Writes the data of another object.

@@ -106,7 +106,9 @@ impl Service {
         query: Query<'_>,
     ) -> S3Result<Listing<ListedKey>> {
         let bucket = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
-        client.object_listing(&bucket, query).await.map_err(errors::of)
+        let page = client.object_listing(&bucket, query).await.map_err(errors::of)?;
+        self.metrics.listed_keys.add((page.items.len() + page.common_prefixes.len()) as u64);
+        Ok(page)
     }
 
     pub(crate) async fn list_objects(
@@ -180,7 +182,7 @@ fn to_token(name: &str) -> String {
 fn from_token(token: &str) -> S3Result<String> {
     let name = hex::decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     name.ok_or_else(|| {
-        let text = "the continuation token is not one of this store";
+        let text = "the continuation token is not valid";
         S3Error::with_message(S3ErrorCode::InvalidArgument, text)
     })
 }

@@ -1,5 +1,7 @@
 //! `PutObject`.
 
+use std::time::Instant;
+
 use chrono::Utc;
 use futures_util::StreamExt;
 use ozone_client::OzoneClient;
@@ -79,10 +81,13 @@ impl Service {
             self.expiration(&input.bucket, object, Utc::now().timestamp_millis()).await;
         let size = secret.as_ref().map_or(new.size, |secret| secret.stored_size(new.size));
         let new = NewKey { size, ..new };
+        let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
         let writer = ObjectWriter::new(opened.await.map_err(errors::of)?, sums, secret, 0)?;
-        let (summed, version_id) = writer.upload(input.body, input.content_length).await?;
+        self.metrics.puts.metadata.took(start.elapsed());
+        let (summed, version_id) =
+            writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         let sums = summed.checksums;
         Ok(S3Response::new(PutObjectOutput {
             e_tag: Some(ETag::Strong(summed.etag)),

@@ -2,6 +2,7 @@
 
 use std::ops;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use chrono::DateTime;
@@ -21,6 +22,7 @@ use crate::http::checksums;
 use crate::http::conditions::Conditions;
 use crate::http::memory_budget::Share;
 use crate::http::part_checksums;
+use crate::metrics::Metrics;
 use crate::service::{Service, time};
 use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
@@ -38,12 +40,13 @@ impl AsRef<[u8]> for Sent {
 }
 
 /// Data that are read as fast as the client takes them.
-fn body(reader: ObjectReader, share: Share) -> StreamingBlob {
-    let state = (Box::new(reader), Arc::new(share));
-    let pieces = stream::try_unfold(state, |(mut reader, share)| async move {
+fn body(reader: ObjectReader, share: Share, metrics: Arc<Metrics>) -> StreamingBlob {
+    let state = (Box::new(reader), Arc::new(share), metrics);
+    let pieces = stream::try_unfold(state, |(mut reader, share, metrics)| async move {
         let Some(data) = reader.next().await? else { return Ok::<_, S3Error>(None) };
+        metrics.gets.bytes.add(data.len() as u64);
         let piece = Bytes::from_owner(Sent { data, _share: Arc::clone(&share) });
-        Ok(Some((Frame::data(piece), (reader, share))))
+        Ok(Some((Frame::data(piece), (reader, share, metrics))))
     });
     Body::http_body_unsync(StreamBody::new(pieces)).into()
 }
@@ -180,7 +183,9 @@ impl Service {
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
         let input = request.input;
         let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let start = Instant::now();
         let (version, parts) = self.find_version(&client, place, asked).await?;
+        self.metrics.gets.metadata.took(start.elapsed());
         let version_id = versions::shown(&version, asked);
         check_part_number(&parts, input.part_number)?;
         let object = self.object(version.key, parts, customer.as_ref()).await?;
@@ -203,7 +208,7 @@ impl Service {
             accept_ranges: Some("bytes".to_owned()),
             expiration,
             storage_class,
-            body: Some(body(reader.prefetched().await?, share)),
+            body: Some(body(reader.prefetched().await?, share, Arc::clone(&self.metrics))),
             content_length: Some(selected.length()),
             content_range: selected.content_range,
             e_tag: etag.map(ETag::Strong),

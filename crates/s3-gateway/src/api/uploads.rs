@@ -1,6 +1,7 @@
 //! Multipart uploads.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use http::{HeaderMap, StatusCode};
 use om_proto::object::{self, ENCRYPTION_FORMAT};
@@ -31,7 +32,7 @@ const PARTS_MAX: i32 = 10_000;
 pub(crate) fn number(part: i32) -> S3Result<u32> {
     let number = u32::try_from(part).ok().filter(|_| (1..=PARTS_MAX).contains(&part));
     number.ok_or_else(|| {
-        let text = "part numbers go from 1 to 10000";
+        let text = "the part number must be from 1 to 10000";
         S3Error::with_message(S3ErrorCode::InvalidArgument, text)
     })
 }
@@ -142,7 +143,9 @@ impl Service {
         let size = input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0);
         let part = self.upload(&input.bucket, &input.key, &input.upload_id);
         let _share = self.room.for_writing(&client.settings().blocks, input.content_length).await?;
+        let start = Instant::now();
         let writer = client.create_part(part, number, size).await.map_err(errors::of)?;
+        self.metrics.puts.metadata.took(start.elapsed());
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         if let Some(wanted) = Wanted::of_upload(writer.upload_properties()) {
             check_algorithm(&request.headers, wanted)?;
@@ -150,7 +153,8 @@ impl Service {
         }
         let (server_side_encryption, ssekms_key_id) = encryption::told(writer.upload_properties());
         let writer = ObjectWriter::new(writer, sums, secret, number)?;
-        let (summed, _) = writer.upload(input.body, input.content_length).await?;
+        let (summed, _) =
+            writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         let sums = summed.checksums;
         Ok(S3Response::new(UploadPartOutput {
             e_tag: Some(ETag::Strong(summed.etag)),
