@@ -59,5 +59,5 @@ pub const fn proto<M: Message + Default>() -> Codec<M> {
 }
 
 fn fixed(bytes: &[u8]) -> Result<[u8; 8], CodecError> {
-    bytes.try_into().map_err(|_| CodecError(format!("{} bytes where 8 belong", bytes.len())))
+    bytes.try_into().map_err(|_| CodecError(format!("expected 8 bytes, got {}", bytes.len())))
 }

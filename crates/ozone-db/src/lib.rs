@@ -194,7 +194,9 @@ pub struct Updates {
 #[derive(thiserror::Error, Debug)]
 pub enum UpdatesError {
     /// The log does not reach back so far: take a whole copy instead. `first` is where it begins.
-    #[error("the log does not reach back to sequence number {wanted}; take a copy of the database")]
+    #[error(
+        "the write-ahead log no longer contains sequence number {wanted}; download a checkpoint of the database"
+    )]
     TooOld {
         /// The sequence number that was asked for.
         wanted: u64,
@@ -307,6 +309,6 @@ pub trait Store: Send + Sync + 'static {
 fn not_by_file(file: &Path) -> DbError {
     DbError::Engine {
         path: file.display().to_string(),
-        message: "this engine hands no rows over in files".to_owned(),
+        message: "this storage engine does not support exporting or importing rows".to_owned(),
     }
 }

@@ -73,7 +73,7 @@ impl Store for MemoryStore {
     fn checkpoint(&self, target: &Path) -> Result<(), DbError> {
         Err(DbError::Engine {
             path: target.display().to_string(),
-            message: "a store in memory has no files to link".to_owned(),
+            message: "an in-memory store does not support checkpoints".to_owned(),
         })
     }
 
@@ -105,11 +105,11 @@ impl Store for MemoryStore {
         };
         let mut batch = Batch::default();
         while let Some(key) = part() {
-            let value = part().ok_or_else(|| of_file(file, "it ends within a row"))?;
+            let value = part().ok_or_else(|| of_file(file, "the file is truncated"))?;
             batch.put(table, key, value);
         }
         if !rest.is_empty() {
-            return Err(of_file(file, "it ends within a row"));
+            return Err(of_file(file, "the file is truncated"));
         }
         self.write(batch, Durability::Memory)
     }
@@ -166,6 +166,6 @@ mod tests {
         batch.put("numbers", "k", "short");
         store.write(batch, Durability::Memory).unwrap();
         let text = NUMBERS.get(&store, &"k".to_owned()).unwrap_err().to_string();
-        assert_eq!(text, "table numbers, key k: 5 bytes where 8 belong");
+        assert_eq!(text, "table numbers, key k: expected 8 bytes, got 5");
     }
 }

@@ -85,7 +85,7 @@ impl Gateway {
         let secure_address = ports.secure_address();
         let Some(address) = ports.plain_address().or(secure_address) else {
             anyhow::bail!(
-                "there is nothing to serve: ozone.s3g.http.enabled is false, or ozone.http.policy wants HTTPS and ssl-server.xml names no key"
+                "failed to start the S3 gateway: no port is enabled. Either ozone.s3g.http.enabled is false, or ozone.http.policy requires HTTPS and ssl-server.xml has no keystore"
             );
         };
         let client = OzoneClient::new(conf, &OmAddress::default())?;
@@ -97,14 +97,14 @@ impl Gateway {
         let pages =
             pages::start(conf, &settings.pages, &host_name(), client.clone(), Arc::clone(&metrics))
                 .await;
-        let pages = pages.context("the pages of the S3 gateway")?;
+        let pages = pages.context("failed to start the admin HTTP server of the S3 gateway")?;
         let webhooks = Webhooks::start(conf)?;
         let service =
             Service::new(client, settings, Masters::load(conf)?, audit.clone(), metrics, webhooks);
         let door = Arc::new(Door::new(service, audit)?);
         if !address.ip().is_loopback() && !is_guarded {
             tracing::warn!(
-                "signatures are not checked: whoever reaches port {} is who the access key says",
+                "S3 signatures are not checked: any client that reaches port {} can act as any user; set ozonide.s3.access.control=true to require authentication",
                 address.port()
             );
         }

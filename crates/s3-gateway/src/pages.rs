@@ -53,7 +53,7 @@ pub async fn start(
     };
     // Several gateways may share a host, and S3 is what they are for.
     let ports = Ports::open(settings).await.unwrap_or_else(|error| {
-        tracing::warn!("this gateway runs without its pages: {error:#}");
+        tracing::warn!("failed to open the admin HTTP port; this gateway has no metrics or health endpoints (check ozone.s3g.webadmin.http-address): {error:#}");
         Ports::default()
     });
     Ok(HttpServer::serve(ports, settings, daemon, secrets.routes()))
@@ -103,7 +103,7 @@ impl Secrets {
             return Err(Box::new((StatusCode::BAD_REQUEST, text).into_response()));
         }
         let Some(Extension(caller)) = caller else {
-            let text = "secrets are for who proves his name: ozone.security.http.kerberos.enabled and ozone.s3g.http.auth.type\n";
+            let text = "access denied: the S3 secret endpoint requires Kerberos authentication; set ozone.security.http.kerberos.enabled and ozone.s3g.http.auth.type\n";
             return Err(Box::new((StatusCode::FORBIDDEN, text).into_response()));
         };
         let Some(user) = user else { return Ok(caller.principal) };
@@ -112,7 +112,10 @@ impl Secrets {
         if is_own || self.admins.iter().any(|admin| admin == "*" || *admin == caller.name) {
             return Ok(user);
         }
-        let text = format!("{} is no administrator of S3 (ozone.s3.administrators)\n", caller.name);
+        let text = format!(
+            "access denied: {} is not an S3 administrator (ozone.s3.administrators)\n",
+            caller.name
+        );
         Err(Box::new((StatusCode::FORBIDDEN, text).into_response()))
     }
 

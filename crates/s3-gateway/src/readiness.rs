@@ -38,11 +38,11 @@ async fn ask(client: &OzoneClient) -> Result<String, String> {
         ..OmRequest::default()
     };
     match timeout(OM_TIMEOUT, client.om().exchange(request)).await {
-        Ok(Ok(_)) => Ok("the leading Ozone Manager responds".to_owned()),
+        Ok(Ok(_)) => Ok("the Ozone Manager leader responds".to_owned()),
         Ok(Err(error)) => {
             tracing::warn!(%error, "the readiness probe failed");
             Err("the request to the Ozone Manager failed; see the log".to_owned())
         }
-        Err(_) => Err("no leading Ozone Manager responds".to_owned()),
+        Err(_) => Err("timed out waiting for an Ozone Manager leader".to_owned()),
     }
 }

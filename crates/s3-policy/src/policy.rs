@@ -51,7 +51,10 @@ pub(crate) fn statements_of(document: &Value) -> Result<&[Value], String> {
 
 pub(crate) fn parse_json(text: &str) -> Result<Value, String> {
     if text.len() > POLICY_BYTES_MAX {
-        return Err(format!("a policy has at most {POLICY_BYTES_MAX} bytes, got {}", text.len()));
+        return Err(format!(
+            "a policy must not exceed {POLICY_BYTES_MAX} bytes, got {}",
+            text.len()
+        ));
     }
     serde_json::from_str(text).map_err(|error| format!("the policy is not valid JSON: {error}"))
 }

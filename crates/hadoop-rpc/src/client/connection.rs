@@ -251,7 +251,8 @@ async fn secure(
     let negotiation = Negotiation::new(stream, *address, protocol, security);
     let agreed = tokio::time::timeout(settings.connect_timeout, negotiation.run());
     let Agreed { seal, name, with_token } = agreed.await.map_err(|_| {
-        connection.broken(format!("no agreement within {:?}", settings.connect_timeout))
+        connection
+            .broken(format!("SASL negotiation timed out after {:?}", settings.connect_timeout))
     })??;
     let Users { user, real_user } = users;
     let speaks_for = match (name, real_user) {
@@ -283,7 +284,7 @@ async fn run(connection: Arc<Connection>, settings: ClientSettings, users: Users
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return connection.fail(&connection.broken(error.to_string())),
         Err(_) => {
-            let message = format!("no connection within {:?}", settings.connect_timeout);
+            let message = format!("connection timed out after {:?}", settings.connect_timeout);
             return connection.fail(&connection.broken(message));
         }
     };
@@ -396,7 +397,9 @@ impl Driver<'_> {
             return match response::read_old(self.input.bytes()) {
                 Some(error) => Err(error),
                 None if self.input.bytes().len() < OLD_ERROR_BYTES_MAX => Ok(()),
-                None => Err(self.connection.broken("malformed response of an old server")),
+                None => Err(self
+                    .connection
+                    .broken("malformed response from a server with an older RPC version")),
             };
         }
         let broken = |error: String| self.connection.broken(error);
@@ -445,7 +448,7 @@ impl Driver<'_> {
         }
         Err(self
             .connection
-            .broken(format!("an answer of {length} bytes exceeds the limit of {max}")))
+            .broken(format!("a response of {length} bytes exceeds the limit of {max}")))
     }
 
     /// Closes the connection when idle, pings while calls are pending.

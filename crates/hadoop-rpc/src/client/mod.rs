@@ -52,7 +52,7 @@ pub enum CallError {
         message: String,
     },
     /// No answer in time.
-    #[error("{address} did not answer within {after:?}")]
+    #[error("request to {address} timed out after {after:?}")]
     Timeout {
         /// The server.
         address: SocketAddr,

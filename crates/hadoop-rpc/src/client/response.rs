@@ -31,7 +31,7 @@ pub fn read(mut frame: Bytes, id: &[u8; 16]) -> Result<Response, Garbage> {
     let header =
         RpcResponseHeaderProto::decode(header).map_err(|error| garbage(&error.to_string()))?;
     if header.client_id.is_some_and(|theirs| !theirs.is_empty() && theirs != id[..]) {
-        return Err(garbage("it is for another client"));
+        return Err(garbage("the client ID does not match"));
     }
     let call = header.call_id.cast_signed();
     let status = RpcStatusProto::try_from(header.status);
@@ -40,7 +40,7 @@ pub fn read(mut frame: Bytes, id: &[u8; 16]) -> Result<Response, Garbage> {
         return Ok(Response::One(call, Ok(message)));
     }
     if frame.has_remaining() {
-        return Err(garbage("bytes after an error"));
+        return Err(garbage("unexpected data after an error response"));
     }
     let fatal = status != Ok(RpcStatusProto::Error);
     let error = CallError::Remote {

@@ -185,7 +185,7 @@ impl<'a> Negotiation<'a> {
                 ));
             }
             Ok(SaslState::Negotiate) => {}
-            _ => return Err(refusal("the server does not name its ways to authenticate")),
+            _ => return Err(refusal("the server advertises no authentication methods")),
         }
         let find = |(method, mechanism): (&str, &str)| {
             offer.auths.iter().find(|auth| auth.method == method && auth.mechanism == mechanism)
@@ -197,12 +197,13 @@ impl<'a> Negotiation<'a> {
         }
         if let Some((identifier, password)) = self.security.login.key().map_err(local)? {
             let key = Token { identifier, password, ..Token::default() };
-            let auth = find(TOKEN).ok_or_else(|| refusal("the server takes no keys"))?;
+            let auth = find(TOKEN)
+                .ok_or_else(|| refusal("the server does not accept shared-key authentication"))?;
             return self.token(&key, auth).await;
         }
         match find(KERBEROS) {
             Some(auth) => self.kerberos(auth).await,
-            None => Err(refusal("the server takes no Kerberos tickets")),
+            None => Err(refusal("the server does not accept Kerberos authentication")),
         }
     }
 
@@ -216,7 +217,7 @@ impl<'a> Negotiation<'a> {
         self.send(SaslState::Initiate, response, Some(auth)).await?;
         let answer = self.read().await?;
         if answer.state != i32::from(SaslState::Success) {
-            return Err(refusal("the server asks more than DIGEST-MD5 has"));
+            return Err(refusal("the server sent an unexpected DIGEST-MD5 challenge"));
         }
         let seal = digest.finish(&answer.token.unwrap_or_default()).map_err(local)?;
         Ok(Agreed { seal, name: None, with_token: true })
@@ -238,7 +239,7 @@ impl<'a> Negotiation<'a> {
                     let seal = gssapi.finish().map_err(local)?;
                     return Ok(Agreed { seal, name: Some(login), with_token: false });
                 }
-                _ => return Err(refusal("the server left the order of SASL")),
+                _ => return Err(refusal("the server sent an unexpected SASL message")),
             }
         }
     }
@@ -260,8 +261,7 @@ impl<'a> Negotiation<'a> {
             let Some(service) = names.find(|name| security.servers.allow(protocol, name, address))
             else {
                 return Err(AuthError::new(format!(
-                    "Server has invalid Kerberos principal: {service}@{}, which the settings here do not \
-                     name for {protocol} at {address}",
+                    "Server has invalid Kerberos principal: {service}@{}, which is not the principal configured for {protocol} at {address}",
                     realms[0]
                 )));
             };

@@ -154,7 +154,11 @@ impl Policy {
         };
         let Some(judged) = self.protocols.get(protocol) else {
             // A server that has rules denies a protocol without one.
-            return if self.protocols.is_empty() { Ok(()) } else { refuse("it has no rule here") };
+            return if self.protocols.is_empty() {
+                Ok(())
+            } else {
+                refuse("no service ACL is defined for this protocol")
+            };
         };
         if let Some(caller) = &judged.caller
             && !caller.allows(principal, remote)
@@ -212,7 +216,11 @@ mod tests {
 
     #[test]
     fn a_protocol_without_a_rule_is_denied() {
-        assert!(may(&[], "other", "bob@R").unwrap_err().ends_with("it has no rule here"));
+        assert!(
+            may(&[], "other", "bob@R")
+                .unwrap_err()
+                .ends_with("no service ACL is defined for this protocol")
+        );
     }
 
     #[test]

@@ -176,11 +176,11 @@ impl Negotiation {
     fn ticket(&mut self, token: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), Refused> {
         // Strangers need not know more; whoever runs the server does.
         let refused = |error: AuthError| {
-            info!(%error, "a client could not prove who it is");
+            info!(%error, "Kerberos authentication of a client failed");
             (class::SASL, "GSS initiate failed".to_owned())
         };
         let Some(kerberos) = &mut self.kerberos else {
-            return Err(refused(AuthError::new("no negotiation")));
+            return Err(refused(AuthError::new("SASL negotiation has not started")));
         };
         match kerberos.step(token).map_err(refused)? {
             Step::Challenge(token) => {
@@ -195,10 +195,12 @@ impl Negotiation {
 
     fn token(&mut self, response: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), Refused> {
         let refused = |error: AuthError| (class::SASL, error.to_string());
-        let malformed = || refused(AuthError::new("DIGEST-MD5: the identifier is no Base64"));
+        let malformed =
+            || refused(AuthError::new("DIGEST-MD5: the identifier is not valid Base64"));
         let digest = self.digest.take();
-        let digest = digest
-            .ok_or_else(|| refused(AuthError::new("DIGEST-MD5: no challenge was asked for")))?;
+        let digest = digest.ok_or_else(|| {
+            refused(AuthError::new("DIGEST-MD5: received a response before a challenge"))
+        })?;
         let user = DigestServer::user(response).map_err(refused)?;
         let identifier = hadoop_auth::digest::decode(&user).ok_or_else(malformed)?;
         let keys = self.security.keys.as_ref();
@@ -206,7 +208,7 @@ impl Negotiation {
             Some((user, password)) => (TokenOwner { password, user, real_user: None }, Proof::Key),
             None => {
                 if let Some(id) = keys.and(hadoop_auth::keys::key_id(&identifier)) {
-                    return Err(refused(AuthError::new(format!("key {id} is not known here"))));
+                    return Err(refused(AuthError::new(format!("unknown shared key {id}"))));
                 }
                 let tokens = self.security.tokens.as_ref().ok_or_else(malformed)?;
                 let owner = tokens.find(&identifier);

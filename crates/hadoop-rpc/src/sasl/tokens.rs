@@ -123,9 +123,9 @@ impl Token {
 pub fn read_tokens(path: &Path) -> io::Result<Vec<Token>> {
     let bad = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     if std::fs::metadata(path)?.len() > FILE_BYTES_MAX {
-        return Err(bad("it is too long for a file of tokens"));
+        return Err(bad("too large for a Hadoop token file"));
     }
-    decode_tokens(std::fs::read(path)?.into()).ok_or_else(|| bad("it is no file of Hadoop tokens"))
+    decode_tokens(std::fs::read(path)?.into()).ok_or_else(|| bad("not a Hadoop token file"))
 }
 
 /// The tokens in the bytes of such a file; `None` if they are something else.
@@ -169,7 +169,7 @@ pub(super) fn given(conf: &Configuration) -> Vec<Token> {
     for path in paths {
         match read_tokens(Path::new(&path)) {
             Ok(found) => tokens.extend(found),
-            Err(error) => tracing::warn!(path, %error, "no tokens could be read from this file"),
+            Err(error) => tracing::warn!(path, %error, "failed to read the token file"),
         }
     }
     tokens

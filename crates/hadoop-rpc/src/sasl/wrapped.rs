@@ -65,9 +65,11 @@ impl Wrapped {
         let message = RpcSaslProto::decode(message);
         let message = message.map_err(|error| AuthError::new(error.to_string()))?;
         if call != wire::SASL_CALL || message.state != i32::from(SaslState::Wrap) {
-            return Err(AuthError::new("a message came without the protection that was agreed on"));
+            return Err(AuthError::new(
+                "received a message without the negotiated SASL protection",
+            ));
         }
-        message.token.ok_or_else(|| AuthError::new("a protected message without a token"))
+        message.token.ok_or_else(|| AuthError::new("a SASL-wrapped message has no token"))
     }
 
     /// Protects what waits in `plain`, as much as may wait.

@@ -255,7 +255,7 @@ impl Connection<'_> {
         if let Some(wrapped) = &mut self.wrapped
             && let Err(error) = wrapped.open(&mut self.input)
         {
-            info!(remote = %self.remote, %error, "closing a protected connection");
+            info!(remote = %self.remote, %error, "failed to unwrap a SASL message; closing the connection");
             return Err(());
         }
         let is_ready = self.frames().is_ready();
@@ -317,7 +317,7 @@ impl Connection<'_> {
                 Phase::Open(Session::new(registry, proxy_users, security, self.remote, sasl))
             }
             (Preamble::Refuse(answer), _) => {
-                debug!(remote = %self.remote, ?bytes, "no Hadoop RPC client");
+                debug!(remote = %self.remote, ?bytes, "the peer is not a Hadoop RPC client");
                 self.out.push(answer);
                 Phase::Closing
             }
@@ -391,7 +391,7 @@ impl Connection<'_> {
                 self.out.push(message);
             }
             Ok(message) => {
-                let text = format!("answer of {} bytes is too long", message.len());
+                let text = format!("response of {} bytes is too large", message.len());
                 let refusal = Refusal::call(Detail::ErrorSerializingResponse, class::IO, text);
                 let client = Bytes::copy_from_slice(client.bytes());
                 self.out.push(refusal.frame_for(*call_id, &client, *retry));
@@ -490,6 +490,6 @@ fn poll_guarded(future: &mut CallFuture, cx: &mut Context<'_>) -> Poll<Answer> {
 }
 
 fn defect(message: &str) -> RpcError {
-    error!(message, "a call panicked; this is a defect");
+    error!(message, "RPC call failed with a panic; please report this bug");
     RpcError::new(class::RUNTIME, format!("internal error: {message}"))
 }

@@ -273,7 +273,7 @@ impl RpcServer {
         self.shared.tasks.close();
         let drain = self.shared.settings.drain_timeout;
         if tokio::time::timeout(drain, self.shared.tasks.wait()).await.is_err() {
-            warn!(address = %self.address, ?drain, "calls are still in service; closing anyway");
+            warn!(address = %self.address, ?drain, "timed out waiting for RPC calls to finish; shutting down anyway");
             self.shared.lines.order_all(Order::Kill);
             let _ = tokio::time::timeout(KILL_WAIT, self.shared.tasks.wait()).await;
         }
@@ -294,7 +294,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, reactors: Arc<Reacto
         match listener.accept().await {
             Ok((stream, remote)) => admit(&shared, &reactors, stream, remote),
             Err(error) => {
-                warn!(%error, "cannot accept a connection");
+                warn!(%error, "failed to accept an RPC connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -305,7 +305,7 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
     let max = shared.settings.connections_max;
     if shared.lines.count() >= max {
         shared.metrics.refused_connections.inc();
-        debug!(%remote, max, "too many connections; refusing one");
+        debug!(%remote, max, "rejected an RPC connection: too many connections");
         return;
     }
     let _ = stream.set_nodelay(true);
@@ -323,7 +323,7 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
         // The socket leaves the acceptor's reactor for its own.
         match stream.and_then(TcpStream::from_std) {
             Ok(stream) => connection::serve(stream, remote, &task, &line).await,
-            Err(error) => warn!(%remote, %error, "cannot serve a connection"),
+            Err(error) => warn!(%remote, %error, "failed to set up an RPC connection"),
         }
         task.lines.close(id);
     };

@@ -265,7 +265,8 @@ impl Session {
             }
             (_, None) => Err(Refusal::invalid_header("Connection context not established")),
             (_, Some(_)) if kind != 2 => {
-                let message = format!("RPC kind {kind} is not served; use RPC_PROTOCOL_BUFFER (2)");
+                let message =
+                    format!("RPC kind {kind} is not supported; use RPC_PROTOCOL_BUFFER (2)");
                 Err(Refusal::invalid_header(message))
             }
             (_, Some(peer)) => {

@@ -100,7 +100,7 @@ impl Service {
         let made = client.create_bucket(self.volume(), bucket, new).await;
         if has_locks && made.is_ok() && !client.knows_versions(self.volume(), bucket).await {
             client.delete_bucket(self.volume(), bucket).await.map_err(errors::of)?;
-            let text = "the Ozone Manager of this cluster keeps no versions, hence no locks";
+            let text = "Object Lock requires versioning, which the Ozone Manager of this cluster does not support";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         if let Err(error) = made {

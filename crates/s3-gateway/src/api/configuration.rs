@@ -45,7 +45,7 @@ pub fn read<T: for<'xml> Deserialize<'xml>>(
     let Some(text) = properties.get(name).filter(|text| !text.is_empty()) else { return Ok(None) };
     let read = T::deserialize(&mut Deserializer::new(text.as_bytes()));
     read.map(Some).map_err(|error| {
-        let text = format!("the bucket's property {name} cannot be read: {error}");
+        let text = format!("failed to parse the bucket property {name}: {error}");
         S3Error::with_message(S3ErrorCode::InternalError, text)
     })
 }
@@ -87,7 +87,7 @@ pub fn of_new_bucket(request: &S3Request<CreateBucketInput>) -> S3Result<BTreeMa
     if let Some(region) = configuration.and_then(|wanted| wanted.location_constraint.as_ref()) {
         // Any name is a region here. It is returned in a header.
         if !region.as_str().bytes().all(|byte| byte.is_ascii_graphic()) {
-            let text = format!("{} is not the name of a region", errors::excerpt(region.as_str()));
+            let text = format!("{} is not a valid region name", errors::excerpt(region.as_str()));
             return Err(S3Error::with_message(S3ErrorCode::InvalidLocationConstraint, text));
         }
         properties.insert(LOCATION.to_owned(), region.as_str().to_owned());
@@ -144,8 +144,7 @@ impl Service {
         let stored = s3_policy::validate_bucket_policy(policy, bucket).map_err(malformed)?;
         let read = Policy::read(&stored, false).map_err(malformed)?;
         if !self.settings.access_control && !read.only_opens() {
-            let text = "a policy that denies, or names users, needs access control (ozonide.s3.access.control); \
-                        without it a policy can open a bucket to all";
+            let text = "a policy with a Deny or a named principal requires ozonide.s3.access.control=true; without it, a policy can only grant public access";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         let found = self.find_bucket(&request, bucket).await?;
@@ -202,7 +201,7 @@ impl Service {
     ) -> S3Result<S3Response<GetBucketCorsOutput>> {
         let found: Option<CORSConfiguration> =
             self.configuration(&request, &request.input.bucket, CORS).await?;
-        let none = || missing(S3ErrorCode::NoSuchCORSConfiguration, "rules for other sites");
+        let none = || missing(S3ErrorCode::NoSuchCORSConfiguration, "CORS configuration");
         let rules = found.ok_or_else(none)?.cors_rules;
         Ok(S3Response::new(GetBucketCorsOutput { cors_rules: Some(rules) }))
     }
@@ -262,7 +261,7 @@ impl Service {
         let found: Option<PublicAccessBlockConfiguration> =
             self.configuration(&request, &request.input.bucket, PUBLIC_ACCESS).await?;
         let code = S3ErrorCode::Custom("NoSuchPublicAccessBlockConfiguration".into());
-        let found = found.ok_or_else(|| missing(code, "block of public access"))?;
+        let found = found.ok_or_else(|| missing(code, "Block Public Access configuration"))?;
         Ok(S3Response::new(GetPublicAccessBlockOutput {
             public_access_block_configuration: Some(found),
         }))

@@ -111,7 +111,7 @@ impl Report {
 /// As in general purpose buckets of AWS, the only condition is the ETag of the newest version.
 fn check_condition(has_etag: bool, has_version: bool, has_other: bool) -> S3Result<()> {
     if has_other || has_etag && has_version {
-        let text = "a deletion can depend on the ETag of the newest version (If-Match), and on nothing else";
+        let text = "a conditional delete supports only If-Match on the ETag of the current version";
         return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
     }
     Ok(())

@@ -79,15 +79,16 @@ impl Service {
     ) -> S3Result<S3Response<PutBucketLifecycleConfigurationOutput>> {
         let bucket = &request.input.bucket;
         let given = request.input.lifecycle_configuration.clone();
-        let mut given = given.ok_or_else(|| malformed("there are no rules"))?;
+        let mut given = given.ok_or_else(|| malformed("the lifecycle configuration is missing"))?;
         let rules = read(&mut given)?;
         let found = self.find_bucket(&request, bucket).await?;
         if found.source.is_some() {
-            let text = "the bucket is a link: give the rules to the bucket behind it";
+            let text = "the bucket is a link; set the lifecycle configuration on its source bucket";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
         }
         if found.layout == om_proto::BucketLayoutProto::FileSystemOptimized {
-            let text = "buckets of the layout FILE_SYSTEM_OPTIMIZED have no lifecycle rules";
+            let text =
+                "lifecycle rules are not supported in buckets of the layout FILE_SYSTEM_OPTIMIZED";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         self.check_versions(&self.client(&request)?, bucket).await?;

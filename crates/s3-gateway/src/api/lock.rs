@@ -32,14 +32,17 @@ fn malformed(text: &str) -> S3Error {
 
 fn parsed(date: &str) -> S3Result<DateTime<FixedOffset>> {
     DateTime::parse_from_rfc3339(date).map_err(|_| {
-        refusal(S3ErrorCode::InvalidArgument, format!("{date:?} is no date of ISO 8601"))
+        refusal(
+            S3ErrorCode::InvalidArgument,
+            format!("the retain-until date must be in ISO 8601 format, got {date:?}"),
+        )
     })
 }
 
 /// A retention until a date, which must be in the future.
 fn retention(mode: Mode, date: DateTime<FixedOffset>) -> S3Result<Retention> {
     if date < Utc::now() {
-        let text = "the date until which a version is locked must be in the future";
+        let text = "the retain-until date must be in the future";
         return Err(refusal(S3ErrorCode::InvalidArgument, text));
     }
     Ok(Retention::new(mode, date.timestamp_millis().cast_unsigned()))
@@ -69,17 +72,17 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
             }
         }
         (Some(None), Some(_)) => {
-            let text = "the mode of a lock is GOVERNANCE or COMPLIANCE";
+            let text = "x-amz-object-lock-mode must be GOVERNANCE or COMPLIANCE";
             return Err(refusal(S3ErrorCode::InvalidArgument, text));
         }
         _ => {
-            let text = "a lock has a mode and a date";
+            let text = "x-amz-object-lock-mode and x-amz-object-lock-retain-until-date must be sent together";
             return Err(refusal(S3ErrorCode::InvalidArgument, text));
         }
     }
     if let Some(status) = header("legal-hold") {
         let Some((name, value)) = LegalHold::parse(status).map(LegalHold::property) else {
-            let text = "a legal hold is ON or OFF";
+            let text = "the legal hold status must be ON or OFF";
             return Err(refusal(S3ErrorCode::InvalidArgument, text));
         };
         properties.insert(name.to_owned(), value);
@@ -159,7 +162,7 @@ fn missing(is_found: bool, what: &str) -> S3Error {
         error.set_status_code(http::StatusCode::NOT_FOUND);
         error
     } else {
-        let text = "the bucket was not made for objects that can be locked";
+        let text = "Object Lock is not enabled on the bucket";
         refusal(S3ErrorCode::InvalidRequest, text)
     }
 }
@@ -189,10 +192,11 @@ impl Service {
     ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
         let input = &request.input;
         let configuration = input.object_lock_configuration.as_ref();
-        let text = to_text(configuration.ok_or_else(|| malformed("there is no configuration"))?)?;
+        let text =
+            to_text(configuration.ok_or_else(|| malformed("ObjectLockConfiguration is missing"))?)?;
         let bucket = self.find_bucket(&request, &input.bucket).await?;
         if bucket.metadata.get(VERSIONING).map(String::as_str) != Some(VERSIONS_ON) {
-            let text = "objects can be locked where the bucket keeps versions";
+            let text = "Object Lock requires versioning to be enabled on the bucket";
             return Err(refusal(S3ErrorCode::InvalidBucketState, text));
         }
         self.configure(&request, &input.bucket, OBJECT_LOCK, text).await?;
@@ -205,7 +209,7 @@ impl Service {
     ) -> S3Result<S3Response<GetObjectLockConfigurationOutput>> {
         let bucket = self.find_bucket(&request, &request.input.bucket).await?;
         let text = bucket.metadata.get(OBJECT_LOCK).ok_or_else(|| {
-            let text = "the bucket was not made for objects that can be locked";
+            let text = "Object Lock is not enabled on the bucket";
             refusal(S3ErrorCode::ObjectLockConfigurationNotFoundError, text)
         })?;
         let object_lock_configuration = Some(from_text(text));
@@ -249,7 +253,11 @@ impl Service {
         let new = match (mode, &given.retain_until_date) {
             (None, None) => None,
             (Some(Some(mode)), Some(until)) => Some(retention(mode, service::date(until)?)?),
-            _ => return Err(malformed("a lock has a mode (GOVERNANCE or COMPLIANCE) and a date")),
+            _ => {
+                return Err(malformed(
+                    "Retention must have a Mode (GOVERNANCE or COMPLIANCE) and a RetainUntilDate",
+                ));
+            }
         };
         let properties = Retention::properties(new).map(|(name, value)| (name.to_owned(), value));
         let bypass = input.bypass_governance_retention == Some(true);
@@ -284,7 +292,7 @@ impl Service {
         let status = input.legal_hold.and_then(|hold| hold.status);
         let status = status.and_then(|status| LegalHold::parse(status.as_str()));
         let (name, value) =
-            status.ok_or_else(|| malformed("a legal hold is ON or OFF"))?.property();
+            status.ok_or_else(|| malformed("the legal hold status must be ON or OFF"))?.property();
         let properties = [(name.to_owned(), Some(value))];
         let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
         self.lock(&client, place, (BTreeMap::from(properties), false)).await?;

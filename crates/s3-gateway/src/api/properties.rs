@@ -70,7 +70,7 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
         known.push_str(&value);
     }
     if bytes > OWN_BYTES_MAX {
-        let text = format!("user metadata have at most {OWN_BYTES_MAX} bytes, got {bytes}");
+        let text = format!("user metadata must not exceed {OWN_BYTES_MAX} bytes, got {bytes}");
         return Err(S3Error::with_message(S3ErrorCode::MetadataTooLarge, text));
     }
     Ok(properties)

@@ -28,11 +28,12 @@ pub fn of_request(
         }
         Some(StorageClass::STANDARD_IA) => {
             let text =
-                "objects of the class STANDARD_IA are erasure coded, and cannot be written yet";
+                "writing with the storage class STANDARD_IA (erasure coding) is not supported";
             Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
         }
         Some(other) => {
-            let text = format!("{other} is none of STANDARD, REDUCED_REDUNDANCY and STANDARD_IA");
+            let text =
+                format!("the storage class must be STANDARD or REDUCED_REDUNDANCY, got {other}");
             Err(S3Error::with_message(S3ErrorCode::InvalidStorageClass, text))
         }
     }

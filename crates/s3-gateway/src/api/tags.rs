@@ -34,13 +34,13 @@ pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, 
         tags.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
     let tags: BTreeMap<String, String> = pairs.collect();
     if tags.len() < count {
-        return refuse("a tag is given twice");
+        return refuse("tag keys must be unique");
     }
     let fits = |(key, value): (&String, &String)| {
         !key.is_empty() && key.chars().count() <= 128 && value.chars().count() <= 256
     };
     if !tags.iter().all(fits) {
-        return refuse("a tag has 1 to 128 characters, and its value up to 256");
+        return refuse("a tag key must have 1 to 128 characters, and a tag value at most 256");
     }
     let is_allowed = |letter: char| {
         letter.is_alphanumeric()
@@ -50,7 +50,9 @@ pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, 
     let mut texts = tags.keys().chain(tags.values());
     if let Some(text) = texts.find(|text| !text.chars().all(is_allowed)) {
         let text = errors::excerpt(text);
-        return refuse(&format!("a tag has only letters, digits, spaces and +-=._:/@, got {text}"));
+        return refuse(&format!(
+            "a tag may contain only letters, digits, spaces and +-=._:/@, got {text}"
+        ));
     }
     if tags.keys().any(|key| key.starts_with("aws:")) {
         return refuse("the prefix aws: is reserved for system tags");

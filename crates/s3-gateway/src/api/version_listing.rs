@@ -132,7 +132,7 @@ impl Service {
                 .map(|text| text.as_deref().unwrap_or_default());
         if !id_marker.is_empty() {
             if marker.is_empty() {
-                let text = "a version-id-marker needs a key-marker";
+                let text = "version-id-marker requires key-marker";
                 return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, text));
             }
             check_version_id(id_marker)?;

@@ -32,7 +32,7 @@ fn deleted(marker: &Version, is_asked_for: bool) -> S3Error {
     } else {
         (S3ErrorCode::NoSuchKey, StatusCode::NOT_FOUND)
     };
-    let mut error = S3Error::with_message(code, "the object was deleted; this is the mark of it");
+    let mut error = S3Error::with_message(code, "the version is a delete marker");
     error.set_status_code(status);
     let mut headers = HeaderMap::new();
     headers.insert("x-amz-delete-marker", HeaderValue::from_static("true"));
@@ -77,7 +77,7 @@ impl Service {
         asked.map_or(Ok(()), check_version_id)?;
         let missing = || match asked {
             Some(_) => {
-                S3Error::with_message(S3ErrorCode::NoSuchVersion, "there is no such version")
+                S3Error::with_message(S3ErrorCode::NoSuchVersion, "the version does not exist")
             }
             None => S3Error::new(S3ErrorCode::NoSuchKey),
         };
@@ -115,18 +115,18 @@ impl Service {
         let PutBucketVersioningInput { bucket, versioning_configuration, .. } = &request.input;
         if versioning_configuration.mfa_delete.as_ref().is_some_and(|mfa| mfa.as_str() == "Enabled")
         {
-            let text = "deleting with a second factor (MFA) is not supported";
+            let text = "MFA delete is not supported";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         let status = versioning_configuration.status.as_ref().map(BucketVersioningStatus::as_str);
         let known = [BucketVersioningStatus::ENABLED, BucketVersioningStatus::SUSPENDED];
         let status = status.filter(|status| known.contains(status)).ok_or_else(|| {
-            let text = "versions are Enabled or Suspended";
+            let text = "the versioning status must be Enabled or Suspended";
             S3Error::with_message(S3ErrorCode::MalformedXML, text)
         })?;
         let found = self.find_bucket(&request, bucket).await?;
         if status == VERSIONS_SUSPENDED && found.metadata.contains_key(OBJECT_LOCK) {
-            let text = "a bucket whose objects can be locked keeps versions";
+            let text = "versioning cannot be suspended on a bucket with Object Lock";
             return Err(S3Error::with_message(S3ErrorCode::InvalidBucketState, text));
         }
         self.check_versions(&self.client(&request)?, bucket).await?;
@@ -139,7 +139,7 @@ impl Service {
         if client.knows_versions(self.volume(), bucket).await {
             return Ok(());
         }
-        let text = "the Ozone Manager of this cluster keeps no versions";
+        let text = "the Ozone Manager of this cluster does not support versioning";
         Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
     }
 }

@@ -52,7 +52,7 @@ pub fn check_signer(caller: Option<&Caller>, signed: Option<&Signed>) -> S3Resul
     }
     Err(S3Error::with_message(
         S3ErrorCode::AccessDenied,
-        "the request has no whole signature of the access key that it names",
+        "the request has an access key, but its signature is missing or incomplete",
     ))
 }
 

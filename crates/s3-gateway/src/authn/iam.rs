@@ -61,7 +61,7 @@ pub fn is_asked(parts: &Parts) -> bool {
 /// They are too long.
 pub async fn read(parts: &mut Parts, body: axum::body::Body) -> S3Result<Call> {
     let body = Limited::new(body, BYTES_MAX).collect().await;
-    let body = body.map_err(|error| invalid(format!("the call cannot be read: {error}")))?;
+    let body = body.map_err(|error| invalid(format!("failed to parse the request: {error}")))?;
     let body = body.to_bytes();
     if let Ok(sum) = HeaderValue::try_from(hex::encode(Sha256::digest(&body))) {
         parts.headers.insert("x-amz-content-sha256", sum);
@@ -71,10 +71,10 @@ pub async fn read(parts: &mut Parts, body: axum::body::Body) -> S3Result<Call> {
 
 fn of(error: ClientError, user: &str) -> S3Error {
     match error.status() {
-        Some(Status::AccessIdNotFound) => missing(format!("there is no user {user}")),
+        Some(Status::AccessIdNotFound) => missing(format!("user {user} does not exist")),
         Some(Status::KeyNotFound) => missing(format!("{user} has no such policy")),
         Some(Status::PermissionDenied) => {
-            let text = "only administrators of Ozone, and who has a policy for it, may do that";
+            let text = "access denied: this action requires an Ozone administrator or a user policy that allows it";
             refusal("AccessDenied", StatusCode::FORBIDDEN, text)
         }
         Some(Status::InvalidRequest) => {
@@ -106,7 +106,7 @@ fn client_of(
         Verdict::Allow => Ok(client.clone()),
         Verdict::Silent => Ok(own_client.clone()),
         Verdict::Deny => {
-            let text = format!("a policy of the user denies iam:{action}");
+            let text = format!("a user policy denies iam:{action}");
             Err(refusal("AccessDenied", StatusCode::FORBIDDEN, text))
         }
     }
@@ -143,7 +143,9 @@ pub async fn answer(
     call: Call,
 ) -> S3Result<(String, String)> {
     let field = |name: &str| call.get(name).map(String::as_str).filter(|text| !text.is_empty());
-    let needed = |name: &str| field(name).ok_or_else(|| invalid(format!("the call has no {name}")));
+    let needed = |name: &str| {
+        field(name).ok_or_else(|| invalid(format!("the parameter {name} is required")))
+    };
     let action = needed("Action")?;
     if ["AssumeRole", "GetSessionToken"].contains(&action) {
         check_session_limits(&call)?;
@@ -152,8 +154,9 @@ pub async fn answer(
     }
     let known = ["PutUserPolicy", "GetUserPolicy", "ListUserPolicies", "DeleteUserPolicy"];
     if !known.contains(&action) {
-        let text =
-            format!("{action} is not supported; `ozone s3` makes and removes the keys of users");
+        let text = format!(
+            "{action} is not supported; manage users and access keys with `ozone admin user`"
+        );
         return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
     }
     let user = needed("UserName")?;
@@ -177,7 +180,7 @@ pub async fn answer(
         _ => {
             let name = needed("PolicyName")?;
             if name.chars().count() > NAME_MAX {
-                return Err(invalid("the name of a policy has up to 128 characters"));
+                return Err(invalid("PolicyName must have at most 128 characters"));
             }
             let document = match action {
                 "PutUserPolicy" => Some(validated(needed("PolicyDocument")?)?),
@@ -224,20 +227,16 @@ async fn temporary_key<'a>(
         .as_ref()
         .filter(|_| own.is_some_and(|own| !own.is_session));
     let user = caller.map(|caller| &*caller.id).ok_or_else(|| {
-        let text = "a key that counts for ever asks for temporary ones";
+        let text = "temporary credentials can be requested only with a long-term access key";
         refusal("AccessDenied", StatusCode::FORBIDDEN, text)
     })?;
     let seconds = field("DurationSeconds").map_or(Some(3600), |text| text.parse().ok());
     let seconds = seconds.filter(|seconds| SECONDS.contains(seconds)).ok_or_else(|| {
-        invalid(format!(
-            "a temporary key counts for {} to {} seconds",
-            SECONDS.start(),
-            SECONDS.end()
-        ))
+        invalid(format!("DurationSeconds must be from {} to {}", SECONDS.start(), SECONDS.end()))
     })?;
     let policy = field("Policy").map(validated).transpose()?;
     if field("Policy").is_some_and(|policy| policy.len() > POLICY_MAX) {
-        return Err(invalid(format!("the policy of a temporary key has up to {POLICY_MAX} bytes")));
+        return Err(invalid(format!("a session policy must not exceed {POLICY_MAX} bytes")));
     }
     let end = Utc::now() + TimeDelta::seconds(seconds);
     let number = uuid::Uuid::new_v4().simple().to_string();

@@ -49,10 +49,18 @@ impl Session {
         let read = URL_SAFE_NO_PAD.decode(token).ok();
         let read: Option<Self> = read.and_then(|text| serde_json::from_slice(&text).ok());
         let session = read.filter(|session| session.user == user);
-        let wrong = || refusal(S3ErrorCode::InvalidToken, "the security token is not of this key");
+        let wrong = || {
+            refusal(
+                S3ErrorCode::InvalidToken,
+                "the session token does not belong to this access key",
+            )
+        };
         let session = session.ok_or_else(wrong)?;
         if session.until <= now.timestamp() {
-            return Err(refusal(S3ErrorCode::ExpiredToken, "the temporary key has expired"));
+            return Err(refusal(
+                S3ErrorCode::ExpiredToken,
+                "the temporary credentials have expired",
+            ));
         }
         Ok(session)
     }

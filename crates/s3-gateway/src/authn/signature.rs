@@ -93,7 +93,7 @@ impl Scope {
     /// A key of one day signs only requests of that day.
     fn validate(&self, time: &str) -> Result<(), &'static str> {
         if time.get(..8) != Some(&self.day) {
-            return Err("the date of the credential is not that of X-Amz-Date");
+            return Err("the date of the credential scope does not match X-Amz-Date");
         }
         if !matches!(&*self.service, "s3" | "iam" | "sts") {
             return Err("the service of the credential must be s3, iam or sts");
@@ -176,18 +176,20 @@ fn text_of(parts: &Parts, time: &str, scope: &Scope, names: &str, payload: &str)
 /// The date of a request, in either of its headers, as version 4 writes it.
 fn time_of(headers: &HeaderMap) -> S3Result<String> {
     let given = header(headers, "x-amz-date").or_else(|| header(headers, "date"));
-    let given =
-        given.ok_or_else(|| refusal(S3ErrorCode::AccessDenied, "the request has no date"))?;
+    let given = given.ok_or_else(|| {
+        refusal(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
+    })?;
     let time = DateTime::parse_from_rfc2822(given).map(|time| time.to_utc());
     Ok(time.map_or_else(|_| given.to_owned(), |time| time.format(TIME).to_string()))
 }
 
 fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
     let signed = NaiveDateTime::parse_from_str(time, TIME);
-    let signed =
-        signed.map_err(|_| refusal(S3ErrorCode::AccessDenied, "the request has no date"))?;
+    let signed = signed.map_err(|_| {
+        refusal(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
+    })?;
     if (signed.and_utc() - now).abs() > TimeDelta::minutes(SKEW_MINUTES) {
-        let text = "the date of the request and that of this server are more than 15 minutes apart";
+        let text = "the clock skew between client and gateway exceeds 15 minutes";
         return Err(refusal(S3ErrorCode::RequestTimeTooSkewed, text));
     }
     Ok(())
@@ -211,7 +213,7 @@ fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Re
     let malformed = || {
         refusal(
             S3ErrorCode::AuthorizationHeaderMalformed,
-            "it needs Credential, SignedHeaders and Signature",
+            "Credential, SignedHeaders and Signature are required",
         )
     };
     let (kind, rest) = given.trim().split_once(' ').ok_or_else(malformed)?;

@@ -58,7 +58,7 @@ pub fn read(user: &Identity) -> S3Result<OwnPolicies> {
     let id = &user.name;
     let read = user.policies.iter().chain(&user.group_policies).map(|(name, text)| {
         Policy::read(text, true).map_err(|error| {
-            let text = format!("the policy {name} of {id} cannot be read: {error}");
+            let text = format!("failed to parse policy {name} of {id}: {error}");
             S3Error::with_message(S3ErrorCode::AccessDenied, text)
         })
     });
@@ -94,12 +94,12 @@ impl Keys {
         let answer = self.client.s3_identity(id, what).await;
         let (signature, user) = answer.map_err(|error| match error.status() {
             Some(Status::AccessIdNotFound) => {
-                let text = "there is no such access key; `ozone s3 getsecret` makes one";
+                let text = "unknown access key; create one with `ozone admin user add` or `ozone s3 getsecret`";
                 S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, text)
             }
             None if is_unknown_question(&error) => {
                 *self.javas.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-                let text = "an Ozone Manager of Java Ozone checks signatures of version 4 only";
+                let text = "a Java Ozone Manager supports only Signature Version 4";
                 S3Error::with_message(S3ErrorCode::NotImplemented, text)
             }
             _ => errors::of(error),
@@ -228,7 +228,7 @@ impl Keys {
 }
 
 fn wrong_signature() -> S3Error {
-    let text = "the signature is not that of this access key's secret";
+    let text = "check the secret access key and the signing method";
     S3Error::with_message(S3ErrorCode::SignatureDoesNotMatch, text)
 }
 

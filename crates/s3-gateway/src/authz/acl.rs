@@ -70,7 +70,7 @@ impl Service {
         for user in users {
             let known = self.own_client().sign_for_s3(user, SignFor::Text(String::new())).await;
             if known.is_err_and(|error| error.status() == Some(Status::AccessIdNotFound)) {
-                let text = format!("there is no user {user}");
+                let text = format!("user {user} does not exist");
                 return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, text));
             }
         }

@@ -198,7 +198,7 @@ impl Service {
     ) -> S3Result<()> {
         let Some(user) = requester.user.as_deref() else {
             return Err(access_denied(
-                "anonymous requests are served only for public buckets and objects",
+                "anonymous requests are allowed only for public buckets and objects",
             ));
         };
         let target = match action {
@@ -268,6 +268,6 @@ impl Service {
         if found.owner.as_deref().map(str::as_bytes) == Some(expected) {
             return Ok(());
         }
-        Err(access_denied("the bucket has another owner than expected"))
+        Err(access_denied("the bucket owner does not match the expected bucket owner"))
     }
 }

@@ -70,12 +70,15 @@ impl Openness {
     /// An ACL may be set here.
     pub fn check_acl(&self, acl: &str) -> S3Result<()> {
         if self.has_no_acls() && acl != "bucket-owner-full-control" {
-            let text = "the owner of the bucket owns all its objects: it takes no ACLs";
+            let text = "ACLs are disabled because Object Ownership is BucketOwnerEnforced";
             return Err(error(S3ErrorCode::AccessControlListNotSupported, text));
         }
         let grants = grants::of_text(acl, Owners { owner: "", bucket_owner: "" })?;
         if grants::is_public(&grants) && is_on(self.block.block_public_acls) {
-            return Err(error(S3ErrorCode::AccessDenied, "the bucket blocks public ACLs"));
+            return Err(error(
+                S3ErrorCode::AccessDenied,
+                "Block Public Access denies public ACLs on this bucket",
+            ));
         }
         Ok(())
     }
@@ -83,8 +86,7 @@ impl Openness {
     /// The ACL and who owns objects go together.
     pub fn check_new(&self) -> S3Result<()> {
         if self.has_no_acls() && self.acl != "private" {
-            let text =
-                "the owner of the bucket owns all its objects: it can have no ACL but private";
+            let text = "Object Ownership BucketOwnerEnforced requires the bucket ACL to be private";
             return Err(error(S3ErrorCode::InvalidBucketAclWithObjectOwnership, text));
         }
         Ok(())
@@ -93,7 +95,10 @@ impl Openness {
     /// A policy may be set here.
     pub fn check_policy(&self, policy: &Policy) -> S3Result<()> {
         if policy.is_public() && is_on(self.block.block_public_policy) {
-            return Err(error(S3ErrorCode::AccessDenied, "the bucket blocks public policies"));
+            return Err(error(
+                S3ErrorCode::AccessDenied,
+                "Block Public Access denies public policies on this bucket",
+            ));
         }
         Ok(())
     }

@@ -92,16 +92,16 @@ impl<'a> Access<'a> {
     ) -> String {
         let what = format!("{} on {}", self.action().name(), self.scope().arn(&target.name));
         match decision {
-            Decision::Deny(Denial::UserPolicy) => format!("a policy of the user denies {what}"),
+            Decision::Deny(Denial::UserPolicy) => format!("a user or group policy denies {what}"),
             Decision::Deny(Denial::SessionPolicy) => format!("the session policy does not allow {what}"),
-            Decision::Deny(Denial::BucketPolicy) => format!("the policy of the bucket denies {what}"),
+            Decision::Deny(Denial::BucketPolicy) => format!("the bucket policy denies {what}"),
             Decision::Deny(Denial::AmbiguousPath) => {
-                "where policies hold in a bucket with folders, no part of a path may be empty, . or ..".to_owned()
+                "in a bucket with directories and policies, a path segment must not be empty, . or ..".to_owned()
             }
             Decision::Deny(Denial::SignatureRequired) => format!("{what} requires a signed request"),
             Decision::NoGrant | Decision::Allow(_) => {
-                let who = requester.user.as_deref().unwrap_or("everybody");
-                format!("neither the bucket nor a policy or ACL lets {who} do {what}")
+                let who = requester.user.as_deref().unwrap_or("anonymous users");
+                format!("no policy or ACL allows {who} to perform {what}")
             }
         }
     }

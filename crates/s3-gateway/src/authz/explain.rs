@@ -51,7 +51,7 @@ fn says(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Allow => "allows it",
         Verdict::Deny => "denies it",
-        Verdict::Silent => "says nothing of it",
+        Verdict::Silent => "has no matching statement",
     }
 }
 
@@ -67,7 +67,7 @@ pub async fn explain(
     let Attempt { access_id, action, path, conditions } = *attempt;
     let is_in_bucket = |it: &Action| ![Action::ListAllMyBuckets, Action::CreateBucket].contains(it);
     let action = Action::from_name(action).filter(is_in_bucket).with_context(|| {
-        format!("{action} is no action on a bucket or object, as s3:GetObject or s3:ListBucket are")
+        format!("{action} is not a bucket or object action, such as s3:GetObject or s3:ListBucket")
     })?;
     let (_, user) = client.s3_identity(access_id, SignFor::Text(String::new())).await?;
     let usual = Service::new(
@@ -118,8 +118,9 @@ pub async fn explain(
         );
     }
     let policy = target.access.policy.as_ref();
-    let of_bucket = policy.map_or("says nothing of it", |policy| says(policy, &target.source_name));
-    details.push(format!("the policy of the bucket {of_bucket}"));
+    let of_bucket =
+        policy.map_or("has no matching statement", |policy| says(policy, &target.source_name));
+    details.push(format!("the bucket policy {of_bucket}"));
     let (owner, acl) = (target.owner(), target.access.acl());
     details.push(format!("the bucket belongs to {owner}, and its ACL is {acl}"));
     let (is_allowed, reason) = match decision {
@@ -136,8 +137,8 @@ fn reason(ground: Ground) -> &'static str {
     match ground {
         Ground::Owner => "the user owns the bucket",
         Ground::TenantAdmin => "the user administers the tenant",
-        Ground::BucketPolicy => "the policy of the bucket allows it",
-        Ground::UserPolicy => "a policy of the user, or of one of their groups, allows it",
-        Ground::Acl => "an ACL of S3 grants it, or the user owns the object",
+        Ground::BucketPolicy => "the bucket policy allows it",
+        Ground::UserPolicy => "a user or group policy allows it",
+        Ground::Acl => "an S3 ACL grants it, or the user owns the object",
     }
 }

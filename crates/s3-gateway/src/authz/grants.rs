@@ -74,7 +74,7 @@ pub fn of_text(text: &str, owners: Owners<'_>) -> S3Result<Vec<Grant>> {
     if text.starts_with('<') {
         let read = AccessControlPolicy::deserialize(&mut Deserializer::new(text.as_bytes()));
         let read = read.map_err(|error| {
-            refusal(S3ErrorCode::InternalError, format!("an ACL cannot be read: {error}"))
+            refusal(S3ErrorCode::InternalError, format!("failed to parse the ACL: {error}"))
         })?;
         return Ok(read.grants.unwrap_or_default());
     }
@@ -112,9 +112,12 @@ fn of_header(text: &str, permission: &'static str) -> S3Result<Vec<Grant>> {
             "uri" => Ok(group(value, permission)),
             "emailAddress" => Err(refusal(
                 S3ErrorCode::UnresolvableGrantByEmailAddress,
-                "users have no addresses here",
+                "grants by email address are not supported; use the user name as the ID",
             )),
-            _ => Err(refusal(S3ErrorCode::InvalidArgument, format!("{one:?} grants nothing"))),
+            _ => Err(refusal(
+                S3ErrorCode::InvalidArgument,
+                format!("a grantee must be id=USER or uri=GROUP, got {one:?}"),
+            )),
         }
     });
     grants.collect()
@@ -122,7 +125,7 @@ fn of_header(text: &str, permission: &'static str) -> S3Result<Vec<Grant>> {
 
 fn check(grants: &[Grant]) -> S3Result<()> {
     if grants.len() > GRANTS_MAX {
-        return Err(refusal(S3ErrorCode::MalformedACLError, "there are too many grants"));
+        return Err(refusal(S3ErrorCode::MalformedACLError, "the ACL has too many grants"));
     }
     for grant in grants {
         let permissions = [
@@ -134,16 +137,22 @@ fn check(grants: &[Grant]) -> S3Result<()> {
         ];
         let is_known = grant.permission.as_ref().is_some_and(|p| permissions.contains(&p.as_str()));
         let Some(grantee) = grant.grantee.as_ref().filter(|_| is_known) else {
-            return Err(refusal(S3ErrorCode::MalformedACLError, "a grant lacks who may do what"));
+            return Err(refusal(
+                S3ErrorCode::MalformedACLError,
+                "a Grant must have a Grantee and a Permission",
+            ));
         };
         if grantee.email_address.is_some() {
-            let text = "users have no addresses here";
+            let text = "grants by email address are not supported; use the user name as the ID";
             return Err(refusal(S3ErrorCode::UnresolvableGrantByEmailAddress, text));
         }
         let groups = [ALL_USERS, AUTHENTICATED, LOG_DELIVERY];
         let is_group = grantee.uri.as_deref().is_some_and(|uri| groups.contains(&uri));
         if !is_group && grantee.id.as_ref().is_none_or(String::is_empty) {
-            return Err(refusal(S3ErrorCode::InvalidArgument, "a grant is for nobody"));
+            return Err(refusal(
+                S3ErrorCode::InvalidArgument,
+                "a Grantee must have an ID or a URI",
+            ));
         }
     }
     Ok(())
@@ -160,7 +169,7 @@ pub fn to_keep(
 ) -> S3Result<Option<String>> {
     if let Some(name) = canned {
         if !CANNED.contains(&name) {
-            let text = format!("there is no ACL of the name {name:?}");
+            let text = format!("unknown canned ACL {name:?}");
             return Err(refusal(S3ErrorCode::InvalidArgument, text));
         }
         return Ok(Some(name.to_owned()));

@@ -105,12 +105,12 @@ impl Adapter {
             ParseS3PathError::InvalidBucketName => {
                 let name = excerpt(bucket.or_else(|| path.split('/').nth(1)).unwrap_or_default());
                 let text = format!(
-                    "a bucket name has 3 to 63 lowercase letters, digits, dots and hyphens, got {name}"
+                    "a bucket name must have 3 to 63 lowercase letters, digits, dots and hyphens, got {name}"
                 );
                 S3Error::with_message(S3ErrorCode::InvalidBucketName, text)
             }
             ParseS3PathError::KeyTooLong => {
-                let text = format!("a key has at most {KEY_BYTES_MAX} bytes");
+                let text = format!("a key must not exceed {KEY_BYTES_MAX} bytes");
                 S3Error::with_message(S3ErrorCode::KeyTooLongError, text)
             }
         })

@@ -81,7 +81,10 @@ impl Watched {
         state.gathered += bytes;
         let announced = if self.is_form { 0 } else { self.body.size_hint().lower() };
         if state.gathered.saturating_add(announced) > DOCUMENT_BYTES_MAX {
-            let text = format!("a document has {} MB at most", DOCUMENT_BYTES_MAX >> 20);
+            let text = format!(
+                "an XML or JSON request body must not exceed {} MB",
+                DOCUMENT_BYTES_MAX >> 20
+            );
             return Err(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, text));
         }
         let more = self.room.try_take(bytes).ok_or_else(memory_budget::full)?;
@@ -101,7 +104,10 @@ impl Watched {
                     .as_mut()
                     .poll(context)
             );
-            let text = format!("nothing of the body came for {} s", SILENCE_MAX.as_secs());
+            let text = format!(
+                "reading the request body timed out after {} s without data",
+                SILENCE_MAX.as_secs()
+            );
             return Poll::Ready(Err(S3Error::with_message(S3ErrorCode::RequestTimeout, text)));
         };
         self.silence = None;

@@ -223,8 +223,10 @@ impl Sums {
                     .unwrap_or_default(),
             };
             if expected != actual {
-                let text =
-                    format!("{name} is {}, and that of the body is {actual:?}", excerpt(expected));
+                let text = format!(
+                    "checksum mismatch: {name} is {}, but the body has {actual:?}",
+                    excerpt(expected)
+                );
                 return Err(S3Error::with_message(S3ErrorCode::BadDigest, text));
             }
         }

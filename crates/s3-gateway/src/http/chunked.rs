@@ -63,7 +63,7 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
             match self.left {
                 None => {
                     if !self.is_first && !self.line().await?.is_empty() {
-                        return Err(malformed("a chunk is longer than it says"));
+                        return Err(malformed("a chunk is longer than its declared size"));
                     }
                     self.is_first = false;
                     let line = self.line().await?;
@@ -120,12 +120,12 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line = self.buffer.split_to(end);
                 self.buffer.advance(1);
-                let text =
-                    std::str::from_utf8(&line).map_err(|_| malformed("a line is no text"))?;
+                let text = std::str::from_utf8(&line)
+                    .map_err(|_| malformed("a chunk header or trailer is not valid UTF-8"))?;
                 return Ok(text.trim_end_matches('\r').to_owned());
             }
             if self.buffer.len() > LINE_BYTES_MAX {
-                return Err(malformed("a line has no end"));
+                return Err(malformed("a chunk header or trailer is not terminated"));
             }
             if !self.fill().await? {
                 return Err(io::ErrorKind::UnexpectedEof.into());

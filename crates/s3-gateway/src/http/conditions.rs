@@ -107,7 +107,7 @@ impl Conditions {
 pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> S3Result<Option<ETagCondition>> {
     let found = headers.get(name).map(|value| ETagCondition::parse_http_header(value.as_bytes()));
     found.transpose().map_err(|_| {
-        S3Error::with_message(S3ErrorCode::InvalidArgument, format!("{name} is an ETag or *"))
+        S3Error::with_message(S3ErrorCode::InvalidArgument, format!("{name} must be an ETag or *"))
     })
 }
 
@@ -152,7 +152,7 @@ impl Service {
                 Err(error) => Err(error),
             },
             _ => {
-                let text = "a write can depend on If-Match or on If-None-Match, not on both";
+                let text = "a conditional write must not have both If-Match and If-None-Match";
                 Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
             }
         }

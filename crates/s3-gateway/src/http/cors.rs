@@ -24,14 +24,14 @@ pub fn check(configuration: &CORSConfiguration) -> S3Result<()> {
     let refuse = |text: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
     let rules = &configuration.cors_rules;
     if rules.is_empty() || rules.len() > RULES_MAX {
-        return refuse(format!("a bucket has 1 to {RULES_MAX} rules for other sites"));
+        return refuse(format!("a CORS configuration must have 1 to {RULES_MAX} rules"));
     }
     for rule in rules {
         if let Some(method) = rule.allowed_methods.iter().find(|m| !METHODS.contains(&m.as_str())) {
             return refuse(format!("{method} is not one of {}", METHODS.join(", ")));
         }
         if let Some(name) = rule.expose_headers.iter().flatten().find(|name| name.contains('*')) {
-            return refuse(format!("ExposeHeader takes no wildcard, got {name:?}"));
+            return refuse(format!("ExposeHeader must not contain a wildcard, got {name:?}"));
         }
         if let Some(age) = rule.max_age_seconds.filter(|age| *age < 0) {
             return refuse(format!("MaxAgeSeconds must not be negative, got {age}"));
@@ -143,7 +143,7 @@ impl Visitors {
     /// Answers a browser that asks whether a page may call.
     pub async fn answer(&self, visit: Option<Visit>) -> S3Result<Response<Body>> {
         let Some(visit) = visit else {
-            let text = "OPTIONS needs the headers Origin and Access-Control-Request-Method";
+            let text = "a CORS preflight request requires the headers Origin and Access-Control-Request-Method";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
         };
         let rules = self.rules(&visit).await;

@@ -50,7 +50,7 @@ pub fn of(error: ClientError) -> S3Error {
         other => other.to_string(),
     };
     if matches!(code, S3ErrorCode::InternalError | S3ErrorCode::ServiceUnavailable) {
-        tracing::warn!(%error, "a request failed");
+        tracing::warn!(%error, "S3 request failed");
     }
     let mut failure = S3Error::with_message(code, message);
     if matches!(error.status(), Some(Status::QuotaExceeded)) {

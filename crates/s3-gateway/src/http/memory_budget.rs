@@ -32,7 +32,8 @@ pub struct Room {
 
 /// The answer that has SDKs try again later.
 pub fn full() -> S3Error {
-    let text = format!("the gateway has no memory left for this request ({KEY}): try again later");
+    let text =
+        format!("request throttled: the gateway has reached its memory limit ({KEY}); retry later");
     S3Error::with_message(S3ErrorCode::SlowDown, text)
 }
 

@@ -51,7 +51,8 @@ fn crc(name: &str) -> Option<CrcAlgorithm> {
 impl Wanted {
     fn new(algorithm: &str, kind: Option<&str>) -> S3Result<Self> {
         let name = checksums::of_algorithm(algorithm);
-        let name = name.ok_or_else(|| invalid(format!("{algorithm} is no known checksum")))?;
+        let name =
+            name.ok_or_else(|| invalid(format!("unknown checksum algorithm {algorithm}")))?;
         if !NAMES.contains(&name) {
             return Err(not_implemented(format!("storing checksums of the algorithm {algorithm}")));
         }
@@ -62,7 +63,9 @@ impl Wanted {
             Some(ChecksumType::COMPOSITE) if can_be_composite => true,
             Some(ChecksumType::FULL_OBJECT) if crc.is_some() => false,
             Some(kind) => {
-                return Err(invalid(format!("{algorithm} gives no checksum of the type {kind}")));
+                return Err(invalid(format!(
+                    "{algorithm} does not support the checksum type {kind}"
+                )));
             }
         };
         Ok(Self { name, is_composite })
@@ -76,7 +79,9 @@ impl Wanted {
         let header = |name: &str| headers.get(name)?.to_str().ok();
         match (header(ALGORITHM), header(TYPE)) {
             (Some(algorithm), kind) => Self::new(algorithm, kind).map(Some),
-            (None, Some(_)) => Err(invalid("a type of checksum needs an algorithm".to_owned())),
+            (None, Some(_)) => {
+                Err(invalid("x-amz-checksum-type requires x-amz-checksum-algorithm".to_owned()))
+            }
             (None, None) => Ok(None),
         }
     }
@@ -142,8 +147,11 @@ impl Wanted {
         if let Some(claimed) = claimed
             && whole.as_deref() != Some(claimed)
         {
-            let whole = whole.as_deref().unwrap_or("not known");
-            let text = format!("{} is {claimed}, but that of the parts is {whole}", self.name);
+            let whole = whole.as_deref().unwrap_or("unknown");
+            let text = format!(
+                "checksum mismatch: {} is {claimed}, but the checksum of the parts is {whole}",
+                self.name
+            );
             return Err(S3Error::with_message(S3ErrorCode::BadDigest, text));
         }
         let Some(whole) = whole else { return Ok(BTreeMap::new()) };

@@ -54,7 +54,7 @@ fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
 }
 
 fn malformed(error: impl std::fmt::Display) -> S3Error {
-    refusal(S3ErrorCode::MalformedPOSTRequest, format!("the form cannot be read: {error}"))
+    refusal(S3ErrorCode::MalformedPOSTRequest, format!("failed to parse the POST form: {error}"))
 }
 
 /// Stores the file of a form.
@@ -182,7 +182,7 @@ fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> 
     let expiration = serde_json::from_slice::<serde_json::Value>(&text).ok();
     let expiration = expiration.as_ref().and_then(|policy| policy.get("expiration")?.as_str());
     if expiration.is_some_and(|date| !date.contains('T')) {
-        let text = "the policy expires at no date of ISO 8601";
+        let text = "the expiration of the POST policy must be an ISO 8601 date";
         return Err(refusal(S3ErrorCode::InvalidPolicyDocument, text));
     }
     let policy = PostPolicy::from_base64(policy);
@@ -223,7 +223,7 @@ fn check(policy: &PostPolicy, fields: &Fields, bucket: &str, now: SystemTime) ->
     };
     let mut given = fields.keys().map(String::as_str).chain(["bucket"]);
     match given.find(|field| !is_free(field) && !named.contains(field)) {
-        Some(field) => denied(format!("the policy says nothing of the field {field}")),
+        Some(field) => denied(format!("the POST policy has no condition for the field {field}")),
         None => Ok(()),
     }
 }
@@ -245,7 +245,9 @@ fn measured(
         };
         if let Some(code) = code {
             let _ = refused.set(code);
-            return Err(io::Error::other("the policy does not allow a file of this size"));
+            return Err(io::Error::other(
+                "the file size is outside the content-length-range of the POST policy",
+            ));
         }
         Ok(piece.map(|piece| (piece, (file, size, refused))))
     })
@@ -276,7 +278,9 @@ fn headers(fields: &Fields, host: Option<&HeaderValue>) -> S3Result<HeaderMap> {
             _ => continue,
         };
         let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
-        let (name, value) = header.ok_or_else(|| malformed(format!("{field} is no header")))?;
+        let (name, value) = header.ok_or_else(|| {
+            malformed(format!("the form field {field} is not a valid HTTP header"))
+        })?;
         headers.insert(name, value);
     }
     headers.remove(CONTENT_LENGTH);

@@ -35,8 +35,10 @@ impl Rate {
         if count.fetch_add(1, Ordering::Relaxed) < self.limit {
             return Ok(());
         }
-        let text =
-            format!("more than {} requests in a second came from {from} ({KEY})", self.limit);
+        let text = format!(
+            "request throttled: more than {} requests per second from {from} ({KEY})",
+            self.limit
+        );
         Err(S3Error::with_message(S3ErrorCode::SlowDown, text))
     }
 }

@@ -116,8 +116,7 @@ impl Door {
     fn check_limits(&self, parts: &http::request::Parts) -> S3Result<()> {
         let headers = parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
         if headers.sum::<usize>() > HEADER_BYTES_MAX {
-            let text =
-                format!("the headers of a request have {} KB at most", HEADER_BYTES_MAX >> 10);
+            let text = format!("request headers must not exceed {} KB", HEADER_BYTES_MAX >> 10);
             return Err(S3Error::with_message(S3ErrorCode::RequestHeaderSectionTooLarge, text));
         }
         parts.extensions.get().map_or(Ok(()), |Remote(from)| self.rate.admit(*from))
@@ -235,8 +234,7 @@ impl Door {
                 return Ok(known);
             }
             let Some(keys) = self.keys.as_ref().filter(|_| self.has_policies) else {
-                let text =
-                    "users have policies where access is controlled (ozonide.s3.access.control)";
+                let text = "IAM and STS requests require ozonide.s3.access.control=true";
                 return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
             };
             iam::answer(&self.client, keys, &parts, call).await
@@ -265,7 +263,7 @@ impl Door {
         let answer = self.call(Request::from_parts(parts, body)).await;
         if let Some(code) = refused.code() {
             let status = code.status_code().unwrap_or(StatusCode::BAD_REQUEST);
-            let text = "the body is not what the request was signed for";
+            let text = "the request body does not match the signed payload hash";
             let mut error = S3Error::with_message(code, text);
             error.set_status_code(status);
             return Err(error);

@@ -18,7 +18,7 @@ pub struct Refused(Arc<OnceLock<S3ErrorCode>>);
 impl Refused {
     /// Notes it, and ends the body.
     pub fn with(&self, code: S3ErrorCode) -> io::Error {
-        let text = format!("the body is not what was signed: {}", code.as_str());
+        let text = format!("signature verification of the request body failed: {}", code.as_str());
         let _ = self.0.set(code);
         io::Error::new(io::ErrorKind::InvalidData, text)
     }

@@ -54,7 +54,8 @@ fn check(site: &WebsiteConfiguration) -> S3Result<()> {
     let rules = rules.unwrap_or_default();
     if rules.len() > ROUTING_RULES_MAX {
         let count = rules.len();
-        let text = format!("a website has at most {ROUTING_RULES_MAX} routing rules, got {count}");
+        let text =
+            format!("a website must have at most {ROUTING_RULES_MAX} routing rules, got {count}");
         return Err(invalid_argument(text));
     }
     rules.iter().try_for_each(check_rule)
@@ -231,7 +232,7 @@ impl Service {
     ) -> S3Result<S3Response<PutBucketWebsiteOutput>> {
         let input = &request.input;
         if self.settings.sites.is_empty() {
-            let text = "this gateway shows no web sites: ozonide.s3.website.domains is not set";
+            let text = "static website hosting is disabled: ozonide.s3.website.domains is not set";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         check(&input.website_configuration)?;
@@ -246,7 +247,7 @@ impl Service {
     ) -> S3Result<S3Response<GetBucketWebsiteOutput>> {
         let found: Option<WebsiteConfiguration> =
             self.configuration(&request, &request.input.bucket, PROPERTY).await?;
-        let none = || missing(S3ErrorCode::NoSuchWebsiteConfiguration, "web site");
+        let none = || missing(S3ErrorCode::NoSuchWebsiteConfiguration, "website configuration");
         let site = found.ok_or_else(none)?;
         Ok(S3Response::new(GetBucketWebsiteOutput {
             error_document: site.error_document,

@@ -105,7 +105,9 @@ impl<'a> Rewriter<'a> {
                 Token::Text(text) if text.chars().all(is_space) => {}
                 Token::Text(text) => {
                     let text = excerpt(&text);
-                    return Err(malformed(format!("{parent} holds elements, got the text {text}")));
+                    return Err(malformed(format!(
+                        "{parent} must contain elements, got the text {text}"
+                    )));
                 }
             }
         }
@@ -119,7 +121,7 @@ impl<'a> Rewriter<'a> {
                 Token::Text(text) => whole.push_str(&text),
                 Token::End => return Ok(whole),
                 Token::Start(_) => {
-                    return Err(malformed(format!("{name} holds text, not elements")));
+                    return Err(malformed(format!("{name} must contain text, not elements")));
                 }
             }
         }

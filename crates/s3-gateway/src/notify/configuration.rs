@@ -61,24 +61,26 @@ fn check(configuration: &NotificationConfiguration, known: &Webhooks) -> S3Resul
         || configuration.lambda_function_configurations.as_ref().is_some_and(|all| !all.is_empty())
         || configuration.event_bridge_configuration.is_some();
     if has_others {
-        let text = "notifications go to webhooks, which are queues (QueueConfiguration)";
+        let text = "only webhook destinations are supported; specify them in a QueueConfiguration";
         return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
     }
     for rule in configuration.queue_configurations.iter().flatten() {
         let target = target_of(&rule.queue_arn);
         if !known.has(target) {
             return Err(refusal(format!(
-                "there is no webhook {target:?}: an administrator lists them in ozonide.s3.webhooks"
+                "unknown webhook {target:?}; an administrator must add it to ozonide.s3.webhooks"
             )));
         }
         for event in &rule.events {
             if !EVENTS.iter().any(|known| covers(event.as_ref(), known)) {
-                return Err(refusal(format!("{} is never told", event.as_ref())));
+                return Err(refusal(format!("the event type {} is not supported", event.as_ref())));
             }
         }
         for (name, _) in rules(rule.filter.as_ref()) {
             if !["prefix", "suffix"].contains(&&*name) {
-                return Err(refusal(format!("a filter is a prefix or a suffix, not {name:?}")));
+                return Err(refusal(format!(
+                    "the name of a FilterRule must be prefix or suffix, got {name:?}"
+                )));
             }
         }
     }

@@ -145,18 +145,20 @@ impl Service {
         let found = match self.bucket_for_all(bucket).await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(%error, bucket, "webhooks are not told: the bucket cannot be read");
+                tracing::warn!(%error, bucket, "dropped event notifications: failed to look up the bucket");
                 return;
             }
         };
-        let wanted: Option<NotificationConfiguration> =
-            match configuration::read(&found.metadata, PROPERTY) {
-                Ok(wanted) => wanted,
-                Err(error) => {
-                    tracing::warn!(%error, bucket, "webhooks are not told");
-                    return;
-                }
-            };
+        let wanted: Option<NotificationConfiguration> = match configuration::read(
+            &found.metadata,
+            PROPERTY,
+        ) {
+            Ok(wanted) => wanted,
+            Err(error) => {
+                tracing::warn!(%error, bucket, "dropped event notifications: failed to parse the notification configuration");
+                return;
+            }
+        };
         let Some(wanted) = wanted else { return };
         let owner = found.owner.as_deref().unwrap_or_default();
         for event in &events {

@@ -78,7 +78,7 @@ impl Webhooks {
                 tracing::warn!(
                     webhook = name,
                     lost,
-                    "{WAITING_MAX} messages wait already: some are lost"
+                    "dropping event notifications: the webhook's queue is full ({WAITING_MAX} events)"
                 );
             }
         }
@@ -116,14 +116,14 @@ impl Target {
                 match self.post(&message).await {
                     Ok(()) => break,
                     Err(Failure::Refused(status)) => {
-                        tracing::warn!(webhook = self.name, %status, "a message was refused");
+                        tracing::warn!(webhook = self.name, %status, "failed to deliver an event notification: the webhook rejected it; not retrying");
                         break;
                     }
                     Err(Failure::Away(error)) => {
                         tracing::warn!(
                             webhook = self.name,
                             ?pause,
-                            "not reached, trying again: {error:#}"
+                            "failed to deliver an event notification; retrying: {error:#}"
                         );
                         sleep(pause).await;
                         pause = (pause * 2).min(PAUSE_MAX);
@@ -140,7 +140,8 @@ impl Target {
             let answer = self.client.send(&self.address, &self.path, request?).await?;
             anyhow::Ok(answer.status())
         };
-        let answered = timeout(ANSWER_TIMEOUT, sent).await.context("no answer").flatten();
+        let answered =
+            timeout(ANSWER_TIMEOUT, sent).await.context("the request timed out").flatten();
         let status = answered.map_err(Failure::Away)?;
         let is_final = status.is_client_error()
             && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
@@ -148,7 +149,7 @@ impl Target {
             return Err(Failure::Refused(status));
         }
         let taken = || {
-            ensure!(status.is_success(), "it answers {status}");
+            ensure!(status.is_success(), "the webhook returned {status}");
             Ok(())
         };
         taken().map_err(Failure::Away)

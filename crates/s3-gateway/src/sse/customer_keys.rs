@@ -52,20 +52,27 @@ impl CustomerKey {
             [None, None, None] => return Ok(None),
             [Some(algorithm), Some(key), Some(md5)] => [algorithm, key, md5],
             _ => {
-                let text =
-                    "an object with a key of the client needs algorithm, key, and MD5 of the key";
+                let text = "SSE-C requires the customer algorithm, key and key MD5 headers";
                 return Err(refusal(S3ErrorCode::InvalidArgument, text));
             }
         };
         if algorithm != ALGORITHM {
-            let text = "the algorithm for keys of clients is AES256";
+            let text = "the SSE-C algorithm must be AES256";
             return Err(refusal(S3ErrorCode::InvalidEncryptionAlgorithmError, text));
         }
         let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
-        let wrong = || refusal(S3ErrorCode::InvalidArgument, "a key has 256 bits, in Base64");
+        let wrong = || {
+            refusal(
+                S3ErrorCode::InvalidArgument,
+                "the SSE-C key must be 256 bits, encoded in Base64",
+            )
+        };
         let key = key.ok_or_else(wrong)?;
         if STANDARD.encode(Md5::digest(key)) != md5 {
-            return Err(refusal(S3ErrorCode::InvalidArgument, "the MD5 is not that of the key"));
+            return Err(refusal(
+                S3ErrorCode::InvalidArgument,
+                "the SSE-C key does not match its MD5 header",
+            ));
         }
         Ok(Some(Self { key, md5: md5.to_owned() }))
     }
@@ -103,12 +110,12 @@ pub fn open(
         (None, None) => return Ok(None),
         (Some(known), Some(key)) => (known, key),
         (None, Some(_)) => {
-            let text = "the object is not encrypted with a key of a client";
+            let text = "the object is not encrypted with SSE-C";
             return Err(refusal(S3ErrorCode::InvalidRequest, text));
         }
         (Some(_), None) => {
             let text =
-                "the object is encrypted with a key of its client, which the request must bring";
+                "the object is encrypted with SSE-C; the request must provide the customer key";
             return Err(refusal(S3ErrorCode::InvalidRequest, text));
         }
     };
@@ -120,7 +127,12 @@ pub fn open(
         let secret = Secret::CounterMode(counter_mode::Key { key: key.key, beginning });
         (*known == key.md5).then_some(secret)
     };
-    let wrong = || refusal(S3ErrorCode::InvalidRequest, "the object is encrypted with another key");
+    let wrong = || {
+        refusal(
+            S3ErrorCode::InvalidRequest,
+            "the SSE-C key does not match the key that encrypted the object",
+        )
+    };
     secret.map(Some).ok_or_else(wrong)
 }
 

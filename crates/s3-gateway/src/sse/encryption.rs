@@ -48,22 +48,26 @@ impl Wanted {
     fn new(algorithm: &str, master: Option<&str>) -> S3Result<Self> {
         match (algorithm, master) {
             (S3, None) => Ok(Self { algorithm: S3, master: None }),
-            (S3, Some(_)) => Err(invalid("a key is named with aws:kms, not with AES256")),
+            (S3, Some(_)) => {
+                Err(invalid("a KMS key ID requires the algorithm aws:kms, got AES256"))
+            }
             (KMS, master) => Ok(Self { algorithm: KMS, master: master.map(str::to_owned) }),
-            _ => Err(invalid("the server encrypts with AES256 or aws:kms")),
+            _ => Err(invalid("the server-side encryption algorithm must be AES256 or aws:kms")),
         }
     }
 
     fn of_request(headers: &HeaderMap) -> S3Result<Option<Self>> {
         let header = |name: &str| headers.get(name)?.to_str().ok();
         if header("x-amz-server-side-encryption-context").is_some() {
-            let text = "contexts of encryption are not supported";
+            let text = "an encryption context is not supported";
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         let master = header(KEY_HEADER);
         match header(HEADER) {
             Some(algorithm) => Self::new(algorithm, master).map(Some),
-            None if master.is_some() => Err(invalid("a key is named, but no algorithm")),
+            None if master.is_some() => {
+                Err(invalid("a KMS key ID requires x-amz-server-side-encryption: aws:kms"))
+            }
             None => Ok(None),
         }
     }
@@ -72,7 +76,7 @@ impl Wanted {
 /// How an object is encrypted is said when it is written, and not when it is read.
 pub fn check_read(headers: &HeaderMap) -> S3Result<()> {
     if headers.contains_key(HEADER) || headers.contains_key(KEY_HEADER) {
-        return Err(invalid("the server knows how the object is encrypted: leave out the headers"));
+        return Err(invalid("SSE-S3 and SSE-KMS headers are not allowed when reading an object"));
     }
     Ok(())
 }
@@ -166,9 +170,7 @@ impl Service {
         let wanted = Wanted::of_request(&request.headers)?;
         if let Some(customer) = customer {
             if wanted.is_some() {
-                return Err(invalid(
-                    "an object is encrypted by its client's key or by the server's, not both",
-                ));
+                return Err(invalid("SSE-C cannot be combined with SSE-S3 or SSE-KMS"));
             }
             return customer.begin(properties).map(Some);
         }
@@ -200,7 +202,7 @@ impl Service {
             return customer_keys::open(properties, customer);
         };
         if customer.is_some() {
-            let text = "the object is not encrypted with a key of a client";
+            let text = "the object is not encrypted with SSE-C";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
         }
         let master = properties.get(MASTER).map(String::as_str).unwrap_or_default();
@@ -227,7 +229,8 @@ impl Service {
         let rule = rules.first().filter(|_| rules.len() == 1);
         let rule = rule.and_then(|rule| rule.apply_server_side_encryption_by_default.as_ref());
         let rule = rule.ok_or_else(|| {
-            let text = "a bucket has one rule for its encryption";
+            let text =
+                "the encryption configuration must have exactly one Rule with a default encryption";
             S3Error::with_message(S3ErrorCode::MalformedXML, text)
         })?;
         let wanted = Wanted::new(rule.sse_algorithm.as_str(), rule.kms_master_key_id.as_deref())?;

@@ -82,7 +82,7 @@ impl Masters {
 
     fn missing() -> S3Error {
         let text = format!(
-            "encryption by the server needs master keys: {FILE}, or hadoop.security.key.provider.path"
+            "SSE-S3 and SSE-KMS require master keys; set {FILE} or hadoop.security.key.provider.path"
         );
         S3Error::with_message(S3ErrorCode::NotImplemented, text)
     }
@@ -97,16 +97,13 @@ impl Masters {
             Self::File { keys, usual } => {
                 let master = master.unwrap_or(usual);
                 let key = keys.get(master).ok_or_else(|| {
-                    refusal("KMS.NotFoundException", format!("there is no key {master}"))
+                    refusal("KMS.NotFoundException", format!("master key {master} does not exist"))
                 })?;
                 Ok(Made { key: derive(key, beginning), master: master.to_owned(), sealed: None })
             }
             Self::Kms(kms) => {
                 let master = master.ok_or_else(|| {
-                    refusal(
-                        "KMS.NotFoundException",
-                        "the request must name a key of the key server",
-                    )
+                    refusal("KMS.NotFoundException", "the request must specify a KMS key ID")
                 })?;
                 let made = kms.generate(master, 1).await.map_err(kms_failure)?;
                 let made = made.into_iter().next().ok_or_else(Self::missing)?;
@@ -127,8 +124,14 @@ impl Masters {
         sealed: Option<&str>,
         beginning: &[u8; 16],
     ) -> S3Result<[u8; 32]> {
-        let gone =
-            || refusal("KMS.NotFoundException", format!("the key {master} is not here any more"));
+        let gone = || {
+            refusal(
+                "KMS.NotFoundException",
+                format!(
+                    "failed to decrypt the object: master key {master} is no longer configured"
+                ),
+            )
+        };
         match (self, sealed) {
             (Self::File { keys, .. }, None) => {
                 keys.get(master).map(|key| derive(key, beginning)).ok_or_else(gone)
@@ -151,7 +154,7 @@ impl Masters {
 }
 
 fn kms_failure(error: hadoop_kms::KmsError) -> S3Error {
-    S3Error::with_message(S3ErrorCode::ServiceUnavailable, format!("the key server: {error}"))
+    S3Error::with_message(S3ErrorCode::ServiceUnavailable, format!("KMS request failed: {error}"))
 }
 
 #[cfg(test)]

@@ -151,7 +151,7 @@ fn reject_transitions(given: &LifecycleRule) -> S3Result<()> {
     if transitions.is_empty() && of_versions.is_empty() {
         return Ok(());
     }
-    let text = "transitions are not supported: there is one storage class";
+    let text = "lifecycle transitions between storage classes are not supported";
     Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
 }
 
