@@ -144,8 +144,12 @@ mod tests {
                         path.rsplit_once(' ').map_or(String::new(), |(it, _)| format!("{it} "));
                     find(&words(&format!("{parent}{name}"))).is_some()
                 } else {
-                    let values: &[&str] =
-                        if kind == "flag" { &["", "=true"] } else { &[" 1", "=1"] };
+                    let values: &[&str] = match kind {
+                        // The only boolean whose value Java requires.
+                        _ if all_names.contains("--stop-after-disk-even") => &[" true", "=true"],
+                        "flag" => &["", "=true"],
+                        _ => &[" 1", "=1"],
+                    };
                     values.iter().all(|value| {
                         let spelled = words(&format!("{path} {name}{value}"));
                         is_accepted(command, &spelled[words(path).len()..], kind == "value")

@@ -41,8 +41,8 @@ pub enum PlacementError {
     },
     /// Too few datanodes are healthy, in service, with space, and below their limit.
     #[error(
-        "Pipeline creation failed due to no sufficient healthy datanodes. Required {required}. \
-         Found {found}."
+        "{} due to no sufficient healthy datanodes. Required {required}. Found {found}.",
+        opening(.required)
     )]
     Nodes {
         /// Needed.
@@ -53,6 +53,11 @@ pub enum PlacementError {
     /// Made on demand elsewhere, or not at all.
     #[error("pipelines of {0} are not supported")]
     Unsupported(ReplicationConfig),
+}
+
+/// Scripts look for the words with which Java Ozone begins, and those depend on the replication factor.
+fn opening(required: &usize) -> &'static str {
+    if *required == 1 { "Cannot create pipeline" } else { "Pipeline creation failed" }
 }
 
 impl From<&PlacementError> for ScmError {
