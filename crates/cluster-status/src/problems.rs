@@ -129,7 +129,8 @@ fn of_service(
     let has_leader = count(Role::Leader) > 0;
     let without_leader = members.iter().filter_map(|it| it.readiness.as_ref()?.for_seconds).min();
     let mut problems = Vec::new();
-    if !has_leader && count(Role::Follower) > 0 {
+    let has_diverged = members.iter().any(|member| member.has(Condition::Diverged));
+    if !has_leader && !has_diverged && count(Role::Follower) > 0 {
         let (running, all) = (members.len() - count(Role::Down), members.len());
         let message = format!("no leader; {running} of {all} members are running");
         let advice = format!(
@@ -156,7 +157,8 @@ fn of_service(
             problems.push(disk_full(subject, "its database or Raft log"));
         }
         let error = member.error.as_deref().unwrap_or_default();
-        let unready = member.readiness.as_ref().filter(|it| !it.ready && has_leader);
+        let unready =
+            member.readiness.as_ref().filter(|it| !it.ready && (has_leader || has_diverged));
         problems.extend(match (member.role, unready) {
             (Role::Down, _) => {
                 let action = if has_leader { "the other members serve" } else { "requests wait" };
@@ -173,6 +175,11 @@ fn of_service(
             }
             // The leader's safe mode is a problem of its own, with the rules.
             (Role::Leader, Some(_)) if member.has(Condition::SafeMode) => None,
+            (_, Some(readiness)) if member.has(Condition::Diverged) => {
+                let advice = format!("start the members that are down. If all differ: stop them, and `ozone repair recover --{command}` on the one to keep");
+                let diverged = problem(severity, subject, &readiness.reason, "it rejects requests until a majority agrees", &advice);
+                Some(diverged.lasting(member.findings.seconds(Kind::NotReady, "")))
+            }
             (_, Some(readiness)) => {
                 let message = format!("not ready: {}", readiness.reason);
                 let unready = problem(severity, subject, &message, "it retries", "if this lasts, read its log");

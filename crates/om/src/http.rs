@@ -73,7 +73,10 @@ fn readiness(service: &Service) -> Probe {
         let database = buffer.check().map_err(|_| "om.db cannot be written".to_owned());
         let state = raft.suspension.check().and(database).and_then(|()| info.readiness(&node));
         let condition = upgrade.finalization.is_required().then_some(Condition::NotFinalized);
-        Readiness::from(state).of_member(info.applied, info.without_leader).with(condition)
+        Readiness::from(state)
+            .of_member(info.applied, info.without_leader)
+            .with(condition)
+            .with(raft.suspension.condition())
     })
 }
 

@@ -50,6 +50,8 @@ pub enum Condition {
     NotFinalized,
     /// The disk of its database or of its Raft log is full, or nearly so.
     DiskFull,
+    /// It is suspended: its rows differ from those of another member, and no majority agrees.
+    Diverged,
     /// Of a later release.
     #[serde(other)]
     Unknown,

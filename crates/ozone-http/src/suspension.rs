@@ -5,6 +5,8 @@
 use ozone_config::{ConfigError, Configuration};
 use tokio::sync::watch;
 
+use crate::health::Condition;
+
 /// Consecutive comparisons that change the state. A single one may miss a member that is restarting, or find two members
 /// at different entries.
 const ROUNDS: u32 = 3;
@@ -39,6 +41,11 @@ impl Suspension {
     /// The reason, and what to do.
     pub fn check(&self) -> Result<(), String> {
         self.state.borrow().reason.clone().map_or(Ok(()), Err)
+    }
+
+    /// For `/health/ready`.
+    pub fn condition(&self) -> Option<Condition> {
+        self.check().is_err().then_some(Condition::Diverged)
     }
 
     /// Returns when the state is no longer `is_suspended`.

@@ -8,6 +8,7 @@ use hdds_types::ContainerState;
 use multiraft::{GroupId, MultiRaft};
 use ozone_config::Configuration;
 use ozone_http::health::{self, Condition, Probe, Readiness};
+use ozone_http::suspension::Suspension;
 use ozone_http::{Bean, Daemon, HttpServer, checkpoint, digests};
 use ozone_metrics::Records;
 use parking_lot::Mutex;
@@ -51,6 +52,7 @@ pub struct About {
     directory: PathBuf,
     ratis_directory: PathBuf,
     started_ms: u64,
+    suspension: Suspension,
     /// The core.
     pub shared: Arc<Shared>,
     /// The engine.
@@ -73,6 +75,7 @@ impl About {
             host: settings.host.clone(),
             ports,
             directory,
+            suspension: settings.suspension.clone(),
             ratis_directory: settings.ratis_directory.clone(),
             started_ms: crate::clock::wall_now(),
             shared: Arc::clone(shared),
@@ -111,7 +114,9 @@ pub async fn start(
     crate::metrics::register(&registry, &about, sources);
     let database = ozone_daemon::directories::metadata_directory(conf, crate::storage::DB_DIRS)?;
     let disks = [database, settings.ratis_directory.clone()];
-    let readiness = health::with_disks(readiness(about.clone(), machine.clone()), disks);
+    let readiness = readiness(about.clone(), machine.clone());
+    let diagnosis = crate::diagnosis::routes(about.clone(), readiness.clone(), disks.clone());
+    let readiness = health::with_disks(readiness, disks);
     let checkpoints = HttpCheckpoints { machine: machine.clone(), shared: about.shared.clone() };
     let daemon = Daemon {
         readiness,
@@ -122,7 +127,7 @@ pub async fn start(
     };
     *pages.lock() = Some(daemon.clone());
     let routes = digests::page(move || machine.digests()).merge(checkpoint::routes(checkpoints));
-    HttpServer::start(&settings.http, daemon, routes).await
+    HttpServer::start(&settings.http, daemon, routes.merge(diagnosis)).await
 }
 
 fn readiness(about: About, machine: Arc<Machine>) -> Probe {
@@ -132,13 +137,16 @@ fn readiness(about: About, machine: Arc<Machine>) -> Probe {
         };
         let (id, in_safe_mode) =
             about.shared.read(|core| (core.identity.scm_id.clone(), core.safe_mode.is_active()));
-        let state = match info.readiness(&id) {
+        let state = match about.suspension.check().and_then(|()| info.readiness(&id)) {
             _ if machine.is_in_trouble() => Err("scm.db cannot be written".to_owned()),
             Ok(_) if in_safe_mode => Err("in safe mode".to_owned()),
             state => state,
         };
         let condition = (in_safe_mode && !machine.is_in_trouble()).then_some(Condition::SafeMode);
-        Readiness::from(state).of_member(info.applied, info.without_leader).with(condition)
+        Readiness::from(state)
+            .of_member(info.applied, info.without_leader)
+            .with(condition)
+            .with(about.suspension.condition())
     })
 }
 
