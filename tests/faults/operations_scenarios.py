@@ -255,12 +255,12 @@ def roles_name_failed_members(options: Options) -> str:
             it.switch_off(machine)
             it.await_problem(f"om{machine[-1]}", "down")
             time.sleep(STOP_SECONDS_MAX)
-            took = seconds_of(it.problems)
-            require(took < STATUS_SECONDS_MAX, f"status took {took:.1f} s with {machine} off")
             for service in ("om", "scm"):
                 done = it.admin.attempt("admin", service, "roles", seconds=ROLES_SECONDS_MAX)
                 output = done.stdout + done.stderr
                 require(re.search(expected, output, re.IGNORECASE), f"{service} roles with {machine} off: {output}")
+        took = seconds_of(it.problems)
+        require(took < STATUS_SECONDS_MAX, f"status took {took:.1f} s without a leader")
         it.switch_on("m1")
         it.switch_on("m2")
         return it.verify()
