@@ -274,6 +274,10 @@ impl ContainerStore {
         len: u64,
     ) -> Result<Bytes, StoreError> {
         check_size(len)?;
+        if len == 0 {
+            // An empty chunk is never written, so its block may have no file.
+            return Ok(Bytes::new());
+        }
         let begun = Instant::now();
         let data = match container.layout() {
             ChunkLayout::FilePerChunk => self.read_chunk_files(container, local_id, offset, len)?,
@@ -319,10 +323,10 @@ impl ContainerStore {
         let info = &chunk.info;
         let data = match container.layout() {
             // Its block may not be in the table yet.
-            ChunkLayout::FilePerChunk => self.read_chunk_file(container, info, 0, info.len)?,
-            ChunkLayout::FilePerBlock | ChunkLayout::Packed => {
-                self.read_chunk(container, chunk.local_id, info.offset, info.len)?
+            ChunkLayout::FilePerChunk if info.len > 0 => {
+                self.read_chunk_file(container, info, 0, info.len)?
             }
+            _ => self.read_chunk(container, chunk.local_id, info.offset, info.len)?,
         };
         chunk_checksum::verify(&info.checksum_data, 0, &data).map_err(|error| {
             let place = format!(

@@ -450,11 +450,11 @@ impl Container {
 }
 
 /// The place of a container's own database.
-pub(crate) fn database_path(dir: &Path, id: ContainerId) -> PathBuf {
+pub fn database_path(dir: &Path, id: ContainerId) -> PathBuf {
     dir.join(format!("metadata/{id}-dn-container.db"))
 }
 
 /// The descriptor's place in a container's directory.
-pub(crate) fn descriptor_path(dir: &Path, id: ContainerId) -> PathBuf {
+pub fn descriptor_path(dir: &Path, id: ContainerId) -> PathBuf {
     dir.join(format!("metadata/{id}.container"))
 }

@@ -163,6 +163,7 @@ impl ContainerStore {
                 container.set_presence(Presence::OnDisk);
                 drop(descriptor);
                 tracing::debug!(container = %container.id(), "container created");
+                self.log_event(container, tracing::Level::INFO, None);
                 self.changed(container);
                 Ok(())
             }

@@ -46,6 +46,15 @@ pub struct DeletionRound {
     pub bytes: u64,
 }
 
+/// Blocks whose deletion is recorded but not done.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct DeletionBacklog {
+    /// Their number.
+    pub blocks: u64,
+    /// Their size, where SCM has sent it.
+    pub bytes: u64,
+}
+
 /// What the removal of one transaction's files changes in the counters.
 #[derive(Default)]
 struct Removed {
@@ -140,6 +149,19 @@ impl ContainerStore {
             ..Default::default()
         })?;
         self.sync_rows(container)
+    }
+
+    /// The pending deletions of all containers.
+    pub fn deletion_backlog(&self) -> DeletionBacklog {
+        let mut backlog = DeletionBacklog::default();
+        for container in self.containers() {
+            let counters = &container.counters;
+            let bytes = counters.pending_delete_bytes.load(Ordering::Acquire).max(0);
+            backlog.blocks +=
+                counters.pending_deletes.load(Ordering::Acquire).max(0).cast_unsigned();
+            backlog.bytes = backlog.bytes.saturating_add(bytes.cast_unsigned());
+        }
+        backlog
     }
 
     /// Removes what was noted, in closed containers that `may_delete` allows, up to the round's

@@ -165,7 +165,7 @@ impl Descriptor {
     }
 
     /// Whether it marks a replica that was being deleted, or a full replica that was being imported.
-    pub(crate) fn is_leftover(&self) -> bool {
+    pub fn is_leftover(&self) -> bool {
         self.state == ReplicaState::Deleted
             || self.state == ReplicaState::Recovering && self.replica_index == 0
     }

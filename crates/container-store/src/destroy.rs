@@ -70,7 +70,11 @@ impl ContainerStore {
         let is_shadowed = self.shadowed.lock().iter().any(|it| Arc::ptr_eq(it, container));
         ensure(!is_shadowed, id, "another replica is served in its place")?;
         self.check_deletion(container, reason)?;
-        self.step(container, ReplicaEvent::Delete)?;
+        let message = match reason {
+            ReplicaDeletion::Empty => "Empty container deleted",
+            ReplicaDeletion::Redundant { .. } => "Container force deleted",
+        };
+        self.step(container, ReplicaEvent::Delete, Some(message))?;
         let trash = move_to_trash(container)?;
         self.containers.write().remove(&id);
         container.set_presence(gone(format!("ContainerID {id} does not exist")));

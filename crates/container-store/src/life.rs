@@ -18,7 +18,7 @@ impl ContainerStore {
     /// # Errors
     /// See [`Self::step`].
     pub fn mark_closing(&self, container: &Container) -> Result<(), StoreError> {
-        self.step(container, ReplicaEvent::MarkClosing)
+        self.step(container, ReplicaEvent::MarkClosing, None)
     }
 
     /// Closes without a quorum.
@@ -26,7 +26,7 @@ impl ContainerStore {
     /// # Errors
     /// See [`Self::step`].
     pub fn quasi_close(&self, container: &Container) -> Result<(), StoreError> {
-        self.step(container, ReplicaEvent::QuasiClose)
+        self.step(container, ReplicaEvent::QuasiClose, Some("Closed without a Raft quorum"))
     }
 
     /// Closes for good (`CloseContainer`).
@@ -34,7 +34,7 @@ impl ContainerStore {
     /// # Errors
     /// See [`Self::step`].
     pub fn close_container(&self, container: &Container) -> Result<(), StoreError> {
-        self.step(container, ReplicaEvent::Close)
+        self.step(container, ReplicaEvent::Close, None)
     }
 
     /// Records that the replica is corrupt or incomplete.
@@ -43,7 +43,7 @@ impl ContainerStore {
     /// See [`Self::step`].
     pub fn mark_unhealthy(&self, container: &Container, reason: &str) -> Result<(), StoreError> {
         tracing::warn!(container = %container.id(), reason, "container marked unhealthy");
-        self.step(container, ReplicaEvent::MarkUnhealthy)
+        self.step(container, ReplicaEvent::MarkUnhealthy, Some(reason))
     }
 
     /// As [`Self::mark_unhealthy`], for callers that have an error of their own to return.
@@ -54,11 +54,16 @@ impl ContainerStore {
     }
 
     /// Makes a transition: data and rows durable when the replica closes, descriptor written, SCM notified. A repeated
-    /// transition does nothing. Blocks on the disk.
+    /// transition does nothing. Blocks on the disk. `reason` is for the container log.
     ///
     /// # Errors
     /// `INVALID_CONTAINER_STATE`, or `CONTAINER_UNHEALTHY` for a corrupt replica; I/O failed.
-    pub fn step(&self, container: &Container, event: ReplicaEvent) -> Result<(), StoreError> {
+    pub fn step(
+        &self,
+        container: &Container,
+        event: ReplicaEvent,
+        reason: Option<&str>,
+    ) -> Result<(), StoreError> {
         self.ensure_on_disk(container)?;
         let next = |from: ReplicaState| from.on(event).map_err(|error| invalid(container, error));
         let from = container.state();
@@ -77,7 +82,7 @@ impl ContainerStore {
         // These two hold whether or not the file says so: nothing may follow a gap, and a deletion takes effect by a rename.
         let is_unconditional = matches!(to, ReplicaState::Unhealthy | ReplicaState::Deleted);
         if is_unconditional {
-            self.enter_state(container, from, to);
+            self.enter_state(container, from, to, reason);
         }
         descriptor.state = to;
         let (host, path) = (container.host(), container.descriptor_path());
@@ -89,12 +94,18 @@ impl ContainerStore {
             return Err(StoreError::io(format!("failed to write {}", path.display()), &error));
         }
         if !is_unconditional {
-            self.enter_state(container, from, to);
+            self.enter_state(container, from, to, reason);
         }
         Ok(())
     }
 
-    fn enter_state(&self, container: &Container, from: ReplicaState, to: ReplicaState) {
+    fn enter_state(
+        &self,
+        container: &Container,
+        from: ReplicaState,
+        to: ReplicaState,
+        reason: Option<&str>,
+    ) {
         if to == ReplicaState::Closed {
             container.clear_log_end();
         }
@@ -108,6 +119,12 @@ impl ContainerStore {
             volume.open_packs.forget(container.id());
         }
         tracing::info!(container = %container.id(), %from, %to, "container state changed");
+        let level = match to {
+            ReplicaState::Unhealthy => tracing::Level::ERROR,
+            ReplicaState::QuasiClosed => tracing::Level::WARN,
+            _ => tracing::Level::INFO,
+        };
+        self.log_event(container, level, reason);
         // A deletion is reported once it has taken effect.
         if to != ReplicaState::Deleted {
             self.changed(container);

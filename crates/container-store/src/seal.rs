@@ -96,7 +96,7 @@ impl ContainerStore {
                 // An export or a deletion of blocks ends first.
                 let _content = container.content.write();
                 container.discard_data_checksum()?;
-                self.step(container, ReplicaEvent::Reopen)
+                self.step(container, ReplicaEvent::Reopen, Some("Reopened to replay the Raft log"))
             }
             // One with a data checksum has probably closed, and may have deleted blocks since.
             ReplicaState::Unhealthy if container.data_checksum().is_none() => {

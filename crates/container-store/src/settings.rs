@@ -16,6 +16,10 @@ const DATABASE_DIRS: &str = "hdds.datanode.container.db.dir";
 const DIRECTORIES: &str = "a comma separated list of directories, e.g. [SSD]/data/1,file:///data/2 (SSD, DISK, ARCHIVE, RAM_DISK)";
 /// `HDDSLayoutFeature`: the newest layout of Ozone 2.2.0.
 pub const LAYOUT_VERSION: u32 = 10;
+/// The key of [`StoreSettings::deletions_per_round_max`].
+pub const DELETING_LIMIT: &str = "hdds.datanode.block.deleting.limit.per.interval";
+/// Its default.
+pub const DELETING_LIMIT_DEFAULT: usize = 20_000;
 const RESERVED: &str = "hdds.datanode.dir.du.reserved";
 const RESERVED_PERCENT: &str = "hdds.datanode.dir.du.reserved.percent";
 const MIN_FREE: &str = "hdds.datanode.volume.min.free.space";
@@ -106,7 +110,7 @@ impl StoreSettings {
             min_free_hard_fraction: 0.015,
             write_threads_per_volume: 10,
             read_threads_per_volume: 10,
-            deletions_per_round_max: 20_000,
+            deletions_per_round_max: DELETING_LIMIT_DEFAULT,
             sweep_files_min: 100,
         }
     }
@@ -172,7 +176,7 @@ impl StoreSettings {
             )?,
             deletions_per_round_max: at_least_one(
                 conf,
-                "hdds.datanode.block.deleting.limit.per.interval",
+                DELETING_LIMIT,
                 default.deletions_per_round_max,
             )?,
             ..default

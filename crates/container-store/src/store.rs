@@ -1,7 +1,7 @@
 //! All containers of a datanode.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bulk_buffers::Buffers;
 use hdds_proto::hdds::{ContainerReplicaProto, StorageReportProto};
@@ -17,7 +17,7 @@ use crate::report;
 use crate::settings::{OpenDatabase, StoreSettings, VolumeSettings};
 use crate::volume::{Database, FormatError, Health, failed_report};
 use crate::witness::Witness;
-use crate::{Code, Container, StoreError, Volume, scan, tables};
+use crate::{Code, Container, ContainerLog, StoreError, Volume, scan, tables};
 
 /// Memory for large pieces that is kept while no disk uses it, in bytes.
 const BUFFERS_KEPT_BYTES_MAX: usize = 64 << 20;
@@ -48,6 +48,7 @@ pub struct ContainerStore {
     pub(crate) containers: RwLock<FxHashMap<ContainerId, Arc<Container>>>,
     pub(crate) witness: Witness,
     pub(crate) changes: StateChanges,
+    pub(crate) container_log: OnceLock<ContainerLog>,
     buffers: Buffers,
     pub(crate) databases: Arc<OwnDatabases>,
     pub(crate) open_database: OpenDatabase,
@@ -90,6 +91,7 @@ impl ContainerStore {
             containers: RwLock::default(),
             witness: Witness::new(Arc::new(witness)),
             changes,
+            container_log: OnceLock::new(),
             settings,
             buffers: Buffers::new(BUFFERS_KEPT_BYTES_MAX),
             databases: OwnDatabases::new(open_database.clone()),
@@ -327,6 +329,7 @@ impl ContainerStore {
             // In this order: in between, a write would create it again on another volume.
             self.witness.add_missing([container.id()]);
             self.containers.write().remove(&container.id());
+            self.log_event(container, tracing::Level::ERROR, Some("Volume failure"));
             (self.changes)(report::deleted(container));
         }
         lost.iter().for_each(|volume| volume.close());

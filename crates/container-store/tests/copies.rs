@@ -197,3 +197,61 @@ fn only_what_takes_no_writes_is_packed_and_blocks_stay_meanwhile() {
     });
     assert_eq!(store.delete_blocks(&|_| true).blocks, 2);
 }
+
+#[test]
+fn an_empty_block_is_read_scanned_replicated_and_deleted() {
+    for packs in [false, true] {
+        let (from, to) = (Node::new(), Node::new());
+        let (source, target) = (from.start("dn-1"), to.start("dn-2"));
+        source.pack_small_blocks(packs);
+        target.pack_small_blocks(packs);
+        let original = source.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap().0;
+        common::put(&source, &original, 1, b"");
+        common::put(&source, &original, 2, b"data");
+        source.close_container(&original).unwrap();
+        source.scan_data(&original, &|_| true).unwrap();
+        assert_eq!(original.state(), ReplicaState::Closed);
+
+        let replica = target.import(ID, 4, packed(&source, &original).as_slice()).unwrap();
+        target.scan_data(&replica, &|_| true).unwrap();
+        assert_eq!((replica.state(), replica.blocks()), (ReplicaState::Closed, 2));
+        assert_eq!(replica.data_checksum(), original.data_checksum());
+        assert!(target.read_chunk(&replica, 1, 0, 0).unwrap().is_empty());
+
+        let (container_id, local_id) = (ID.0.cast_signed(), vec![1]);
+        let deletion =
+            DeletedBlocksTransaction { tx_id: 1, container_id, local_id, ..Default::default() };
+        target.accept_deletion(&deletion).unwrap();
+        assert_eq!(target.deletion_backlog().blocks, 1);
+        target.delete_blocks(&|_| true);
+        assert_eq!((replica.blocks(), target.deletion_backlog().blocks), (1, 0));
+    }
+}
+
+#[test]
+fn the_container_log_has_each_event_of_a_replica_once() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let (sender, events) = std::sync::mpsc::channel();
+    store.log_events_to(Box::new(move |level, fields| {
+        sender
+            .send(format!("{level} {} {}", fields[2..4].join(" "), fields[6..].concat()))
+            .unwrap();
+    }));
+    let container = filled(&store, ID);
+    store.close_container(&container).unwrap();
+    let archive = packed(&store, &container);
+    store.mark_unhealthy(&container, "bad checksum").unwrap();
+    let reason = container_store::ReplicaDeletion::Redundant { kept_bcsid: Some(40) };
+    store.delete_container(&container, reason).unwrap();
+    store.import(ID, 1, archive.as_slice()).unwrap();
+    let expected = [
+        "INFO BCSID=0 State=OPEN ",
+        "INFO BCSID=40 State=CLOSED ",
+        "INFO BCSID=40 State=CLOSED Container exported",
+        "ERROR BCSID=40 State=UNHEALTHY bad checksum",
+        "INFO BCSID=40 State=DELETED Container force deleted",
+        "INFO BCSID=40 State=CLOSED Container imported",
+    ];
+    assert_eq!(events.try_iter().collect::<Vec<_>>(), expected);
+}

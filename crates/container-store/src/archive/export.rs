@@ -10,6 +10,7 @@ use ozone_host::{Host, Kind, OpenMode, Reader};
 use tar::{Builder, EntryType, Header};
 
 use super::{Archived, CHUNKS, DATABASE, DESCRIPTOR, ROWS, copy_rows, failed};
+use crate::descriptor::Descriptor;
 use crate::packing::without_place;
 use crate::tables::{BLOCK_DATA, DELETE_TXNS, LAST_CHUNK_INFO, METADATA};
 use crate::{
@@ -69,31 +70,15 @@ impl ContainerStore {
         let fail = |doing: &'static str| move |error: io::Error| failed(id, doing, &error);
         host.create_dir_all(&scratch.0).map_err(fail("failed to create the archive"))?;
         let database = self.dump(container, &scratch.0)?;
-        let mut archive = Archive(Builder::new(out), host.clone());
-        let mut descriptor = container.descriptor();
-        // Archives are in Java's form.
-        if container.layout() == ChunkLayout::Packed {
-            descriptor.layout_version = ChunkLayout::FilePerBlock.version();
-        }
-        let descriptor = descriptor.to_text();
-        let pack = |archive: &mut Archive<_>| -> io::Result<()> {
-            archive.add(DESCRIPTOR, descriptor.len() as u64, descriptor.as_bytes())?;
-            let tree = container.dir().join(format!("metadata/{id}.tree"));
-            if host.exists(&tree) {
-                archive.add_file(&format!("{id}.tree"), &tree)?;
-            }
-            archive.add_folder(DATABASE, &database)?;
-            archive.add_folder(CHUNKS, &container.chunks_dir())?;
-            self.each_packed_data(container, |local_id, data| {
-                archive.add(&format!("{CHUNKS}/{local_id}.block"), data.len() as u64, data)
-            })
+        let write = || -> io::Result<()> {
+            let (descriptor, dir) = (container.descriptor(), container.dir());
+            let mut archive = ArchiveWriter::begin(host, out, descriptor, dir, &database)?;
+            self.each_packed_data(container, |local_id, data| archive.add_block(local_id, data))?;
+            archive.finish()
         };
-        pack(&mut archive).map_err(fail("failed to send the archive"))?;
-        archive
-            .0
-            .into_inner()
-            .and_then(|mut out| out.flush())
-            .map_err(fail("failed to send the archive"))
+        write().map_err(fail("failed to send the archive"))?;
+        self.log_event(container, tracing::Level::INFO, Some("Container exported"));
+        Ok(())
     }
 
     /// Its rows in a folder of their own.
@@ -124,9 +109,54 @@ impl ContainerStore {
     }
 }
 
-struct Archive<W: Write>(Builder<W>, Host);
+/// Writes the archive of a replica. It only reads files, and needs no open store.
+pub struct ArchiveWriter<W: Write>(Builder<W>, Host);
 
-impl<W: Write> Archive<W> {
+impl<W: Write> ArchiveWriter<W> {
+    /// Writes the descriptor, the files in `database`, and the files of the replica in `dir` except packs.
+    ///
+    /// # Errors
+    /// Reading a file or writing to `out` failed.
+    pub fn begin(
+        host: &Host,
+        out: W,
+        mut descriptor: Descriptor,
+        dir: &Path,
+        database: &Path,
+    ) -> io::Result<Self> {
+        let mut archive = Self(Builder::new(out), host.clone());
+        // Archives are in Java's form.
+        if descriptor.layout_version == ChunkLayout::Packed.version() {
+            descriptor.layout_version = ChunkLayout::FilePerBlock.version();
+        }
+        let text = descriptor.to_text();
+        archive.add(DESCRIPTOR, text.len() as u64, text.as_bytes())?;
+        let name = format!("{}.tree", descriptor.id);
+        let tree = dir.join("metadata").join(&name);
+        if host.exists(&tree) {
+            archive.add_file(&name, &tree)?;
+        }
+        archive.add_folder(DATABASE, database)?;
+        archive.add_folder(CHUNKS, &dir.join(CHUNKS))?;
+        Ok(archive)
+    }
+
+    /// Adds a packed block as a file of its own.
+    ///
+    /// # Errors
+    /// Writing failed.
+    pub fn add_block(&mut self, local_id: i64, data: &[u8]) -> io::Result<()> {
+        self.add(&format!("{CHUNKS}/{local_id}.block"), data.len() as u64, data)
+    }
+
+    /// Ends the archive.
+    ///
+    /// # Errors
+    /// Writing failed.
+    pub fn finish(self) -> io::Result<()> {
+        self.0.into_inner()?.flush()
+    }
+
     fn add(&mut self, name: &str, bytes: u64, content: impl Read) -> io::Result<()> {
         let mut header = Header::new_gnu();
         header.set_entry_type(EntryType::Regular);

@@ -85,6 +85,7 @@ impl ContainerStore {
             return Err(error);
         }
         tracing::info!(container = %id, bytes = container.bytes_used(), "replica imported");
+        self.log_event(&container, tracing::Level::INFO, Some("Container imported"));
         self.changed(&container);
         Ok(container)
     }

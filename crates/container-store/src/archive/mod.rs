@@ -20,6 +20,7 @@ use std::ops::ControlFlow;
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability, Store, Visitor};
 
+pub use self::export::ArchiveWriter;
 use crate::{Code, StoreError};
 
 const DESCRIPTOR: &str = "container.yaml";

@@ -103,6 +103,7 @@ impl ContainerStore {
         }
         *old.state.write() = ReplicaState::Deleted;
         tracing::info!(container = %id, from = %old.volume().root().display(), to = %new.volume().root().display(), "container moved");
+        self.log_event(new, tracing::Level::INFO, Some("Container moved from another volume"));
         Ok(())
     }
 }
