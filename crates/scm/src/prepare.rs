@@ -1,6 +1,5 @@
 //! `ozone scm --init` and `--bootstrap`: an empty directory never begins a new cluster beside an existing one.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -9,6 +8,7 @@ use hdds_client::addresses::ScmPort;
 use hdds_client::scm::{ScmBlockClient, ScmClientSettings, ScmError};
 use hdds_client::security::{SecuritySettings, Service};
 use ozone_config::Configuration;
+use ozone_daemon::location::Location;
 use ozone_daemon::{directories, properties};
 
 use crate::rpc::class;
@@ -105,14 +105,56 @@ async fn peers(conf: &Configuration) -> anyhow::Result<Peers> {
     Ok(join_all(asked).await.into_iter().max().unwrap_or(Peers::Unreachable))
 }
 
-/// An Ozone Manager that shares the metadata directory knows the cluster.
+/// Fails if an Ozone Manager or a datanode volume on this host belongs to a cluster: SCM's disk may be lost, or not mounted.
 fn reject_existing_cluster(conf: &Configuration) -> anyhow::Result<()> {
-    let version: PathBuf =
-        directories::metadata_directory(conf, DB_DIRS)?.join("om/current/VERSION");
-    let pairs = properties::read_torn(&version)?.unwrap_or_default();
-    let Some(cluster) = pairs.get(CLUSTER_ID) else { return Ok(()) };
-    bail!(
-        "{} belongs to the cluster {cluster}, so no new cluster is created. Start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To start with an empty scm.db anyway, add --clusterid {cluster}",
-        version.display()
-    )
+    const OM_VERSION: &str = "om/current/VERSION";
+    let places = [
+        (DB_DIRS, OM_VERSION),
+        ("ozone.metadata.dirs", OM_VERSION),
+        ("ozone.om.db.dirs", OM_VERSION),
+        ("hdds.datanode.dir", "hdds/VERSION"),
+    ];
+    for (key, file) in places {
+        for location in conf.list(key)?.iter().filter_map(|entry| Location::parse(entry)) {
+            let version = location.path.join(file);
+            // Another daemon may run as another user, or have a failed disk.
+            let pairs = properties::read_torn(&version).unwrap_or_else(|error| {
+                tracing::warn!(path = %version.display(), %error, "failed to check for an existing cluster");
+                None
+            });
+            if let Some(cluster) = pairs.unwrap_or_default().get(CLUSTER_ID) {
+                bail!(
+                    "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To start with an empty scm.db anyway, add --clusterid {cluster}",
+                    version.display()
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn init_creates_no_cluster_beside_the_data_of_a_local_om_or_datanode() {
+        const CLUSTER: &str = "CID-11111111-2222-3333-4444-555555555555";
+        for file in ["meta/om/current/VERSION", "om/om/current/VERSION", "d2/hdds/VERSION"] {
+            let home = tempfile::tempdir().unwrap();
+            let (mut conf, root) = (Configuration::default(), home.path().display());
+            conf.set("ozone.metadata.dirs", format!("{root}/meta"));
+            conf.set(DB_DIRS, format!("{root}/scm"));
+            conf.set("ozone.om.db.dirs", format!("{root}/om"));
+            conf.set("hdds.datanode.dir", format!("{root}/d1,[SSD]file://{root}/d2"));
+            reject_existing_cluster(&conf).unwrap();
+
+            let pairs = [(CLUSTER_ID.to_owned(), CLUSTER.to_owned())].into();
+            properties::write(&home.path().join(file), &pairs).unwrap();
+            let error =
+                prepare(&conf, Preparation::Init(None)).await.map(drop).unwrap_err().to_string();
+            assert!(error.contains(file) && error.contains(CLUSTER), "{error}");
+            assert!(prepare(&conf, Preparation::Init(Some(CLUSTER))).await.unwrap().is_some());
+        }
+    }
 }
