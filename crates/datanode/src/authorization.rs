@@ -18,7 +18,7 @@ pub const RULES: [Rule; 2] = [
         caller: None,
     },
     Rule {
-        protocol: "org.apache.hadoop.hdds.protocol.ReconfigureProtocol",
+        protocol: ozone_reconfig::PROTOCOL,
         list: "ozone.security.reconfigure.protocol.acl",
         caller: None,
     },

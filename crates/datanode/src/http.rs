@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ozone_config::Configuration;
-use ozone_http::axum::Router;
 use ozone_http::{Bean, Daemon, HttpServer, Ports};
 use serde_json::{Value, json};
 
@@ -21,7 +20,7 @@ pub fn serve(ports: Ports, node: &Arc<Node>, conf: &Configuration) -> HttpServer
         beans: Arc::new(move || vec![info(&seen)]),
         readiness: ozone_http::health::probe(move || crate::readiness::of(&probed).into()),
     };
-    HttpServer::serve(ports, &node.settings.http, daemon, Router::new())
+    HttpServer::serve(ports, &node.settings.http, daemon, crate::diagnosis::routes(node.clone()))
 }
 
 /// `HddsDatanodeServiceInfo` (`DNMXBean`), and for people the disks and pipelines.

@@ -30,6 +30,8 @@ pub struct Surroundings<'a> {
     pub disks: &'a [PathBuf],
     /// Directories of `hdds.datanode.container.db.dir`.
     pub databases: &'a [PathBuf],
+    /// The cluster's layout version; a Java SCM does not report it.
+    pub cluster_layout: Option<u32>,
 }
 
 /// Reads the layout in use, or writes the file: on a first start, or where a crash left none of it.
@@ -67,6 +69,8 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> any
     if layout.is_none() || !is_known {
         if layout.is_none() && !text.is_empty() {
             tracing::warn!(path = %shown, layout = found, "rebuilt a corrupt VERSION file");
+        } else if layout.is_none() && found < around.cluster_layout.unwrap_or(LAYOUT_VERSION) {
+            tracing::warn!(path = %shown, layout = found, "the VERSION file is missing; inferred the layout from the volumes. If the cluster's is newer, the datanode is read-only until its containers are closed and SCM has finalized it");
         }
         stored.retain(|key, _| key == "cTime");
         write(&path, stored, cluster_id, found)?;
@@ -120,7 +124,10 @@ fn evidence(around: &Surroundings<'_>) -> u32 {
     }
     match (is_new, has_database) {
         (true, _) => LAYOUT_VERSION,
-        (false, true) => LAYOUT_SHARED_DATABASE,
+        // Later layouts need no change on the volumes, so the cluster's can be adopted without a finalization.
+        (false, true) => {
+            around.cluster_layout.unwrap_or(0).clamp(LAYOUT_SHARED_DATABASE, LAYOUT_VERSION)
+        }
         (false, false) => LAYOUT_FIRST,
     }
 }
@@ -161,9 +168,18 @@ mod tests {
 
     impl Place {
         fn open(&self, cluster_id: &str) -> anyhow::Result<u32> {
+            self.open_in(cluster_id, None)
+        }
+
+        fn open_in(&self, cluster_id: &str, cluster_layout: Option<u32>) -> anyhow::Result<u32> {
             let disks = [self.0.path().join("d1")];
             let databases = [self.0.path().join("ssd")];
-            let around = Surroundings { datanode: "dn-1", disks: &disks, databases: &databases };
+            let around = Surroundings {
+                datanode: "dn-1",
+                disks: &disks,
+                databases: &databases,
+                cluster_layout,
+            };
             open(self.0.path(), cluster_id, &around)
         }
 
@@ -219,5 +235,20 @@ mod tests {
         assert_eq!(place.open("CID-1").unwrap(), LAYOUT_SHARED_DATABASE);
         place.write(VERSION, "clusterID=CID-1\nlayoutVersion=10");
         assert_eq!(place.open("CID-1").unwrap(), 10, "an editor left out the last line break");
+    }
+
+    #[test]
+    fn a_datanode_that_lost_its_metadata_adopts_the_layout_of_the_cluster() {
+        for (has_database, cluster, expected) in
+            [(true, 10, 10), (true, 7, 7), (true, 2, 4), (true, 99, 10), (false, 10, 0)]
+        {
+            let place = Place(tempfile::tempdir().unwrap());
+            place.write("d1/hdds/VERSION", "clusterID=CID-1\n");
+            if has_database {
+                place.write("d1/hdds/CID-1/DS-1/container.db/CURRENT", "");
+            }
+            assert_eq!(place.open_in("CID-1", Some(cluster)).unwrap(), expected);
+            assert_eq!(place.open_in("CID-1", Some(10)).unwrap(), expected, "a stored layout wins");
+        }
     }
 }

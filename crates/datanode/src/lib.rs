@@ -14,6 +14,7 @@ mod authorization;
 mod background;
 pub mod care;
 pub mod copy;
+mod diagnosis;
 pub mod disk_balancer;
 pub mod dispatch;
 mod grpc;

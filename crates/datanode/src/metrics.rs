@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use container_store::DeletionBacklog;
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use ozone_metrics::{Counter, Kind, Rate, Records, Registry, Timer};
 
@@ -17,6 +18,9 @@ pub struct CommandMetrics {
     slots: [Slot; TYPES],
     blocks_deleted: Counter,
     bytes_deleted: Counter,
+    blocks_received: Counter,
+    transactions_recorded: Counter,
+    transactions_failed: Counter,
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +50,15 @@ impl CommandMetrics {
         self.bytes_deleted.add(bytes);
     }
 
-    fn collect(&self, records: &mut Records) {
+    /// SCM sent a deletion transaction of so many blocks.
+    pub fn deletion_received(&self, blocks: usize, is_recorded: bool) {
+        self.blocks_received.add(blocks as u64);
+        let outcome =
+            if is_recorded { &self.transactions_recorded } else { &self.transactions_failed };
+        outcome.inc();
+    }
+
+    fn collect(&self, records: &mut Records, backlog: DeletionBacklog) {
         let named = || {
             let slots = self.slots.iter().enumerate();
             slots.filter_map(|(number, slot)| {
@@ -62,6 +74,10 @@ impl CommandMetrics {
             record.counter(&format!("bytes{name}"), slot.bytes.get());
             record.counter(&format!("num{name}Fails"), slot.failures.get());
             record.rate_ns(&format!("latencyNs{name}"), &slot.latency);
+            // Ozone's dashboards still query the names of its older releases.
+            if matches!(name, "GetBlock" | "PutBlock" | "ReadChunk" | "WriteChunk") {
+                record.rate_ms(&format!("latency{name}"), &slot.latency);
+            }
         }
         let mut dispatcher = records.record("HddsDispatcher");
         for (name, slot) in named() {
@@ -75,6 +91,13 @@ impl CommandMetrics {
         deleting.context("dfs");
         deleting.counter("SuccessCount", self.blocks_deleted.get());
         deleting.counter("SuccessBytes", self.bytes_deleted.get());
+        let (recorded, failed) = (self.transactions_recorded.get(), self.transactions_failed.get());
+        deleting.counter("ReceivedBlockCount", self.blocks_received.get());
+        deleting.counter("ReceivedTransactionCount", recorded + failed);
+        deleting.counter("ProcessedTransactionSuccessCount", recorded);
+        deleting.counter("ProcessedTransactionFailCount", failed);
+        deleting.gauge("TotalPendingBlockCount", backlog.blocks);
+        deleting.gauge("TotalPendingBlockBytes", backlog.bytes);
     }
 }
 
@@ -128,7 +151,7 @@ pub fn register(registry: &Registry, node: &Arc<Node>) {
         heartbeats.counter("HeartbeatFailures", seen.heartbeats.failures.get());
         heartbeats.counter("LateCommands", seen.commands.late.get());
         let Some(services) = seen.services() else { return };
-        services.dispatcher.metrics.collect(records);
+        services.dispatcher.metrics.collect(records, services.store.deletion_backlog());
         seen.copies.collect(records);
         seen.care.collect(records);
         seen.disk_balancer.collect(records);

@@ -199,6 +199,7 @@ impl Node {
     pub async fn start_services(
         self: &Arc<Self>,
         cluster_id: &str,
+        cluster_layout: Option<u32>,
     ) -> anyhow::Result<Arc<Services>> {
         let _one = self.starting.lock().await;
         if let Some(services) = self.services() {
@@ -209,7 +210,8 @@ impl Node {
             );
             return Ok(services);
         }
-        let (store, layout) = self.open_disks(cluster_id).await?;
+        let (store, layout) = self.open_disks(cluster_id, cluster_layout).await?;
+        self.open_container_log(&store);
         let store = Arc::new(store);
         let close_threshold = self.settings.close_threshold;
         let dispatcher = Dispatcher::new(store.clone(), self.outbox.clone(), close_threshold);
@@ -312,7 +314,21 @@ impl Node {
         }
     }
 
-    async fn open_disks(&self, cluster_id: &str) -> anyhow::Result<(ContainerStore, u32)> {
+    /// The container log is written beside the audit log. The datanode can serve without it.
+    fn open_container_log(&self, store: &ContainerStore) {
+        let Some(audit) = &self.audit else { return };
+        let file = format!("dn-container-{}.log", self.settings.host_name);
+        match audit.sibling(&file, "ContainerLog") {
+            Ok(log) => store.log_events_to(Box::new(move |level, fields| log.event(level, fields))),
+            Err(error) => tracing::error!(file, "failed to open the container log: {error:#}"),
+        }
+    }
+
+    async fn open_disks(
+        &self,
+        cluster_id: &str,
+        cluster_layout: Option<u32>,
+    ) -> anyhow::Result<(ContainerStore, u32)> {
         let settings = self.settings.clone();
         let cluster = cluster_id.to_owned();
         let datanode = self.identity.lock().id.to_string();
@@ -322,6 +338,7 @@ impl Node {
                 datanode: &datanode,
                 disks: &settings.disks(),
                 databases: &settings.store.database_dirs,
+                cluster_layout,
             };
             let layout = layout::open(&settings.metadata, &cluster, &around)?;
             let changes = Arc::new(move |replica| outbox.container_changed(&replica));

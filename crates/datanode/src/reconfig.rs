@@ -4,16 +4,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use container_store::settings::{DELETING_LIMIT, DELETING_LIMIT_DEFAULT};
 use hadoop_rpc::server::CallContext;
 use ozone_config::{Configuration, Unit};
 use ozone_reconfig::{Property, Reconfigurable};
 use parking_lot::Mutex;
 
-use crate::copy::Copies;
+use crate::copy::{Copies, STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT};
 use crate::node::Node;
 
-const STREAMS_LIMIT: &str = "hdds.datanode.replication.streams.limit";
-const DELETING_LIMIT: &str = "hdds.datanode.block.deleting.limit.per.interval";
 /// As in Java Ozone, a datanode ignores this key at its start, but a change of it replaces
 /// `hdds.datanode.block.deleting.service.interval` until the next start.
 const DELETING_INTERVAL: &str = "ozone.block.deleting.service.interval";
@@ -59,8 +58,8 @@ impl Reconfigurable for Handler {
 
     fn read(&self, conf: &Configuration) -> anyhow::Result<Values> {
         Ok(Values {
-            streams_max: conf.integer(STREAMS_LIMIT, 10)?,
-            deleting_limit: conf.integer(DELETING_LIMIT, 20_000)?,
+            streams_max: conf.integer(STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT)?,
+            deleting_limit: conf.integer(DELETING_LIMIT, DELETING_LIMIT_DEFAULT)?,
             deleting_interval: deleting_interval(conf)?,
         })
     }

@@ -15,7 +15,7 @@ use ozone_daemon::{location, permissions};
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 use crate::care::CareSettings;
-use crate::copy::{Compression, CopySettings};
+use crate::copy::{Compression, CopySettings, STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT};
 use crate::disk_balancer::BalancerSettings;
 use crate::identity::Identity;
 use crate::raft_logs;
@@ -282,7 +282,7 @@ fn copies(conf: &Configuration) -> anyhow::Result<CopySettings> {
     Ok(CopySettings {
         port: conf.integer(PORT, 9886)?,
         insists_on_port: conf.is_set(PORT),
-        streams_max: conf.integer("hdds.datanode.replication.streams.limit", 10)?,
+        streams_max: conf.integer(STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT)?,
         leaving_factor: conf.float("hdds.datanode.replication.outofservice.limit.factor", 2.0)?,
         orders_max: conf.integer("hdds.datanode.replication.queue.limit", 4096)?,
         bytes_per_second: conf.size("ozonide.datanode.replication.bandwidth", 0)?,

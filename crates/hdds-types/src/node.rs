@@ -6,6 +6,9 @@ use std::fmt;
 /// not know them.
 pub const PACKS_SMALL_BLOCKS: &str = "packsSmallBlocks";
 
+/// Also in that response: the cluster's metadata layout version, for a datanode that has lost its own.
+pub const CLUSTER_LAYOUT: &str = "metadataLayoutVersion";
+
 /// Health as SCM sees it from heartbeats (`HddsProtos.NodeState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum NodeHealth {

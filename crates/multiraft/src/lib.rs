@@ -48,6 +48,7 @@ mod open;
 pub mod removal;
 mod retry_cache;
 mod settings;
+mod silence;
 mod snapshots;
 pub mod state_machine;
 mod types;
@@ -62,6 +63,7 @@ pub use ratis_core::{PeerId, Role, TermIndex};
 pub use ratis_log::Workload;
 pub use removal::FinalLog;
 pub use settings::RaftSettings;
+pub use silence::SilentFollower;
 pub use state_machine::{
     Committed, Context, KnownReply, StateMachine, StateMachineError, StateMachines, Transaction,
 };

@@ -126,7 +126,7 @@ impl Core {
         seed: u64,
         now: Millis,
     ) -> Self {
-        let safe_mode = SafeMode::new(&rules, &ledger);
+        let safe_mode = SafeMode::new(&rules, &ledger, now);
         ledger.deleted_now = safe_mode.is_active().then(Vec::new);
         let mut ids = IdStock::default();
         ids.pass_container(ledger.last_container().unwrap_or_default());

@@ -18,6 +18,7 @@ const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Thr
 pub struct SafeMode {
     active: bool,
     pre_checked: bool,
+    entered_ms: Millis,
     exited_ms: Option<Millis>,
     /// The log is applied and a leader known.
     machine_ready: bool,
@@ -54,11 +55,15 @@ pub struct RuleStatus {
     pub holds: bool,
     /// In words.
     pub text: String,
+    /// How many containers, datanodes or pipelines meet it.
+    pub count: usize,
+    /// How many must.
+    pub required: usize,
 }
 
 impl SafeMode {
-    pub(crate) fn new(rules: &Rules, ledger: &Ledger) -> Self {
-        let mut safe_mode = Self { active: rules.safe_mode, ..Self::default() };
+    pub(crate) fn new(rules: &Rules, ledger: &Ledger, now: Millis) -> Self {
+        let mut safe_mode = Self { active: rules.safe_mode, entered_ms: now, ..Self::default() };
         if !rules.safe_mode {
             safe_mode.pre_checked = true;
             safe_mode.exited_ms = Some(0);
@@ -93,6 +98,11 @@ impl SafeMode {
     /// When it was left.
     pub fn exited_ms(&self) -> Option<Millis> {
         self.exited_ms
+    }
+
+    /// How long it lasted; 0 while it does.
+    pub fn duration_ms(&self) -> Millis {
+        self.exited_ms.map_or(0, |exited| exited.saturating_sub(self.entered_ms))
     }
 
     /// The message for a caller while active.
@@ -202,6 +212,8 @@ impl Core {
             RuleStatus {
                 name: "StateMachineReadyRule",
                 holds: ready,
+                count: usize::from(ready),
+                required: 1,
                 text: format!("Refreshed SCM State Machine after leader ready: {ready}"),
             },
         ];
@@ -217,6 +229,8 @@ impl Core {
         RuleStatus {
             name: "DataNodeSafeModeRule",
             holds: registered >= required,
+            count: registered,
+            required,
             text: format!(
                 "registered datanodes (={registered}) >= required datanodes (={required})"
             ),
@@ -236,6 +250,8 @@ impl Core {
         RuleStatus {
             name: "HealthyPipelineSafeModeRule",
             holds: count >= required,
+            count,
+            required,
             text: format!(
                 "healthy Ratis/THREE pipelines (={count}) >= healthyPipelineThresholdCount \
                  (={required})"
@@ -262,7 +278,13 @@ impl Core {
             text += "\nSample pipelines not satisfying the criteria : ";
             text += &format!("[{}]", samples.join(", "));
         }
-        RuleStatus { name: "OneReplicaPipelineSafeModeRule", holds: count >= required, text }
+        RuleStatus {
+            name: "OneReplicaPipelineSafeModeRule",
+            holds: count >= required,
+            text,
+            count,
+            required,
+        }
     }
 }
 
@@ -299,7 +321,13 @@ fn container_rule(
             samples.join(", ")
         );
     }
-    RuleStatus { name, holds: fraction >= cutoff, text }
+    RuleStatus {
+        name,
+        holds: fraction >= cutoff,
+        text,
+        count: with_copy,
+        required: fraction_of(total, cutoff),
+    }
 }
 
 #[cfg(test)]

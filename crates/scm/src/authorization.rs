@@ -54,7 +54,7 @@ pub const RULES: [Rule; 8] = [
         caller: Some("hdds.scm.kerberos.principal"),
     },
     Rule {
-        protocol: "org.apache.hadoop.hdds.protocol.ReconfigureProtocol",
+        protocol: ozone_reconfig::PROTOCOL,
         list: "ozone.security.reconfigure.protocol.acl",
         caller: None,
     },

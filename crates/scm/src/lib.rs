@@ -20,6 +20,7 @@
 mod authorization;
 mod clock;
 mod database;
+mod diagnosis;
 mod http;
 mod log_check;
 mod machine;

@@ -1,10 +1,18 @@
 //! What SCM counts, under Ozone's names.
 
+mod decommission;
+mod deletion;
+mod safe_mode;
+
 use hdds_types::NodeHealth;
 use ozone_metrics::{Records, Registry};
 use scm_core::Core;
+use scm_core::block::DeletionStats;
 use scm_core::replication::{Health, Totals};
 
+use self::decommission::Decommission;
+pub use self::deletion::KeyDeletions;
+use self::safe_mode::SafeMode;
 use crate::http::{About, CONTAINER_STATES, Sources};
 
 /// Every source of SCM.
@@ -28,17 +36,14 @@ pub fn register(registry: &Registry, about: &About, sources: Sources) {
         for table in [&calls.location, &calls.block, &calls.datanode] {
             table.collect(records);
         }
-        use hdds_proto::block::Type;
         let mut performance = records.record("SCMPerformanceMetrics");
-        for (name, kind) in [
-            ("AllocateBlockSuccessLatencyNs", Type::AllocateScmBlock),
-            ("DeleteKeySuccessLatencyNs", Type::DeleteScmKeyBlocks),
-        ] {
-            let count = calls.block.calls(kind.into());
-            let average = calls.block.nanos(kind.into()).checked_div(count).unwrap_or(0);
-            performance.counter(&format!("{name}NumOps"), count);
-            performance.gauge(&format!("{name}AvgTime"), average);
-        }
+        let allocate = hdds_proto::block::Type::AllocateScmBlock.into();
+        let count = calls.block.calls(allocate);
+        let average = calls.block.nanos(allocate).checked_div(count).unwrap_or(0);
+        performance.counter("AllocateBlockSuccessLatencyNsNumOps", count);
+        performance.gauge("AllocateBlockSuccessLatencyNsAvgTime", average);
+        calls.deletions_succeeded.collect("Success", &mut performance);
+        calls.deletions_failed.collect("Failure", &mut performance);
         let blocks = calls.blocks_allocated.get();
         records.record("SCMPipelineMetrics").context("ozone").counter("NumBlocksAllocated", blocks);
         records
@@ -63,9 +68,9 @@ struct Seen {
     containers_total: usize,
     nodes: Vec<(NodeHealth, &'static str, [u64; 3])>,
     pipelines: Vec<&'static str>,
-    in_safe_mode: bool,
-    datanodes_required: usize,
-    healthy_pipelines: usize,
+    safe_mode: SafeMode,
+    decommission: Decommission,
+    deletion: DeletionStats,
     failed_volumes: usize,
     leads: bool,
     replication: Replication,
@@ -98,9 +103,9 @@ impl Seen {
             containers_total: core.ledger.containers_total(),
             nodes: nodes.collect(),
             pipelines: core.ledger.pipelines().map(|pipeline| pipeline.state.name()).collect(),
-            in_safe_mode: core.safe_mode.is_active(),
-            datanodes_required: core.rules.safe_mode_datanodes_min,
-            healthy_pipelines: core.ledger.pipelines().filter(|p| p.is_healthy()).count(),
+            safe_mode: SafeMode::new(core),
+            decommission: Decommission::new(core),
+            deletion: core.deletion_stats().clone(),
             failed_volumes: core
                 .nodes
                 .iter()
@@ -125,11 +130,9 @@ impl Seen {
             let count = self.pipelines.iter().filter(|other| **other == state).count();
             pipelines.gauge(&format!("Num{}Pipelines", capitalized(state)), count);
         }
-        let mut safe_mode = records.record("SafeModeMetrics");
-        safe_mode.gauge("ScmInSafeMode", self.in_safe_mode);
-        safe_mode.gauge("CurrentRegisteredDatanodesCount", self.nodes.len());
-        safe_mode.gauge("NumRequiredDatanodesThreshold", self.datanodes_required);
-        safe_mode.gauge("CurrentHealthyPipelinesCount", self.healthy_pipelines);
+        self.safe_mode.collect(records);
+        self.decommission.collect(records);
+        deletion::collect(&self.deletion, records);
         records.record("SCMHAMetrics").gauge("SCMHALeaderState", self.leads);
         self.replication.collect(&self.containers, records);
     }
@@ -210,6 +213,9 @@ impl Replication {
             ("DeletionCmdsSentTotal", totals.deletions_ordered),
             ("ReplicasDeletedTotal", totals.deletions_done),
             ("ReplicaDeleteTimeoutTotal", totals.deletions_late),
+            ("ReplicateContainerCmdsDeferredTotal", totals.replications_deferred),
+            ("DeleteContainerCmdsDeferredTotal", totals.deletions_deferred),
+            ("PartialReplicationTotal", totals.partial_replications),
         ] {
             record.counter(name, count);
         }

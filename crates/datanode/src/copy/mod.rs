@@ -22,6 +22,10 @@ pub use service::serve;
 
 /// The path's name for the port, in what datanodes tell of themselves.
 pub const PORT: &str = "REPLICATION";
+/// The key of [`CopySettings::streams_max`].
+pub(crate) const STREAMS_LIMIT: &str = "hdds.datanode.replication.streams.limit";
+/// Its default.
+pub(crate) const STREAMS_LIMIT_DEFAULT: usize = 10;
 /// Largest message either way; pieces are 1 MiB.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// How long the other datanode may take to accept a connection.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use hdds_proto::hdds::{
     CommandStatus, DatanodeDetailsProto, ReplicateContainerCommandProto,
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use rustc_hash::FxHashSet;
 
-use super::transfer::{Pace, SuspectSource, pull, push};
+use super::transfer::{Pace, Peer, SuspectSource, pull, push};
 use super::{CopySettings, transfer};
 use crate::care;
 use crate::node::{Node, Services};
@@ -55,6 +56,9 @@ pub struct CopyMetrics {
     /// Time of those that arrived.
     done: Timer,
     bytes: Counter,
+    failed_bytes: Counter,
+    failed_ms: Counter,
+    queued_ms: Counter,
 }
 
 /// The orders, and those that carry them out.
@@ -72,7 +76,7 @@ pub struct Copies {
 #[derive(Default)]
 struct State {
     /// By urgency, then arrival.
-    waiting: BTreeMap<(bool, u64), CopyOrder>,
+    waiting: BTreeMap<(bool, u64), (CopyOrder, Instant)>,
     /// Waiting or under way.
     known: FxHashSet<Aim>,
     /// Of those, how many SCM is told of.
@@ -136,7 +140,7 @@ impl Copies {
             state.urgent += u32::from(order.is_urgent());
             let at = (!order.is_urgent(), state.next);
             state.next += 1;
-            state.waiting.insert(at, order);
+            state.waiting.insert(at, (order, Instant::now()));
         }
         copies.start_worker(node, services);
     }
@@ -171,7 +175,10 @@ impl Copies {
                 let mut state = self.state.lock();
                 let is_needed = self.running.load(Ordering::Acquire) <= most;
                 match is_needed.then(|| state.waiting.pop_first()).flatten() {
-                    Some((_, order)) => order,
+                    Some((_, (order, queued))) => {
+                        self.metrics.queued_ms.add(queued.elapsed().as_millis() as u64);
+                        order
+                    }
                     None => {
                         // Under the lock: an order that comes now finds a free place.
                         self.running.fetch_sub(1, Ordering::AcqRel);
@@ -192,10 +199,10 @@ impl Copies {
             self.metrics.late.inc();
             return;
         }
-        let began = std::time::Instant::now();
+        let (began, mut bytes) = (Instant::now(), 0);
         let copied = match &order.command.target {
-            Some(target) => self.push(node, services, id, target).await.map(Some),
-            None => self.pull(node, services, id, &order.command.sources).await,
+            Some(target) => self.push(node, services, id, target, &mut bytes).await.map(|()| true),
+            None => self.pull(node, services, id, &order.command.sources, &mut bytes).await,
         };
         if copied.is_err() {
             // SCM would otherwise wait for the command to time out.
@@ -207,15 +214,17 @@ impl Copies {
             });
         }
         match copied {
-            Ok(Some(bytes)) => {
+            Ok(true) => {
                 let took = began.elapsed();
                 self.metrics.done.took(took);
                 self.metrics.bytes.add(bytes);
                 tracing::info!(container = %id, bytes, ?took, "container replicated");
             }
-            Ok(None) => self.metrics.skipped.inc(),
+            Ok(false) => self.metrics.skipped.inc(),
             Err(error) => {
                 self.metrics.failed.inc();
+                self.metrics.failed_bytes.add(bytes);
+                self.metrics.failed_ms.add(began.elapsed().as_millis() as u64);
                 tracing::warn!(container = %id, "failed to replicate container: {error:#}");
                 // SCM must not choose this source again. The export has just read it at full speed, too.
                 if let Some(container) =
@@ -236,24 +245,27 @@ impl Copies {
         services: &Services,
         id: ContainerId,
         target: &DatanodeDetailsProto,
-    ) -> anyhow::Result<u64> {
+        transferred: &mut u64,
+    ) -> anyhow::Result<()> {
         let (by_name, compression) = (node.settings.use_host_names, self.settings.compression);
         let (store, dialer) = (&services.store, node.dialer()?);
-        push(store, id, target, by_name, &dialer, compression, self.pace.clone()).await
+        let peer = Peer { datanode: target, by_name, dialer: &dialer };
+        push(store, id, peer, compression, self.pace.clone(), transferred).await
     }
 
-    /// From any of the sources, in random order. `None` if the container is here.
+    /// From any of the sources, in random order. False if it was skipped.
     async fn pull(
         &self,
         node: &Node,
         services: &Services,
         id: ContainerId,
         sources: &[DatanodeDetailsProto],
-    ) -> anyhow::Result<Option<u64>> {
+        transferred: &mut u64,
+    ) -> anyhow::Result<bool> {
         if services.store.get(id).is_some()
             || node.identity.lock().state != OperationalState::InService
         {
-            return Ok(None);
+            return Ok(false);
         }
         let mut sources: Vec<&DatanodeDetailsProto> = sources.iter().collect();
         sources.shuffle(&mut rand::rng());
@@ -262,15 +274,16 @@ impl Copies {
         let dialer = node.dialer()?;
         let mut last = anyhow::anyhow!("the command lists no source datanode");
         for source in sources {
-            match pull(&services.store, id, source, by_name, &dialer, compression, room).await {
-                Ok(bytes) => return Ok(Some(bytes)),
+            let peer = Peer { datanode: source, by_name, dialer: &dialer };
+            match pull(&services.store, id, peer, compression, room, transferred).await {
+                Ok(()) => return Ok(true),
                 Err(error) => last = error.context(format!("from {}", source.host_name)),
             }
         }
         Err(last)
     }
 
-    /// `ReplicationSupervisorMetrics`.
+    /// `ReplicationSupervisorMetrics` and `MeasuredReplicator`, whose times are totals in milliseconds.
     pub fn collect(&self, records: &mut Records) {
         let waiting = self.queued();
         let metrics = &self.metrics;
@@ -285,5 +298,14 @@ impl Copies {
         record.counter("NumSkippedReplications", metrics.skipped.get());
         record.counter("TransferredBytes", metrics.bytes.get());
         record.timer_ms("SuccessTime", &metrics.done);
+        let done = metrics.done.summary();
+        let mut replicator = records.record("MeasuredReplicator");
+        replicator.counter("Success", done.count);
+        replicator.counter("SuccessTime", done.sum.as_millis() as u64);
+        replicator.counter("TransferredBytes", metrics.bytes.get());
+        replicator.counter("Failure", metrics.failed.get());
+        replicator.counter("FailureTime", metrics.failed_ms.get());
+        replicator.counter("FailureBytes", metrics.failed_bytes.get());
+        replicator.counter("QueueTime", metrics.queued_ms.get());
     }
 }

@@ -101,10 +101,15 @@ impl From<StoreError> for Failed {
     }
 }
 
+/// The other datanode of a transfer, and how to reach it.
+pub(super) struct Peer<'a> {
+    pub datanode: &'a DatanodeDetailsProto,
+    pub by_name: bool,
+    pub dialer: &'a Dialer,
+}
+
 async fn connect(
-    datanode: &DatanodeDetailsProto,
-    by_name: bool,
-    dialer: &Dialer,
+    Peer { datanode, by_name, dialer }: Peer<'_>,
 ) -> anyhow::Result<IntraDatanodeProtocolServiceClient<Channel>> {
     let host = if by_name { &datanode.host_name } else { &datanode.ip_address };
     let port = datanode.ports.iter().find(|port| port.name == PORT).map(|port| port.value);
@@ -120,19 +125,18 @@ async fn connect(
         .max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
 
-/// Sends a copy. Returns once the other datanode has it, with the bytes that went over the wire.
+/// Uploads a replica and waits for its import. Adds the bytes sent to `transferred`, also if it fails.
 pub(super) async fn push(
     store: &Arc<ContainerStore>,
     id: ContainerId,
-    target: &DatanodeDetailsProto,
-    by_name: bool,
-    dialer: &Dialer,
+    target: Peer<'_>,
     compression: Compression,
     pace: Arc<Pace>,
-) -> anyhow::Result<u64> {
+    transferred: &mut u64,
+) -> anyhow::Result<()> {
     let container = store.require(id)?;
     let size = store.check_export(&container)?.bytes;
-    let mut client = connect(target, by_name, dialer).await?;
+    let mut client = connect(target).await?;
     let mut pieces = pack(store.clone(), container, compression);
     let (sender, messages) = mpsc::channel(1);
     let answer = client.upload(ReceiverStream::new(messages));
@@ -155,10 +159,11 @@ pub(super) async fn push(
                 return std::future::pending().await;
             }
             offset += length;
+            *transferred += length;
         }
         // Ends the call in order; after an error it is broken off instead.
         drop(sender);
-        anyhow::Ok(offset)
+        anyhow::Ok(())
     };
     let (sent, answered) = (send, async { answer.await.map_err(refused) });
     tokio::pin!(sent, answered);
@@ -168,9 +173,9 @@ pub(super) async fn push(
             bail!("the target datanode closed the stream before the upload was complete");
         }
         sent = &mut sent => {
-            let bytes = sent?;
+            sent?;
             answered.await?;
-            Ok(bytes)
+            Ok(())
         }
     }
 }
@@ -194,17 +199,16 @@ fn refused(status: tonic::Status) -> anyhow::Error {
     }
 }
 
-/// Fetches a copy from one of these datanodes, and takes it in. Returns the bytes that came over the wire.
+/// Downloads and imports a replica. Adds the bytes received to `transferred`, also if it fails.
 pub(super) async fn pull(
     store: &Arc<ContainerStore>,
     id: ContainerId,
-    source: &DatanodeDetailsProto,
-    by_name: bool,
-    dialer: &Dialer,
+    source: Peer<'_>,
     compression: Compression,
     room: u64,
-) -> anyhow::Result<u64> {
-    let mut client = connect(source, by_name, dialer).await?;
+    transferred: &mut u64,
+) -> anyhow::Result<()> {
+    let mut client = connect(source).await?;
     let request = CopyContainerRequestProto {
         container_id: id.0.cast_signed(),
         read_offset: 0,
@@ -213,14 +217,13 @@ pub(super) async fn pull(
         ..CopyContainerRequestProto::default()
     };
     let parts = client.download(request).await.map_err(refused)?.into_inner();
-    let mut received = 0;
     let pieces = parts.map(|part| {
         let part = part.map_err(|status| io::Error::other(refused(status).to_string()))?;
-        received += part.data.len() as u64;
+        *transferred += part.data.len() as u64;
         Ok(part.data)
     });
     take_in(store, id, room, compression, pieces).await?;
-    Ok(received)
+    Ok(())
 }
 
 /// Unpacks a copy while it arrives.

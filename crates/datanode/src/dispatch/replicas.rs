@@ -129,6 +129,7 @@ impl Dispatcher {
                 let sync = || succeeded(container_id, store.sync_rows(&container).map(|()| true));
                 *synced.entry(container.database_path().to_owned()).or_insert_with(sync)
             });
+            self.metrics.deletion_received(transaction.local_id.len(), success);
             DeleteBlockTransactionResult { tx_id, container_id, success }
         });
         CommandStatus {

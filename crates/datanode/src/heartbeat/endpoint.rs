@@ -11,7 +11,7 @@ use hdds_proto::hdds::{
     ScmHeartbeatRequestProto, ScmRegisterRequestProto, scm_command_proto::Type,
     scm_registered_response_proto::ErrorCode,
 };
-use hdds_types::node::PACKS_SMALL_BLOCKS;
+use hdds_types::node::{CLUSTER_LAYOUT, PACKS_SMALL_BLOCKS};
 use rand::Rng;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -130,7 +130,8 @@ impl Endpoint {
         };
         let cluster = value("clusterID").context("the version response of SCM has no clusterID")?;
         value("scmUuid").context("the version response of SCM has no scmUuid")?;
-        let services = self.node.start_services(&cluster).await?;
+        let layout = value(CLUSTER_LAYOUT).and_then(|text| text.parse().ok());
+        let services = self.node.start_services(&cluster, layout).await?;
         let packs = match self.node.settings.packs_small_blocks {
             Some(packs) => packs,
             None => value(PACKS_SMALL_BLOCKS).is_some_and(|value| value == "true"),

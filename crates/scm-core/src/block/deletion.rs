@@ -17,6 +17,7 @@ use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
+use super::DeletionStats;
 use super::reclaim::Reclaim;
 use crate::ledger::{Container, DeletedBlocks, Replica, ReplicaState, sequence};
 use crate::node::{Command, Node};
@@ -57,6 +58,7 @@ pub struct Deletion {
     totals: Option<DeletedBlocksTransactionSummary>,
     /// What waits for containers that are open.
     pub(super) reclaim: Reclaim,
+    stats: DeletionStats,
 }
 
 impl Deletion {
@@ -85,7 +87,7 @@ impl Deletion {
     }
 
     pub(crate) fn reset(&mut self) {
-        *self = Self::default();
+        *self = Self { stats: std::mem::take(&mut self.stats), ..Self::default() };
     }
 
     fn is_acknowledged_by(&self, id: i64, nodes: &[DatanodeId]) -> bool {
@@ -140,8 +142,14 @@ impl Core {
                 transaction
             })
             .collect();
+        self.deletion.stats.created += transactions.len() as u64;
         let summary = *self.deletion.totals.insert(DeletedBlocks::with(&totals, &transactions));
         Some(Call::AddTransactions { transactions, summary: sized.then_some(summary) })
+    }
+
+    /// The counters of the block deleting service.
+    pub fn deletion_stats(&self) -> &DeletionStats {
+        &self.deletion.stats
     }
 
     fn deletion_totals(&self) -> DeletedBlocksTransactionSummary {
@@ -186,9 +194,13 @@ impl Core {
             };
             if container.state == ContainerState::Open {
                 self.deletion.reclaim.add(id, transaction);
+                self.deletion.stats.skipped += 1;
                 continue;
             }
-            let Some(targets) = self.deletion_targets(container) else { continue };
+            let Some(targets) = self.deletion_targets(container) else {
+                self.deletion.stats.skipped += 1;
+                continue;
+            };
             if self.deletion.is_acknowledged_by(transaction.tx_id, &targets) {
                 needless.extend(is_fully_replicated(container).then_some(transaction.tx_id));
                 continue;
@@ -268,12 +280,19 @@ impl Core {
             return;
         }
         let ids: Vec<i64> = transactions.iter().map(|t| t.tx_id).collect();
+        let blocks: usize = transactions.iter().map(|it| it.local_id.len()).sum();
         let command =
             DeleteBlocksCommandProto { deleted_blocks_transactions: transactions, cmd_id: 0 };
         if self.send(node, Command::DeleteBlocks(Box::new(command))) {
+            let stats = self.deletion.stats.datanodes.entry(node).or_default();
+            stats.commands_sent += 1;
+            stats.transactions_sent += ids.len() as u64;
+            stats.blocks_sent += blocks as u64;
+            let mut is_repeat = false;
             for id in ids {
-                self.deletion.sent.insert((id, node), now);
+                is_repeat |= self.deletion.sent.insert((id, node), now).is_some();
             }
+            stats.commands_timed_out += u64::from(is_repeat);
         }
     }
 
@@ -296,7 +315,14 @@ impl Core {
             {
                 continue;
             }
+            let stats = self.deletion.stats.datanodes.entry(node).or_default();
+            let has_failed = status.status == i32::from(CommandState::Failed);
+            stats.commands_failed += u64::from(has_failed);
+            stats.commands_succeeded += u64::from(!has_failed);
             let Some(ack) = &status.block_deletion_ack else { continue };
+            let succeeded = ack.results.iter().filter(|result| result.success).count();
+            stats.transactions_succeeded += succeeded as u64;
+            stats.transactions_failed += (ack.results.len() - succeeded) as u64;
             for result in &ack.results {
                 self.deletion.sent.remove(&(result.tx_id, node));
                 if result.success && self.acknowledge(result.tx_id, node) {
@@ -335,6 +361,7 @@ impl Core {
         if ids.is_empty() || self.leader_term.is_none() {
             return;
         }
+        self.deletion.stats.completed += ids.len() as u64;
         let gone = ids.iter().filter_map(|id| self.ledger.deleted.get(*id));
         let summary = DeletedBlocks::without(&self.deletion_totals(), gone);
         self.deletion.totals = Some(summary);

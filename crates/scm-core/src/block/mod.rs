@@ -4,9 +4,11 @@ mod allocate;
 mod deletion;
 mod ids;
 mod reclaim;
+mod stats;
 #[cfg(test)]
 mod tests;
 
 pub use allocate::{AllocatedBlock, Allocation, BlockRequest};
 pub use deletion::{DeletedKeyBlock, Deletion};
 pub use ids::IdStock;
+pub use stats::{DatanodeDeletionStats, DeletionStats};

@@ -453,3 +453,21 @@ fn a_transaction_that_has_begun_finishes_at_the_limit_of_confirmations() {
     world.core.delete_blocks(world.now);
     assert_eq!(kinds(&world.beat_plain(3)), [Type::DeleteBlocksCommand]);
 }
+
+#[test]
+fn deletion_counters_follow_a_transaction_through_a_timeout_and_survive_a_failover() {
+    let mut world = World::ready(3);
+    let (_, commands) = pending_deletion(&mut world);
+    (1..=2).for_each(|number| acknowledge(&mut world, number, &commands));
+    world.now += world.core.rules.deletion_timeout_ms;
+    world.core.delete_blocks(world.now);
+    acknowledge(&mut world, 3, &commands);
+    world.core.become_follower();
+    let stats = world.core.deletion_stats();
+    assert_eq!((stats.created, stats.completed), (1, 1));
+    let counts = stats
+        .datanodes
+        .values()
+        .map(|it| (it.blocks_sent, it.commands_timed_out, it.transactions_succeeded));
+    assert_eq!(counts.collect::<Vec<_>>(), [(1, 0, 1), (1, 0, 1), (2, 1, 1)]);
+}

@@ -93,6 +93,7 @@ impl Core {
             return Outcome::Done;
         }
         if self.replication.pending.deleting(node) >= self.rules.deletions_per_node_max {
+            self.replication.totals.deletions_deferred += 1;
             return Outcome::Later;
         }
         let until = now + self.rules.order_timeout_ms;

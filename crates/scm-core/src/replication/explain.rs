@@ -46,6 +46,8 @@ impl Core {
         }
         if plan.steps.iter().any(|planned| !planned.at_once) {
             lines.extend(self.why_not_now(now));
+        } else if let Some(rest) = self.close_wait_left(container, now) {
+            lines.push(format!("Waiting: SCM sends the next close command in {} s; the first is delayed for writers to finish (ozone.scm.close.container.wait.duration)", rest.div_ceil(1000)));
         } else if plan.health == Health::Healthy && plan.steps.is_empty() {
             let line = match container.state {
                 ContainerState::Closing => {
@@ -56,6 +58,12 @@ impl Core {
             lines.push(line.to_owned());
         }
         Some(lines)
+    }
+
+    /// The time until the datanodes of a CLOSING container get a close command.
+    fn close_wait_left(&self, container: &Container, now: Millis) -> Option<Millis> {
+        let due = self.closing.get(&container.id)?;
+        due.checked_sub(now).filter(|_| container.state == ContainerState::Closing)
     }
 
     fn explain_copies(&self, container: &Container, now: Millis) -> Vec<String> {
@@ -153,9 +161,10 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
+    use hdds_proto::hdds::container_replica_proto::State;
     use hdds_types::ContainerId;
 
-    use crate::test_world::World;
+    use crate::test_world::{World, replica};
 
     #[test]
     fn a_container_says_where_it_is_and_what_it_waits_for() {
@@ -167,5 +176,24 @@ mod tests {
             lines[1].contains("replica on dn") && lines.last().unwrap().starts_with("No action")
         );
         assert_eq!(world.core.explain_container(ContainerId(77), world.now), None);
+    }
+
+    #[test]
+    fn a_closing_container_explains_the_delay_and_then_the_way_out() {
+        let mut world = World::ready(3);
+        let id = world.container();
+        world.core.close_container(id, world.now);
+        world.settle();
+        let explain = |world: &mut World| {
+            for (number, sequence) in [(1, 145), (2, 145), (3, 157)] {
+                world.report(number, replica(id.0, State::Open, sequence, 100));
+            }
+            world.core.explain_container(id, world.now).unwrap().join("\n")
+        };
+        let text = explain(&mut world);
+        assert!(text.contains("close command in 150 s") && !text.contains("No action"), "{text}");
+        world.now += 3_600_000;
+        let text = explain(&mut world);
+        assert!(text.contains("Next: close pipeline"), "{text}");
     }
 }

@@ -129,6 +129,12 @@ pub struct Totals {
     pub deletions_done: u64,
     /// Of them, given up.
     pub deletions_late: u64,
+    /// Times that a replication was deferred, because every source was at its limit.
+    pub replications_deferred: u64,
+    /// Times that a deletion was deferred, because its datanode was at its limit.
+    pub deletions_deferred: u64,
+    /// Times that targets were found for only some of the missing replicas.
+    pub partial_replications: u64,
 }
 
 /// Whether the orders of a plan could be given.
@@ -578,12 +584,16 @@ impl Core {
             return Outcome::Later;
         }
         let sources = self.preferred_sources(id, &copying.sources);
-        for _ in 0..copying.count {
+        for sent in 0..copying.count {
             if self.replication.pending.copies() >= self.replication.field.2 {
                 return Outcome::Full;
             }
-            let Some(source) = self.choose_source(&sources) else { return Outcome::Later };
+            let Some(source) = self.choose_source(&sources) else {
+                self.replication.totals.replications_deferred += 1;
+                return Outcome::Later;
+            };
             let Some(target) = self.preferred_target(id, copying, field) else {
+                self.replication.totals.partial_replications += u64::from(sent > 0);
                 // What is on its way arrives first: until then the corrupt replica may be the second one of some block.
                 if let Some(node) = copying.spare.filter(|_| !self.is_being_copied(id)) {
                     self.delete(id, DeleteReason::MakesRoom(node), now);

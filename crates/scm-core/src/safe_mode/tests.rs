@@ -49,6 +49,9 @@ fn after_a_restart_containers_and_pipelines_must_be_reported() {
     assert!(!holds(&world, "OneReplicaPipelineSafeModeRule"));
     let text = &world.core.safe_mode_rules()[0].text;
     assert!(text.starts_with("0.00% of [RATIS] Containers(0 / 1) with at least N"), "{text}");
+    let progress: Vec<_> =
+        world.core.safe_mode_rules().iter().map(|rule| (rule.count, rule.required)).collect();
+    assert_eq!(progress[..3], [(0, 1), (0, 0), (0, 3)]);
 
     world.register_with(1, details(1), vec![replica(id.0, State::Closed, 0, 100)]);
     assert!(holds(&world, "RatisContainerSafeModeRule"));

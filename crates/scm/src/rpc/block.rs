@@ -202,19 +202,29 @@ impl BlockProtocol {
         &self,
         request: DeleteScmKeyBlocksRequestProto,
     ) -> Result<DeleteScmKeyBlocksResponseProto, Failure> {
-        let refused = self.0.shared.read(|core| core.safe_mode.is_active());
-        if refused {
-            return Ok(results(request, DeleteResult::SafeMode));
-        }
+        let began = Instant::now();
         let blocks: Vec<DeletedKeyBlock> =
             request.key_blocks.iter().flat_map(deleted_blocks).collect();
+        let result = self.commit_deletion(&blocks).await;
+        let counters = match result {
+            Ok(DeleteResult::Success) => &self.0.calls.deletions_succeeded,
+            _ => &self.0.calls.deletions_failed,
+        };
+        counters.add(request.key_blocks.len(), blocks.len(), began.elapsed());
+        Ok(results(request, result?))
+    }
+
+    async fn commit_deletion(&self, blocks: &[DeletedKeyBlock]) -> Result<DeleteResult, Failure> {
+        if self.0.shared.read(|core| core.safe_mode.is_active()) {
+            return Ok(DeleteResult::SafeMode);
+        }
         if blocks.is_empty() {
-            return Ok(results(request, DeleteResult::Success));
+            return Ok(DeleteResult::Success);
         }
         let deadline = Instant::now() + self.0.pipeline_wait;
         let mut changes = self.0.shared.changes();
         let call = loop {
-            if let Some(call) = self.0.shared.with(|core, _| core.plan_deletion(&blocks)) {
+            if let Some(call) = self.0.shared.with(|core, _| core.plan_deletion(blocks)) {
                 break call;
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {
@@ -222,12 +232,11 @@ impl BlockProtocol {
                 return Err(ScmError::new(Status::IoException, text).into());
             }
         };
-        let result = match self.0.submit(call).await {
-            Ok(_) => DeleteResult::Success,
-            Err(error) if error.class == class::NOT_LEADER => return Err(error.into()),
-            Err(_) => DeleteResult::UnknownFailure,
-        };
-        Ok(results(request, result))
+        match self.0.submit(call).await {
+            Ok(_) => Ok(DeleteResult::Success),
+            Err(error) if error.class == class::NOT_LEADER => Err(error.into()),
+            Err(_) => Ok(DeleteResult::UnknownFailure),
+        }
     }
 }
 

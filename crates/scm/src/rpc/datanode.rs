@@ -10,7 +10,7 @@ use hdds_proto::hdds::{
     ScmHeartbeatRequestProto, ScmHeartbeatResponseProto, ScmRegisterRequestProto,
     ScmRegisteredResponseProto, ScmVersionResponseProto, Status, Type,
 };
-use hdds_types::node::PACKS_SMALL_BLOCKS;
+use hdds_types::node::{CLUSTER_LAYOUT, PACKS_SMALL_BLOCKS};
 use hdds_types::{ContainerId, DatanodeId};
 use prost::Message;
 use scm_core::container::{REPLICAS_PER_STEP, named_containers};
@@ -81,8 +81,9 @@ impl Protocol for DatanodeProtocol {
 
 impl DatanodeProtocol {
     fn version(&self) -> ScmVersionResponseProto {
-        let read = |core: &Core| (core.identity.clone(), core.began_here());
-        let (identity, began_here) = self.0.shared.read(read);
+        let read =
+            |core: &Core| (core.identity.clone(), core.began_here(), core.ledger.layout_version());
+        let (identity, began_here, layout) = self.0.shared.read(read);
         let pair = |key: &str, value: String| KeyValue { key: key.to_owned(), value: Some(value) };
         ScmVersionResponseProto {
             software_version: SOFTWARE_VERSION,
@@ -90,6 +91,7 @@ impl DatanodeProtocol {
                 pair("scmUuid", identity.scm_id),
                 pair("clusterID", identity.cluster_id),
                 pair(PACKS_SMALL_BLOCKS, began_here.to_string()),
+                pair(CLUSTER_LAYOUT, layout.to_string()),
             ],
         }
     }

@@ -26,6 +26,7 @@ use scm_core::{Call, ScmError};
 
 use crate::authorization::Callers;
 use crate::http::Pages;
+use crate::metrics::KeyDeletions;
 use crate::replicate::{Replicator, SubmitError};
 use crate::ring::Ring;
 use crate::security::{Secrets, Security};
@@ -73,6 +74,10 @@ pub struct Calls {
     pub datanode: Arc<CallTable>,
     /// Blocks given to OMs.
     pub blocks_allocated: Counter,
+    /// Deletion requests of OMs that were committed.
+    pub deletions_succeeded: KeyDeletions,
+    /// Those that were not.
+    pub deletions_failed: KeyDeletions,
     /// Full reports of datanodes that were taken in.
     pub container_reports: Counter,
 }
@@ -97,6 +102,8 @@ impl Default for Calls {
                 name(hdds::Type::try_from(n), hdds::Type::as_str_name)
             }),
             blocks_allocated: Counter::default(),
+            deletions_succeeded: KeyDeletions::default(),
+            deletions_failed: KeyDeletions::default(),
             container_reports: Counter::default(),
         }
     }
