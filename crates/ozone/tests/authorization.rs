@@ -24,7 +24,11 @@ use hdds_security::token::{self, Access};
 use hdds_types::{BlockId, ContainerId, LocalId};
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
+use ozone_transport::{Credentials, Dialer, Peers};
 use prost::Message;
+use ratis::data_stream::Relay;
+use ratis::data_stream::packet::Packet;
+use ratis_proto::common as raft;
 
 const MANUAL: &str = include_str!("../../../docs/security.md");
 const TOKEN_DENIED: &str = "BLOCK_TOKEN_VERIFICATION_FAILED";
@@ -35,6 +39,7 @@ const SECRET_KEYS: &[&str] = &[
     "org.apache.hadoop.hdds.protocol.SecretKeyProtocolScm",
 ];
 const DISK_BALANCER: &[&str] = &["org.apache.hadoop.hdds.protocol.DiskBalancerProtocol"];
+const RECONFIGURE: &[&str] = &["org.apache.hadoop.hdds.protocol.ReconfigureProtocol"];
 
 /// The calls for which Java Ozone 2.2.0 requires an administrator, or a read-only one.
 const RESTRICTED_IN_JAVA: &str = "AllocateContainer GetContainer DeleteContainer CloseContainer \
@@ -43,7 +48,8 @@ const RESTRICTED_IN_JAVA: &str = "AllocateContainer GetContainer DeleteContainer
     StopReplicationManager FinalizeScmUpgrade QueryUpgradeFinalizationProgress DatanodeUsageInfo \
     StartContainerBalancer StopContainerBalancer GetContainerToken DecommissionScm AddScm \
     ReconcileContainer SuppressContainer RemoveExpiredCertificates startDiskBalancer \
-    stopDiskBalancer updateDiskBalancerConfiguration";
+    stopDiskBalancer updateDiskBalancerConfiguration startReconfigure getReconfigureStatus \
+    listReconfigureProperties";
 
 /// The callers that the manual allows for a call.
 fn rule(port: &str, call: &str) -> Vec<&'static str> {
@@ -93,6 +99,7 @@ impl Cluster {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
         command.args("local run --secure --datanodes 1 --scm-port 0 --om-port 0".split(' '));
         command.args(["-Dozone.administrators=admin", "-Dozone.readonly.administrators=auditor"]);
+        command.arg("-Dhdds.container.ratis.datastream.enabled=true");
         let mut process =
             command.arg("--data-dir").arg(&home).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
@@ -155,10 +162,17 @@ fn calls() -> Vec<Call> {
     for kind in all::<symmetric::Type>() {
         add("9961", kind.as_str_name(), SECRET_KEYS, submit, envelope(kind.into()));
     }
-    let service = include_str!("../../../proto/DiskBalancerProtocol.proto");
-    let methods = service.lines().filter_map(|line| line.trim().strip_prefix("rpc "));
-    for method in methods.map(|line| line.split('(').next().unwrap()) {
-        add("19864", method, DISK_BALANCER, method, Vec::new());
+    let balancer = include_str!("../../../proto/DiskBalancerProtocol.proto");
+    let reconfigure = include_str!("../../../proto/ReconfigureProtocol.proto");
+    for (port, protocols, service) in [
+        ("19864", DISK_BALANCER, balancer),
+        ("19864", RECONFIGURE, reconfigure),
+        ("9860", RECONFIGURE, reconfigure),
+    ] {
+        let methods = service.lines().filter_map(|line| line.trim().strip_prefix("rpc "));
+        for method in methods.map(|line| line.split('(').next().unwrap()) {
+            add(port, method, protocols, method, Vec::new());
+        }
     }
     calls
 }
@@ -336,6 +350,64 @@ async fn walk_commands(cluster: &Cluster, pipeline: &Pipeline) -> Vec<String> {
     wrong
 }
 
+/// Opens a stream on port 9855 with every command and token. Returns those with a wrong outcome.
+async fn walk_streams(
+    cluster: &Cluster,
+    pipeline: &Pipeline,
+    datanode: &hdds::DatanodeDetailsProto,
+) -> Vec<String> {
+    let scm =
+        ScmSecurityClient::from_conf(&cluster.conf("dn/127.0.0.1"), Service::Datanode).unwrap();
+    let (key, credentials) = (scm.current_secret_key().await.unwrap(), Credentials::default());
+    credentials.set_roots(scm.roots().await.unwrap());
+    let dialer = Dialer::secure(credentials.client(Peers::Anybody).unwrap());
+    let port = datanode.ports.iter().find(|port| port.name == "RATIS_DATASTREAM").unwrap();
+    let (address, node) = (format!("127.0.0.1:{}", port.value), &pipeline.nodes[0].uuid);
+    let open = async |command: &Request| {
+        let request = raft::RaftClientRequestProto {
+            rpc_request: Some(raft::RaftRpcRequestProto {
+                reply_id: node.clone().into(),
+                raft_group_id: Some(ratis::ids::group_to(pipeline.id.0)),
+                ..Default::default()
+            }),
+            message: Some(raft::ClientMessageEntryProto { content: ratis_message(command, &[]) }),
+            r#type: None,
+        };
+        let header = raft::DataStreamPacketHeaderProto {
+            client_id: Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes()),
+            data_length: request.encoded_len() as u64,
+            ..Default::default()
+        };
+        let packet = Packet { header, data: request.encode_to_vec().into() };
+        let opened = Relay::connect(&dialer, &address).await.unwrap().exchange(&packet).await;
+        opened.map_or_else(|error| error.to_string(), |()| "stream opened".to_owned())
+    };
+    let block = BlockId { container: ContainerId(3000), local: LocalId(7), bcsid: 0 };
+    let (allowed, mut wrong) = (rule("9855", "StreamInit")[0], Vec::new());
+    for kind in all::<dn::Type>() {
+        for (granted, encoded_token) in tokens(&key, block) {
+            let request = Request { encoded_token, ..command(kind, block, node) };
+            let cases = match kind {
+                dn::Type::StreamInit if granted == allowed => vec![
+                    (Request { container_id: 2000, ..request.clone() }, TOKEN_DENIED),
+                    (request, "stream opened"),
+                ],
+                dn::Type::StreamInit => vec![(request, TOKEN_DENIED)],
+                _ => vec![(request, "must begin with StreamInit")],
+            };
+            for (request, expected) in cases {
+                let outcome = open(&request).await;
+                if !outcome.contains(expected) {
+                    wrong.push(format!(
+                        "9855 {kind:?} with {granted}: expected {expected}, got {outcome}"
+                    ));
+                }
+            }
+        }
+    }
+    wrong
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_of_scm_and_datanodes_is_allowed_exactly_as_the_manual_says() {
     let home = tempfile::tempdir().unwrap();
@@ -346,6 +418,7 @@ async fn every_call_of_scm_and_datanodes_is_allowed_exactly_as_the_manual_says()
 
     let mut wrong = Box::pin(walk_rpc(&cluster, &datanode)).await;
     let pipeline = Pipeline::from_wire(&pipeline).unwrap();
+    wrong.extend(Box::pin(walk_streams(&cluster, &pipeline, &datanode)).await);
     wrong.extend(Box::pin(walk_commands(&cluster, &pipeline)).await);
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
