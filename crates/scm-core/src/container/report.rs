@@ -24,6 +24,16 @@ impl Core {
             node.containers.iter().filter(|id| !named.contains(id)).copied().collect();
         for container in missing {
             self.drop_replica(container, index);
+            self.close_after_replica_loss(container);
+        }
+    }
+
+    /// Only a closed container is re-replicated, and an idle pipeline does not notice that a member has lost a replica.
+    fn close_after_replica_loss(&mut self, id: ContainerId) {
+        let Some(container) = self.ledger.container(id) else { return };
+        if container.state == ContainerState::Open && self.leader_term.is_some() {
+            let (event, sequence) = (ContainerEvent::Finalize, container.sequence);
+            self.propose(Call::UpdateContainerState { id, event, sequence });
         }
     }
 

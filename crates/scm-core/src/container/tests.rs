@@ -322,3 +322,11 @@ fn java_s_datanodes_find_the_container_to_close_in_the_id_of_the_command() {
     let close = commands.iter().find_map(|command| command.close_container_command_proto.as_ref());
     assert_eq!(close.unwrap().cmd_id, id.0.cast_signed());
 }
+
+#[test]
+fn an_open_container_closes_when_a_datanode_has_lost_its_replica() {
+    let (mut world, id) = ready_with_container();
+    world.full_report(1, &ContainerReportsProto::default());
+    world.settle();
+    assert_eq!(state(&world, id), ContainerState::Closing);
+}
