@@ -81,6 +81,13 @@ impl Links {
                     return None;
                 }
             };
+            // Connections are lazy and failed votes are not logged, so nothing else would report a wrong name.
+            let (group, name) = (self.group.id, address.clone());
+            tokio::spawn(async move {
+                if let Err(error) = tokio::net::lookup_host(name.as_str()).await.map(drop) {
+                    tracing::warn!(%group, address = %name, %error, "failed to resolve the address of a raft peer");
+                }
+            });
             let link = Link { address, client, data: None, heartbeat: None, failures: 0 };
             self.links.insert(peer.clone(), link);
         }

@@ -251,7 +251,7 @@ async fn a_full_datanode_is_named_with_a_retryable_status_and_gets_pipelines_wit
     let error = blocks.allocate_blocks(three_blocks()).await.unwrap_err();
     assert_eq!(error.status(), Some(hdds_proto::block::Status::SafeModeException));
     assert!(error.is_no_pipeline() && !error.is_safe_mode(), "{error}");
-    assert!(error.to_string().ends_with("2 of 3 available, 1 out of space"), "{error}");
+    assert!(error.to_string().contains("2 of 3 available, 1 out of space ("), "{error}");
 
     scm.shared.with(scm_core::Core::close_all_pipelines);
     let is_closed = |state| state == hdds_types::PipelineState::Closed;

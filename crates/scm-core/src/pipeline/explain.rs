@@ -1,6 +1,6 @@
 //! How many pipelines there are, and why: in words.
 
-use hdds_types::{ReplicationConfig, ReplicationFactor};
+use hdds_types::{PipelineState, ReplicationConfig, ReplicationFactor};
 
 use super::create::PlacementError;
 use crate::Core;
@@ -30,6 +30,15 @@ impl Core {
                 node.location(),
                 node.healthy_volumes(),
                 node.healthy_log_volumes()
+            ));
+        }
+        for pipeline in self.ledger.pipelines().filter(|it| it.state == PipelineState::Allocated) {
+            let members = pipeline.members.iter().filter_map(|id| self.nodes.get(*id));
+            let hosts: Vec<&str> = members.map(|node| node.details.host_name.as_str()).collect();
+            lines.push(format!(
+                "Pipeline {} is ALLOCATED. If it does not open, check that its members ({}) can resolve and reach each other",
+                pipeline.id,
+                hosts.join(", ")
             ));
         }
         if let Err(error) = self.place(&mut census, three) {
@@ -75,5 +84,15 @@ mod tests {
             lines.last().unwrap().ends_with("below their pipeline limit, and there are 0"),
             "{lines:?}"
         );
+    }
+
+    #[test]
+    fn a_pipeline_that_has_not_opened_names_its_members() {
+        let mut world = World::new(crate::Rules::default());
+        (1..=3).for_each(|number| world.register(number));
+        let lines = world.core.explain_pipelines();
+        let names_all =
+            |line: &String| ["ALLOCATED", "dn1", "dn2", "dn3"].iter().all(|it| line.contains(it));
+        assert!(lines.iter().any(names_all), "{lines:?}");
     }
 }

@@ -8,6 +8,9 @@ use hdds_types::{NodeHealth, OperationalState, ReplicationConfig};
 use crate::node::Node;
 use crate::{Core, Millis, ScmError};
 
+/// Hosts that an error names for each cause.
+const HOSTS_NAMED_MAX: usize = 3;
+
 /// Why a datanode takes no new data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
@@ -39,19 +42,23 @@ impl Core {
         replication: ReplicationConfig,
         now: Millis,
     ) -> Option<ScmError> {
-        let mut causes = BTreeMap::<Cause, usize>::new();
-        for cause in self.nodes.iter().filter_map(|node| self.why_unavailable(node, now)) {
-            *causes.entry(cause).or_default() += 1;
+        let mut causes = BTreeMap::<Cause, Vec<&str>>::new();
+        for node in self.nodes.iter() {
+            if let Some(cause) = self.why_unavailable(node, now) {
+                causes.entry(cause).or_default().push(node.details.host_name.as_str());
+            }
         }
         let (required, registered) = (replication.required_nodes(), self.nodes.len());
-        let available = registered - causes.values().sum::<usize>();
+        let available = registered - causes.values().map(Vec::len).sum::<usize>();
         if available >= required {
             return None;
         }
         let mut text =
             format!("Datanodes: {required} required, {available} of {registered} available");
-        for (cause, count) in &causes {
-            text += &format!(", {count} {}", cause.text());
+        for (cause, hosts) in &causes {
+            let named = hosts[..hosts.len().min(HOSTS_NAMED_MAX)].join(", ");
+            let more = if hosts.len() > HOSTS_NAMED_MAX { ", ..." } else { "" };
+            text += &format!(", {} {} ({named}{more})", hosts.len(), cause.text());
         }
         let code = if causes.contains_key(&Cause::OutOfSpace) {
             Status::FailedToFindNodesWithSpace
@@ -121,7 +128,7 @@ mod tests {
         report(&mut world, 2, node_report(0));
         let error = rejection(&mut world);
         assert_eq!(error.code, Status::FailedToFindNodesWithSpace);
-        let cause = "Datanodes: 3 required, 2 of 3 available, 1 out of space";
+        let cause = "Datanodes: 3 required, 2 of 3 available, 1 out of space (dn2)";
         assert!(error.message.ends_with(cause), "{error}");
         report(&mut world, 2, node_report(PLENTY));
         assert_eq!(world.allocate(1).len(), 1);
@@ -148,7 +155,7 @@ mod tests {
         close_pipelines(&mut world);
         let error = rejection(&mut world);
         assert_eq!(error.code, Status::FailedToFindHealthyNodes);
-        let cause = "1 of 3 available, 1 without a healthy volume, 1 stale or dead";
+        let cause = "1 of 3 available, 1 without a healthy volume (dn1), 1 stale or dead (dn3)";
         assert!(error.message.ends_with(cause), "{error}");
     }
 
