@@ -1,0 +1,23 @@
+# All daemons in one container, with one replica. S3 is at http://127.0.0.1:9878 and accepts any access key.
+name: ozonide
+
+services:
+  ozone:
+    image: ${OZONIDE_IMAGE:-ozonide:0.1.0}
+    pull_policy: ${OZONIDE_PULL_POLICY:-never}
+    hostname: ozone
+    command: [ozone, local, run, --data-dir, /data/local, --datanodes, "1"]
+    environment:
+      OZONE-SITE.XML_ozone.s3g.http-bind-host: 0.0.0.0
+      # For `docker compose exec ozone ozone ...`.
+      OZONE_CONF_DIR: /data/local/conf
+    ports: ["127.0.0.1:9878:9878"]
+    volumes: ["data:/data"]
+    restart: unless-stopped
+    healthcheck:
+      test: [CMD, curl, -fsS, "http://127.0.0.1:9876/health/ready"]
+      interval: 5s
+      start_period: 2m
+
+volumes:
+  data:

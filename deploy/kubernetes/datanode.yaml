@@ -1,0 +1,83 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: datanode
+spec:
+  clusterIP: None
+  # The daemons must resolve each other before they can become ready.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: datanode}
+  ports:
+    - {name: rpc, port: 9859}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: datanode
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: datanode}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: datanode
+spec:
+  replicas: 4
+  serviceName: datanode
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: datanode}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: datanode}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9882", prometheus.io/path: /prom}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: datanode}
+      containers:
+        - name: datanode
+          image: ozonide:0.1.0
+          args: [ozone, datanode]
+          envFrom:
+            - configMapRef: {name: ozone}
+          ports:
+            - {name: rpc, containerPort: 9859}
+            - {name: http, containerPort: 9882}
+          startupProbe:
+            httpGet: {path: /health/live, port: http}
+            periodSeconds: 5
+            failureThreshold: 360
+          livenessProbe:
+            httpGet: {path: /health/live, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: http}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 100m, memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 100Gi}

@@ -1,0 +1,87 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: om
+spec:
+  clusterIP: None
+  # The daemons must resolve each other before they can become ready.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: om}
+  ports:
+    - {name: rpc, port: 9862}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: om
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: om}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: om
+spec:
+  replicas: 3
+  serviceName: om
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: om}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: om}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9874", prometheus.io/path: /prom}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: om}
+      containers:
+        - name: om
+          image: ozonide:0.1.0
+          args: [ozone, om]
+          envFrom:
+            - configMapRef: {name: ozone}
+          env:
+            - name: OZONE-SITE.XML_ozone.om.node.id
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+          ports:
+            - {name: rpc, containerPort: 9862}
+            - {name: http, containerPort: 9874}
+          startupProbe:
+            httpGet: {path: /health/live, port: http}
+            periodSeconds: 5
+            failureThreshold: 360
+          livenessProbe:
+            httpGet: {path: /health/live, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: http}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 100m, memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}

@@ -1,0 +1,87 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: scm
+spec:
+  clusterIP: None
+  # The daemons must resolve each other before they can become ready.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: scm}
+  ports:
+    - {name: rpc, port: 9860}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: scm
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: scm}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: scm
+spec:
+  replicas: 3
+  serviceName: scm
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: scm}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: scm}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9876", prometheus.io/path: /prom}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: ozonide, app.kubernetes.io/component: scm}
+      containers:
+        - name: scm
+          image: ozonide:0.1.0
+          args: [ozone, scm]
+          envFrom:
+            - configMapRef: {name: ozone}
+          env:
+            - name: OZONE-SITE.XML_ozone.scm.node.id
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+          ports:
+            - {name: rpc, containerPort: 9860}
+            - {name: http, containerPort: 9876}
+          startupProbe:
+            httpGet: {path: /health/live, port: http}
+            periodSeconds: 5
+            failureThreshold: 360
+          livenessProbe:
+            httpGet: {path: /health/live, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: http}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 100m, memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}

@@ -1,0 +1,174 @@
+"""The Compose files and Kubernetes manifests of deploy/, without a container engine.
+
+A container is process 1 of its own namespaces, with only its declared variables. As with an engine, its name resolves only while it
+runs, and it gets a new address at each start. `/data` stands for a directory of its own. No container is restarted if it fails.
+"""
+
+import contextlib
+import dataclasses
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import hosts
+from cluster import write_site
+from programs import OZONE_JAR, ROOT, background, docker_compose, eventually, install_hadoop, python_programs, read_back, run, store_and_read
+
+STOP_TIMEOUT_SECONDS = 10
+START_INTERVAL_SECONDS = 1
+YAML_TO_JSON = "import json, sys, yaml; print(json.dumps([d for f in sys.argv[1:] for d in yaml.safe_load_all(open(f))]))"
+
+
+@dataclasses.dataclass(frozen=True)
+class Container:
+    dns_name: str
+    command: list[str]
+    environment: dict[str, str]
+    probes: list[list[str]]
+
+
+class Engine(hosts.Network):
+    def __init__(self, work: Path, containers: dict[str, Container], stack: contextlib.ExitStack) -> None:
+        super().__init__(work, "")
+        self.short_names_resolve = False
+        self.containers, self.stack = containers, stack
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+
+    def fqdn(self, name: str) -> str:
+        return self.containers[name].dns_name if name in self.containers else name
+
+    def inside(self, name: str, *command: str) -> list[str]:
+        data = self.directory / name
+        environment = {"OZONE_CONF_DIR": "/data", "OZONE_LOG_DIR": "/data/log"} | self.containers[name].environment
+        words = [*(f"{key}={value}" for key, value in environment.items()), *command]
+        return ["env", "-i", f"PATH={self.directory}/bin:{os.defpath}", *(re.sub(r"(^|=)/data\b", rf"\1{data}", word) for word in words)]
+
+    def execute(self, name: str, *command: str) -> str:
+        return run(*self.prefix(name), *self.inside(name, *command))
+
+    def start(self, name: str) -> None:
+        (self.directory / name).mkdir(exist_ok=True)
+        (self.change_address if name in self.addresses else self.add)(name)
+        self.set_connected(name, True)
+        command = [*self.prefix(name), "unshare", "--pid", "--kill-child", "--mount-proc", *self.inside(name, *self.containers[name].command)]
+        self.running[name] = self.stack.enter_context(background(command, self.directory / f"{name}.log"))
+
+    def stop(self, name: str, number: int) -> int:
+        process = self.running.pop(name)
+        os.kill(int(run("pgrep", "--parent", process.pid)), number)
+        code = process.wait(STOP_TIMEOUT_SECONDS)
+        self.set_connected(name, False)
+        self.write_hosts(without=self.containers.keys() - self.running.keys())
+        return code
+
+    def up_in_reverse_order(self) -> None:
+        for name in reversed(self.containers):
+            self.start(name)
+            time.sleep(START_INTERVAL_SECONDS)
+        self.wait_until_healthy()
+
+    def down(self) -> None:
+        for name in list(self.running):
+            assert self.stop(name, signal.SIGTERM) == 0, f"{name} did not exit with 0 after SIGTERM"
+
+    def wait_until_healthy(self) -> None:
+        def probe(name: str, command: list[str]) -> None:
+            exited = [other for other, process in self.running.items() if process.poll() is not None]
+            assert not exited, f"{exited} exited"
+            self.execute(name, *command)
+
+        for name in self.running:
+            for command in self.containers[name].probes:
+                eventually(probe, name, command)
+
+
+@contextlib.contextmanager
+def deployed(binary: Path, work: Path, containers: dict[str, Container]) -> Iterator[Engine]:
+    (work / "bin").mkdir()
+    (work / "bin/ozone").symlink_to(binary)
+    with contextlib.ExitStack() as stack:
+        engine = Engine(work, containers, stack)
+        stack.callback(engine.close)
+        try:
+            engine.open()
+        except (RuntimeError, OSError) as error:
+            raise hosts.Unavailable(f"network namespaces are not available: {error}") from None
+        engine.up_in_reverse_order()
+        yield engine
+
+
+def compose(folder: str) -> dict[str, Container]:
+    """The services in the order of the file, as Docker Compose validates and resolves them."""
+    file = ROOT / "deploy/compose" / folder / "compose.yaml"
+    services = json.loads(run(*docker_compose(), "--file", file, "config", "--format", "json"))["services"]
+    ordered = sorted(services.items(), key=lambda item: file.read_text().index(f"\n  {item[0]}:"))
+    return {it["hostname"]: Container(name, it["command"], it["environment"], [it["healthcheck"]["test"][1:]]) for name, it in ordered}
+
+
+def pods() -> dict[str, Container]:
+    """The pods of the manifests, which must match the schema of Kubernetes."""
+    programs, folder = python_programs("deploy"), ROOT / "deploy/kubernetes"
+    [kustomization] = json.loads(run(programs / "python", "-c", YAML_TO_JSON, folder / "kustomization.yaml"))
+    files = [folder / name for name in kustomization["resources"]]
+    run(programs / "kubernetes-validate", "--strict", *files)
+    objects = json.loads(run(programs / "python", "-c", YAML_TO_JSON, *files))
+    config_maps = {it["metadata"]["name"]: it["data"] for it in objects if it["kind"] == "ConfigMap"}
+    found = {}
+    for workload in (it for it in objects if it["kind"] in ("StatefulSet", "Deployment")):
+        [container] = workload["spec"]["template"]["spec"]["containers"]
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        requests = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
+        for number in range(workload["spec"]["replicas"]):
+            name = f"{workload['metadata']['name']}-{number}"
+            fields = {it["name"]: {"metadata.name": name}[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in container.get("env", [])}
+            environment = config_maps[container["envFrom"][0]["configMapRef"]["name"]] | fields
+            probes = [["curl", "-fsS", f"http://{name}:{ports[it['port']]}{it['path']}"] for it in requests]
+            service = workload["spec"].get("serviceName")
+            found[name] = Container(f"{name}.{service}" if service else name, container["args"], environment, probes)
+    return found
+
+
+def one_container_keeps_objects_over_a_restart(binary: Path, work: Path) -> None:
+    with deployed(binary, work, compose("single")) as engine:
+        client = engine.prefix(hosts.CLIENT)
+        store_and_read(client, "http://ozone:9878/first")
+        engine.down()
+        engine.up_in_reverse_order()
+        read_back(client, "http://ozone:9878/first")
+        assert "first" in engine.execute("ozone", "ozone", "sh", "bucket", "list", "/s3v")
+
+
+def ha_services_start_in_reverse_order_and_survive_the_leader(binary: Path, work: Path) -> None:
+    services = compose("ha")
+    install_hadoop(work)
+    settings = {name.split("_", 1)[1]: value for name, value in services["s3g"].environment.items() if ".XML_" in name}
+    write_site(work / "hadoop", settings)
+    (work / "hadoop/core-site.xml").symlink_to("ozone-site.xml")
+    with deployed(binary, work, services) as engine:
+        client = engine.prefix(hosts.CLIENT)
+        hdfs = (*client, "env", f"HADOOP_CLASSPATH={work / OZONE_JAR}", work / "hdfs", "--config", work / "hadoop", "dfs")
+        store_and_read(client, "http://s3g:9878/first")
+        assert "/s3v/first" in run(*hdfs, "-ls", "ofs://omservice/s3v")
+        [leader] = re.findall(r"(om\d) : LEADER", engine.execute("s3g", "ozone", "admin", "om", "roles"))
+        engine.stop(leader, signal.SIGKILL)
+        read_back(client, "http://s3g:9878/first")
+        store_and_read(client, "http://s3g:9878/second")
+        assert "/s3v/second" in run(*hdfs, "-ls", "ofs://omservice/s3v")
+        engine.start(leader)
+        engine.wait_until_healthy()
+        eventually(engine.execute, "s3g", "ozone", "admin", "status")
+
+
+def pods_become_ready_and_survive_new_addresses(binary: Path, work: Path) -> None:
+    with deployed(binary, work, pods()) as engine:
+        client = engine.prefix(hosts.CLIENT)
+        store_and_read(client, "http://s3g-0:9878/first")
+        engine.down()
+        engine.up_in_reverse_order()
+        read_back(client, "http://s3g-1:9878/first")
+        store_and_read(client, "http://s3g-1:9878/second")
