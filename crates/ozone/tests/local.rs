@@ -124,7 +124,7 @@ fn a_decommission_that_starts_nothing_says_so() {
         (output.status.success(), out, errors)
     };
     for (input, message) in [
-        ("", "No host was named"),
+        ("", "No host was specified"),
         ("# rack 3\n", "No host was named"),
         ("127.0.0.1\n127.0.0.9\n", "Nothing was started"),
     ] {
