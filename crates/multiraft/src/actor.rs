@@ -279,6 +279,10 @@ impl Actor {
                 // Whoever asked may have gone.
                 let _ = waiter.send(crate::info::describe(self));
             }
+            Event::PeersWithoutGroup(waiter) => {
+                // The caller may have timed out.
+                let _ = waiter.send(self.links.peers_without_group());
+            }
             Event::Request(request) => self.request(now, *request),
             Event::Answer(peer, answer) => self.answer(now, peer, answer),
             Event::Durable(ticket) => self.disk_reached(now, ticket),

@@ -53,6 +53,8 @@ pub(crate) enum Event {
     PauseElections(bool),
     /// Describe the group.
     Info(oneshot::Sender<GroupInfoReplyProto>),
+    /// List the peers that respond that they do not have the group.
+    PeersWithoutGroup(oneshot::Sender<Vec<PeerId>>),
     /// A peer asks.
     Request(Box<PeerRequest>),
     /// A peer answered.

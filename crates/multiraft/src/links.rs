@@ -14,6 +14,7 @@ use ratis_proto::common::{
 };
 use rustc_hash::FxHashMap;
 
+use crate::error::RaftError;
 use crate::group::{Event, Group, PeerAnswer};
 
 /// The first pause after a broken stream, in milliseconds; it doubles from there.
@@ -39,6 +40,8 @@ struct Link {
     data: Option<(u64, AppendLane)>,
     heartbeat: Option<(u64, AppendLane)>,
     failures: u32,
+    /// The last stream ended with the peer's response that it does not have the group.
+    lacks_group: bool,
 }
 
 /// The ways to all peers.
@@ -88,7 +91,14 @@ impl Links {
                     tracing::warn!(%group, address = %name, %error, "failed to resolve the address of a raft peer");
                 }
             });
-            let link = Link { address, client, data: None, heartbeat: None, failures: 0 };
+            let link = Link {
+                address,
+                client,
+                data: None,
+                heartbeat: None,
+                failures: 0,
+                lacks_group: false,
+            };
             self.links.insert(peer.clone(), link);
         }
         self.links.get_mut(peer)
@@ -236,6 +246,7 @@ impl Links {
     pub fn answered(&mut self, peer: &PeerId) {
         if let Some(link) = self.links.get_mut(peer) {
             link.failures = 0;
+            link.lacks_group = false;
         }
     }
 
@@ -247,6 +258,7 @@ impl Links {
         link.heartbeat = None;
         let pause = BACKOFF_MIN_MS.saturating_mul(1 << link.failures.min(10)).min(BACKOFF_MAX_MS);
         link.failures += 1;
+        link.lacks_group = reason == RaftError::GroupMismatch(self.group.id).to_string();
         if link.failures.is_multiple_of(FAILURES_TOLD) {
             tracing::warn!(
                 group = %self.group.id, %peer, reason, failures = link.failures,
@@ -254,6 +266,11 @@ impl Links {
             );
         }
         pause
+    }
+
+    /// The peers that are reachable but do not have the group, as after the loss of their Raft logs.
+    pub fn peers_without_group(&self) -> Vec<PeerId> {
+        self.links.iter().filter(|(_, link)| link.lacks_group).map(|(id, _)| id.clone()).collect()
     }
 
     /// Whether the peer has answered since the failure before the last one.

@@ -37,11 +37,14 @@ impl MultiRaft {
         let group = self.group(id).ok()?;
         let info = tokio::time::timeout(QUERY_TIMEOUT, group.ask(Event::Info)).await.ok()?.ok()?;
         let PeerInfo::LeaderInfo(leader) = info.role?.peer_info? else { return None };
+        let reachable = group.ask(Event::PeersWithoutGroup);
+        let reachable = tokio::time::timeout(QUERY_TIMEOUT, reachable).await.ok()?.ok()?;
         let silent = leader.follower_info.into_iter().filter_map(|follower| {
             let silence = Duration::from_millis(follower.last_rpc_elapsed_time_ms);
             let peer = follower.id.filter(|_| silence > SILENCE_MIN.max(2 * heartbeat))?;
             let id = String::from_utf8_lossy(&peer.id).into_owned();
-            Some(SilentFollower { id, address: peer.address, silence })
+            let is_silent = !reachable.iter().any(|other| *other.0 == *id);
+            is_silent.then_some(SilentFollower { id, address: peer.address, silence })
         });
         Some(silent.collect())
     }
