@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
@@ -58,7 +59,17 @@ pub struct Taken {
 ///
 /// # Errors
 /// The earlier backup is still complete then.
-pub async fn take(
+pub fn take<'a>(
+    directory: &'a Path,
+    cluster_id: &'a str,
+    client: &'a PageClient,
+    sources: &'a Sources,
+) -> Pin<Box<dyn Future<Output = anyhow::Result<Vec<Taken>>> + 'a>> {
+    // Boxed, so that it is compiled here and not in its unoptimized caller.
+    Box::pin(update(directory, cluster_id, client, sources))
+}
+
+async fn update(
     directory: &Path,
     cluster_id: &str,
     client: &PageClient,

@@ -84,12 +84,15 @@ pub enum FsckError {
 ///
 /// # Errors
 /// See [`FsckError`]. What is wrong with datanodes is in the report.
-pub async fn check(
-    client: &OzoneClient,
-    scm: &ScmClient,
-    conf: &Configuration,
-    options: &Options,
-    progress: &dyn Fn(Progress),
-) -> Result<Report, FsckError> {
-    check::run(&remote::Remote::new(client, scm, conf)?, options, progress).await
+pub fn check<'a>(
+    client: &'a OzoneClient,
+    scm: &'a ScmClient,
+    conf: &'a Configuration,
+    options: &'a Options,
+    progress: &'a dyn Fn(Progress),
+) -> futures_util::future::LocalBoxFuture<'a, Result<Report, FsckError>> {
+    // Boxed, so that it is compiled here and not in its unoptimized caller.
+    Box::pin(async move {
+        check::run(&remote::Remote::new(client, scm, conf)?, options, progress).await
+    })
 }

@@ -45,7 +45,7 @@ pub(super) fn run(session: &Session, args: &BackupArgs) -> Result<(), Failure> {
         sources.bytes_per_second = args.bandwidth;
         sources.om = leader_first(members.ozone_managers, "Ozone Manager")?;
         sources.scm = leader_first(members.scms, "SCM")?;
-        Ok(Box::pin(backup::take(&args.directory, &info.cluster_id, &client, &sources)).await?)
+        Ok(backup::take(&args.directory, &info.cluster_id, &client, &sources).await?)
     })?;
     for part in taken {
         session.print(&format!(
