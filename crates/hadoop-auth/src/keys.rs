@@ -158,7 +158,9 @@ impl Keys {
             return Ok(Some(keys.clone()));
         }
         let keys = Self::read(&path);
-        let keys = keys.map_err(|error| conf.malformed(KEY_FILE, &text, &error.to_string()))?;
+        let keys = keys.map_err(|error| {
+            conf.malformed(KEY_FILE, &text, &format!("a readable key file ({error})"))
+        })?;
         Ok(Some(known.entry(path).or_insert(Arc::new(keys)).clone()))
     }
 

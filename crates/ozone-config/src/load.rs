@@ -130,7 +130,7 @@ fn add(conf: &mut Configuration, property: Property) {
 /// Ozone's own defaults override what `core-site.xml` and `hdfs-site.xml` say, except what is final.
 fn lay_defaults_over(conf: &mut Configuration) {
     let is_covered = |key: &str| default_of(key).is_some_and(|default| !default.is_empty());
-    let covered =
-        Arc::make_mut(&mut conf.entries).extract_if(.., |key, _| is_covered(key) && !conf.finals.contains(key));
+    let covered = Arc::make_mut(&mut conf.entries)
+        .extract_if(.., |key, _| is_covered(key) && !conf.finals.contains(key));
     conf.covered = covered.collect();
 }

@@ -61,33 +61,40 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn execute(cli: Cli) -> ExitCode {
     let global = cli.global;
+    let leave = |outcome: Result<(), Failure>| match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(Failure::Usage { line, hint }) if hint.is_empty() => {
+            Failure::Usage { line, hint: cli::usage(&cli.arguments) }.report(global.verbose)
+        }
+        Err(failure) => failure.report(global.verbose),
+    };
     match cli.command {
         Command::Sh(args) => match args.command {
-            Some(command) => leave(sh::run(&global, command), global.verbose),
+            Some(command) => leave(sh::run(&global, command)),
             None => interactive::run(&global, Tool::Sh, &args.many.execute),
         },
         Command::S3(args) => match args.command {
-            Some(command) => leave(s3::run(&global, &command), global.verbose),
+            Some(command) => leave(s3::run(&global, &command)),
             None => interactive::run(&global, Tool::S3, &args.many.execute),
         },
-        Command::Tenant(args) => leave(tenant::run(&global, args), global.verbose),
+        Command::Tenant(args) => leave(tenant::run(&global, args)),
         #[cfg(feature = "daemons")]
-        Command::Import(args) => leave(import::run(&global, args), global.verbose),
+        Command::Import(args) => leave(import::run(&global, args)),
         Command::Interactive => interactive::run(&global, Tool::All, &[]),
-        Command::Freon(args) => load(&global, args),
+        Command::Freon(args) => leave(load(&global, args)),
         Command::Fs(args) => ozone_fs::run(&global, args),
-        Command::Getconf(args) => leave(getconf::run(&global, &args), global.verbose),
-        Command::Genconf(args) => leave(genconf::run(&args), global.verbose),
+        Command::Getconf(args) => leave(getconf::run(&global, &args)),
+        Command::Genconf(args) => leave(genconf::run(&args)),
         Command::Admin { args, many } => match args.command {
-            Some(command) => leave(ozone_admin::run(&global, command), global.verbose),
+            Some(command) => leave(ozone_admin::run(&global, command)),
             None => interactive::run(&global, Tool::Admin, &many.execute),
         },
-        Command::Repair(args) => leave(ozone_repair::run(&global, args.command), global.verbose),
-        Command::Debug(args) => leave(ozone_debug::run(&global, args.command), global.verbose),
-        Command::Keys(args) => leave(keys::run(&global, &args.command), global.verbose),
-        Command::Version => leave(version::run(), global.verbose),
-        Command::Completion(args) => leave(completion::run(&args), global.verbose),
-        Command::Daemonlog(args) => leave(daemonlog::run(&global, &args), global.verbose),
+        Command::Repair(args) => leave(ozone_repair::run(&global, args.command)),
+        Command::Debug(args) => leave(ozone_debug::run(&global, args.command)),
+        Command::Keys(args) => leave(keys::run(&global, &args.command)),
+        Command::Version => leave(version::run()),
+        Command::Completion(args) => leave(completion::run(&args)),
+        Command::Daemonlog(args) => leave(daemonlog::run(&global, &args)),
         #[cfg(feature = "daemons")]
         Command::Scm(args) => served(daemon::scm(&global, args)),
         #[cfg(feature = "daemons")]
@@ -101,14 +108,7 @@ fn execute(cli: Cli) -> ExitCode {
     }
 }
 
-fn leave(outcome: Result<(), Failure>, verbose: bool) -> ExitCode {
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(verbose),
-    }
-}
-
-fn load(global: &GlobalArgs, args: freon::FreonArgs) -> ExitCode {
+fn load(global: &GlobalArgs, args: freon::FreonArgs) -> Result<(), Failure> {
     // It ends its run by itself, and reports.
     let _elsewhere = leaving::Elsewhere::begin();
     let outcome = match global.configuration() {
@@ -117,9 +117,9 @@ fn load(global: &GlobalArgs, args: freon::FreonArgs) -> ExitCode {
     };
     match outcome {
         // As a process that the signal ended.
-        Err(FreonError::Interrupted) => ExitCode::from(EXIT_INTERRUPTED),
-        Err(FreonError::Usage(line)) => Failure::usage(line).report(global.verbose),
-        other => leave(other.map_err(|error| failure::with_causes(&error)), global.verbose),
+        Err(FreonError::Interrupted) => Err(Failure::Status(EXIT_INTERRUPTED)),
+        Err(FreonError::Usage(line)) => Err(Failure::usage(line)),
+        other => other.map_err(|error| failure::with_causes(&error)),
     }
 }
 

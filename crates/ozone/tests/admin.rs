@@ -140,7 +140,7 @@ fn invalid_requests_are_rejected_in_the_words_of_the_java_tool() {
         ("pipeline list -r ONE", 255, "Replication type is required if replication is set"),
         ("pipeline list -r ONE -ffc ONE", 2, "Factor and replication are mutually exclusive"),
         ("datanode usageinfo --uuid=nonsense", 255, "Invalid UUID string: nonsense"),
-        ("datanode usageinfo -m -c 0", 2, "Count must be an integer greater than 0."),
+        ("datanode usageinfo -m -c 0", 2, "Count must be an integer greater than 0.\nUsage: "),
         ("safemode", 2, "Missing required subcommand"),
     ] {
         let (code, _, error) = run(home.path(), words);

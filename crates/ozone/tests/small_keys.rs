@@ -182,7 +182,9 @@ fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
     done("sh key put /vol/objects/odd/../../outside tree/x");
     let (succeeded, told) = ozone(home, "sh key get -R /vol/objects/odd flat/m");
     assert!(!succeeded && told.contains("would be written outside"), "{told}");
-    assert!(ozone(home, "sh key get -R /vol/objects/none none").1.contains("No key has the prefix"));
+    assert!(
+        ozone(home, "sh key get -R /vol/objects/none none").1.contains("No key has the prefix")
+    );
 }
 
 #[test]

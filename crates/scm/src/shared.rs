@@ -90,8 +90,8 @@ impl Shared {
         let applied = !matches!(answer, Err(_) | Ok(Answer::Boolean(false)));
         match &answer {
             Err(error) => tracing::warn!(%call, %error, "failed to apply a replicated request"),
-            Ok(_) if call.is_notable() => tracing::info!(%call, "agreed"),
-            Ok(_) => tracing::debug!(%call, "agreed"),
+            Ok(_) if call.is_notable() => tracing::info!(%call, "committed"),
+            Ok(_) => tracing::debug!(%call, "committed"),
         }
         self.with(|core, now| core.settled(&call, applied, now));
         answer

@@ -66,7 +66,9 @@ impl Environment {
     /// The part of the file names that distinguishes instances on one host.
     pub fn ident(&self) -> String {
         let named = self.get("IDENT_STRING").or_else(|| self.variable("USER"));
-        named.map_or_else(ozone_client::user::process_user, |name| name.to_string_lossy().into_owned())
+        named.map_or_else(ozone_client::user::process_user, |name| {
+            name.to_string_lossy().into_owned()
+        })
     }
 
     pub fn host(&self) -> String {

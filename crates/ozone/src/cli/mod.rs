@@ -45,6 +45,9 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
+    /// The command line, for the usage after an error that only the command itself detects.
+    #[arg(skip)]
+    pub arguments: Vec<OsString>,
 }
 
 /// The commands.
@@ -131,7 +134,12 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitC
     if cli.command.lacks_subcommand() {
         return Err(refuse(&clap::Error::new(ErrorKind::MissingSubcommand), &arguments));
     }
-    Ok(cli)
+    Ok(Cli { arguments, ..cli })
+}
+
+/// The "Usage: …" line of the command that the arguments name.
+pub(crate) fn usage(arguments: &[OsString]) -> String {
+    deepest(arguments).render_usage().to_string()
 }
 
 fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
