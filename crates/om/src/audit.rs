@@ -78,6 +78,17 @@ fn parameters(request: &OmRequest) -> String {
         return text;
     }
     let r = request;
+    if let Some(args) = r.delete_keys_request.as_ref().and_then(|q| q.delete_keys.as_ref()) {
+        let bucket = bucket(&args.volume_name, &args.bucket_name);
+        return format!("{bucket}, deletedKeysList={}", args.keys.join(","));
+    }
+    if let Some(args) = r.rename_keys_request.as_ref().map(|q| &q.rename_keys_args) {
+        let pairs = args.rename_keys_map.iter();
+        let pairs: Vec<_> =
+            pairs.map(|it| format!("{}={}", it.from_key_name, it.to_key_name)).collect();
+        let bucket = bucket(&args.volume_name, &args.bucket_name);
+        return format!("{bucket}, renamedKeysMap={{{}}}", pairs.join(", "));
+    }
     let buckets = [
         r.create_bucket_request
             .as_ref()
@@ -87,10 +98,6 @@ fn parameters(request: &OmRequest) -> String {
         r.list_keys_request.as_ref().map(|q| (q.volume_name.as_str(), q.bucket_name.as_str())),
         r.set_bucket_property_request.as_ref().and_then(|q| {
             let args = q.bucket_args.as_ref()?;
-            Some((args.volume_name.as_str(), args.bucket_name.as_str()))
-        }),
-        r.delete_keys_request.as_ref().and_then(|q| {
-            let args = q.delete_keys.as_ref()?;
             Some((args.volume_name.as_str(), args.bucket_name.as_str()))
         }),
     ];
@@ -121,6 +128,10 @@ fn key_args(request: &OmRequest) -> Option<&KeyArgs> {
         r.create_directory_request.as_ref().map(|q| &q.key_args),
         r.get_file_status_request.as_ref().map(|q| &q.key_args),
         r.lookup_file_request.as_ref().map(|q| &q.key_args),
+        r.initiate_multi_part_upload_request.as_ref().map(|q| &q.key_args),
+        r.commit_multi_part_upload_request.as_ref().map(|q| &q.key_args),
+        r.complete_multi_part_upload_request.as_ref().map(|q| &q.key_args),
+        r.abort_multi_part_upload_request.as_ref().map(|q| &q.key_args),
         r.list_status_request.as_ref().map(|q| &q.key_args),
     ];
     found.into_iter().flatten().next()
@@ -138,6 +149,15 @@ mod tests {
         assert_eq!(action(Type::CreateKey.into()), "ALLOCATE_KEY");
         assert_eq!(action(Type::CommitKey.into()), "COMMIT_KEY");
         assert_eq!(action(-7), "TYPE_-7");
+    }
+
+    #[test]
+    fn a_batch_deletion_lists_its_keys() {
+        let mut request = OmRequest::default();
+        let args =
+            request.delete_keys_request.get_or_insert_default().delete_keys.get_or_insert_default();
+        args.keys = vec!["a".to_owned(), "d/b".to_owned()];
+        assert!(parameters(&request).ends_with(", deletedKeysList=a,d/b"));
     }
 
     #[test]

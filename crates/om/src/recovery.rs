@@ -59,7 +59,8 @@ pub fn restore(
         })
     })?;
     repair.note(&format!(
-        "Writes after the backup are lost. {}, and run `ozone admin fsck` for the keys whose blocks were deleted since.",
+        "Writes after the backup are lost. Access keys and permissions that were revoked since are valid again: revoke them \
+         once more. {}, and run `ozone admin fsck` for the keys whose blocks were deleted since.",
         next_steps(settings)
     ));
     Ok(())

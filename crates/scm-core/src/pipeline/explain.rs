@@ -17,9 +17,12 @@ impl Core {
         for node in self.nodes.iter() {
             let (carried, limit, led) = census.of_node(node.index);
             let why = if !node.is_usable() {
-                format!(": none, it is {} and {}", node.health, node.operational)
+                format!(
+                    " pipelines; no more, because it is {} and {}",
+                    node.health, node.operational
+                )
             } else if limit == 0 {
-                ": none, it has no free space for a container".to_owned()
+                " pipelines; no more, because it has no free space for a container".to_owned()
             } else {
                 format!(" of {limit}, leads {led}")
             };

@@ -21,7 +21,12 @@ impl Core {
         )];
         lines.extend(self.explain_copies(container, now));
         let plan = self.examine(container, &[], now);
-        lines.push(format!("It is {}", plan.health.name()));
+        lines.push(match container.state {
+            ContainerState::Closing if plan.health == Health::Healthy => {
+                "Its replication is checked once it is closed".to_owned()
+            }
+            _ => format!("It is {}", plan.health.name()),
+        });
         lines.extend(plan.obstacle.map(|obstacle| format!("Blocked: {obstacle}")));
         for order in self.replication.pending.of(id) {
             let (node, seconds) = (self.name(order.node), now.saturating_sub(order.since) / 1000);
