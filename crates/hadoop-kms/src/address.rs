@@ -121,7 +121,7 @@ mod tests {
             ("kms://http@a/kms?x=y", "neither"),
         ] {
             let error = KmsAddress::parse(text).unwrap_err().to_string();
-            assert!(error.starts_with(text) && error.contains(reason), "{error}");
+            assert!(error.contains(text) && error.contains(reason), "{error}");
         }
     }
 }

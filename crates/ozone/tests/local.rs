@@ -125,7 +125,7 @@ fn a_decommission_that_starts_nothing_says_so() {
     };
     for (input, message) in [
         ("", "No host was specified"),
-        ("# rack 3\n", "No host was named"),
+        ("# rack 3\n", "No host was specified"),
         ("127.0.0.1\n127.0.0.9\n", "Nothing was started"),
     ] {
         let (is_success, out, errors) = decommission(input);

@@ -238,7 +238,7 @@ fn the_properties_of_s3_have_limits_of_their_own_beside_the_metadata_of_the_user
         }
     };
     om.ok(set(pair("Canned-ACL", 1000)));
-    assert!(om.refused(set(pair("more", 1))).1.contains("The metadata have"));
+    assert!(om.refused(set(pair("more", 1))).1.contains("The metadata are too large"));
     let (_, message) = om.refused(set(pair("Canned-ACL", OBJECT_PROPERTIES_BYTES_MAX)));
     assert!(message.contains("S3 properties of the object"), "{message}");
 }
