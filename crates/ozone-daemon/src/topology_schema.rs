@@ -157,11 +157,11 @@ mod tests {
         for (text, told) in [
             (XML.replace("/site/", "/room/"), "undefined layer room"),
             (XML.replace("/world/site", "/site/world"), "must be one root"),
-            (YAML.replace("10", "-1"), "the cost -1"),
+            (YAML.replace("10", "-1"), "integer, got -1"),
             (YAML.replace("LEAF_NODE", "twig"), "invalid layer type twig"),
         ] {
             assert!(parse(&text).unwrap_err().to_string().contains(told), "{told}");
         }
-        assert!(of_file("none.xml").unwrap_err().to_string().contains("no file none.xml"));
+        assert!(of_file("none.xml").unwrap_err().to_string().contains("file none.xml not found"));
     }
 }

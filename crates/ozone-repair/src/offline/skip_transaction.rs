@@ -268,7 +268,7 @@ mod tests {
         let (home, path) = log();
         run(home.path(), 11, true).unwrap();
         for (index, reason) in
-            [(9, "Invalid index"), (10, "no transaction"), (13, "corrupt at byte")]
+            [(9, "Invalid index"), (10, "not a transaction"), (13, "corrupt at byte")]
         {
             let error = run(home.path(), index, false).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");

@@ -180,8 +180,8 @@ mod tests {
                 rule("arn:aws:sqs:us-east-1:1:other", &["s3:ObjectCreated:*"], &[]),
                 "ozonide.s3.webhooks",
             ),
-            (rule(arn, &["s3:ObjectEaten:*"], &[]), "never told"),
-            (rule(arn, &["s3:ObjectCreated:*"], &[("middle", "a")]), "prefix or a suffix"),
+            (rule(arn, &["s3:ObjectEaten:*"], &[]), "is not supported"),
+            (rule(arn, &["s3:ObjectCreated:*"], &[("middle", "a")]), "prefix or suffix"),
         ] {
             let error = check(&wrong, &known).unwrap_err();
             assert!(error.message().unwrap().contains(text), "{error:?}");

@@ -278,7 +278,7 @@ fn equal_replicas_of_two_origins_are_one_line_and_hold_up_no_decommissioning() {
         );
         finish_leaving(&mut world, 4, OperationalState::Decommissioning);
         assert_eq!(task_of(&world, 4), expected);
-        assert_eq!(explanation(&world).contains("Next: make"), bug.is_some());
+        assert_eq!(explanation(&world).contains("Next: create"), bug.is_some());
     }
 }
 
