@@ -9,6 +9,8 @@
   <!-- One datanode holds one replica. The default is THREE. -->
   <property><name>ozone.server.default.replication</name><value>ONE</value></property>
   <property><name>ozone.server.default.replication.type</name><value>RATIS</value></property>
+  <property><name>ozone.replication</name><value>ONE</value></property>
+  <property><name>ozone.replication.type</name><value>RATIS</value></property>
   <property><name>hdds.scm.safemode.min.datanode</name><value>1</value></property>
 
   <!-- For a small disk: each open container reserves its full size. -->
