@@ -1,5 +1,6 @@
 """Clusters made of the binary under test: all in one process (`ozone local run`), or a process for each daemon."""
 
+import collections
 import os
 import pathlib
 import random
@@ -35,14 +36,21 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+# The ports that were returned last. Their daemons may not listen yet.
+RESERVED_PORTS: collections.deque[int] = collections.deque(maxlen=1000)
+
+
 def free_ports(count):
     """Consecutive ports below the range that systems give to outgoing connections, so that a restart finds them free again."""
     while True:
         first = random.randrange(20000, 32000 - count)
+        if any(first <= port < first + count for port in RESERVED_PORTS.copy()):
+            continue
         try:
             for port in range(first, first + count):
                 with socket.socket() as probe:
                     probe.bind((HOST, port))
+            RESERVED_PORTS.extend(range(first, first + count))
             return first
         except OSError:
             continue
