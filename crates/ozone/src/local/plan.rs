@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr as SocketName, UnixDatagram};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -80,9 +82,10 @@ pub struct Plan {
     asked: BTreeMap<&'static str, (u16, &'static str)>,
     /// A port of 0 was asked for: then no other is the usual one either.
     random: bool,
-    /// Where the search for free ports begins. One place for each cluster, so that those that start at the same time
-    /// seldom race for the same ports.
+    /// Where the search for free ports begins.
     first: u16,
+    /// One for each chosen port: see [`reserve`].
+    reservations: BTreeMap<u16, UnixDatagram>,
 }
 
 impl Plan {
@@ -110,6 +113,7 @@ impl Plan {
             asked: asked.into_iter().filter(|(_, (port, _))| *port != 0).collect(),
             random: args.scm_port == 0 || args.om_port == 0,
             first: (uuid::Uuid::new_v4().as_u128() % u128::from(PORTS.end - PORTS.start)) as u16,
+            reservations: BTreeMap::new(),
         })
     }
 
@@ -139,13 +143,13 @@ impl Plan {
         }
         let kept = self.ports.remove(name);
         let usual = usual.filter(|_| !self.random);
-        let count = PORTS.end - PORTS.start;
-        let any = (0..count).map(|n| PORTS.start + (self.first + n) % count);
+        let (first, count) = (self.first, PORTS.end - PORTS.start);
+        let any = (0..count).map(|n| PORTS.start + (first + n) % count);
         let port = kept
             .or(usual)
             .into_iter()
             .chain(any)
-            .find(|port| self.is_free(*port))
+            .find(|port| self.is_free(*port) && self.claim(*port))
             .with_context(|| format!("failed to find a free port on {}", self.host))?;
         self.ports.insert(name.to_owned(), port);
         Ok(port)
@@ -155,6 +159,18 @@ impl Plan {
         !self.ports.values().any(|taken| *taken == port)
             && !self.asked.values().any(|(taken, _)| *taken == port)
             && TcpListener::bind((self.host, port)).is_ok()
+    }
+
+    /// False if a cluster that is starting at the same time has chosen the port.
+    fn claim(&mut self, port: u16) -> bool {
+        if self.reservations.contains_key(&port) {
+            return true;
+        }
+        match reserve(self.host, port) {
+            Ok(reservation) => self.reservations.insert(port, reservation).is_none(),
+            // A sandbox may forbid such sockets.
+            Err(error) => error.kind() != ErrorKind::AddrInUse,
+        }
     }
 
     fn check(&self, port: u16, option: &str) -> anyhow::Result<()> {
@@ -216,6 +232,12 @@ impl Plan {
     }
 }
 
+/// Keeps other local clusters off a port until its daemon listens. An abstract socket name belongs to the network namespace, as the
+/// port does, and ends with its process.
+fn reserve(host: Ipv4Addr, port: u16) -> std::io::Result<UnixDatagram> {
+    UnixDatagram::bind_addr(&SocketName::from_abstract_name(format!("ozone-local/{host}:{port}"))?)
+}
+
 /// The folder of an SCM or Ozone Manager, counted from 1.
 pub fn folder(kind: &str, n: usize) -> String {
     if n == 1 { kind.to_owned() } else { format!("{kind}{n}") }
@@ -270,6 +292,14 @@ mod tests {
             ["om.rpc", "dn1.ratis", "dn2.ratis"].map(|name| second.port(name).unwrap()),
             ports
         );
+    }
+
+    #[test]
+    fn clusters_that_start_at_the_same_time_get_different_ports() {
+        let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [mut one, mut other] = homes.each_ref().map(|home| plan(home, &[]).unwrap());
+        other.first = one.first;
+        assert_ne!(one.port("om.http").unwrap(), other.port("om.http").unwrap());
     }
 
     #[test]
