@@ -14,6 +14,8 @@ USER = "alice"
 PROGRAMS = pathlib.Path(__file__).resolve().parent / "sdks"
 # Packages and what is built of them last longer than a run.
 CACHE = pathlib.Path(os.environ["S3_CACHE"]) / "sdks"
+# The first run compiles the SDK for Go.
+BUILD_SECONDS_MAX = 900
 SECONDS_MAX = 180
 
 
@@ -33,7 +35,7 @@ class Sdks(unittest.TestCase):
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=SECONDS_MAX,
+            timeout=BUILD_SECONDS_MAX if words[0] == "go" else SECONDS_MAX,
             check=False,
         )
 
