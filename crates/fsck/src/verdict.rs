@@ -1,6 +1,7 @@
 //! Judges one block by what its replicas hold.
 
-use hdds_types::{Ec, EcCodec, ReplicationConfig};
+use erasure_code::Layout;
+use hdds_types::{Ec, ReplicationConfig};
 use serde::Serialize;
 
 use crate::cluster::{Datanode, Holdings, Replica, Unlisted};
@@ -74,8 +75,9 @@ pub(crate) fn judge(holdings: &Holdings, local_id: i64, need: Need) -> Option<Ve
     };
     let (required, enough) = match replication {
         ReplicationConfig::Ec(ec) => {
-            let data = (1..=ec.data).filter(|index| ec_length(ec, *index, need.length) > 0).count();
-            (data + parities(ec) as usize, data)
+            let with_cells =
+                |last| (1..=last).filter(|index| ec_length(ec, *index, need.length) > 0).count();
+            (with_cells(ec.data + ec.parity), with_cells(ec.data))
         }
         _ => (replication.required_nodes(), 1),
     };
@@ -145,21 +147,12 @@ fn fault(replica: &Replica, local_id: i64, need: Need) -> Option<Fault> {
     })
 }
 
-/// Parity blocks that help to decode: the XOR codec fills only the first.
-fn parities(ec: Ec) -> u32 {
-    if ec.codec == EcCodec::Xor { ec.parity.min(1) } else { ec.parity }
-}
-
-/// Bytes that the replica with this index (from 1) has of a block group. Cells go to the data blocks in turn, and
-/// a parity block is as long as the first data block.
+/// Bytes that the replica with this index (from 1) has of a block group; 0 if it does not help to decode.
 fn ec_length(ec: Ec, index: u32, group_length: u64) -> u64 {
-    let place = match index {
-        index if (1..=ec.data).contains(&index) => index - 1,
-        index if index > ec.data && index - ec.data <= parities(ec) => 0,
-        _ => return 0,
-    };
-    let cell = u64::from(ec.chunk_bytes);
-    let stripe = (cell * u64::from(ec.data)).max(1);
-    let last = (group_length % stripe).saturating_sub(u64::from(place) * cell).min(cell);
-    group_length / stripe * cell + last
+    match (Layout::new(ec), (index as usize).checked_sub(1)) {
+        (Ok(layout), Some(unit)) if unit < layout.decodable_units() => {
+            layout.unit_length(group_length, unit)
+        }
+        _ => 0,
+    }
 }

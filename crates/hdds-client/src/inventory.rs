@@ -18,7 +18,7 @@ pub const UNLISTED: i64 = 4;
 pub const AGE_MS: &str = "ageMs";
 
 /// A command without a body for a container on the datanode `node` (its UUID).
-fn command(
+pub fn command(
     kind: Type,
     container: i64,
     node: &str,

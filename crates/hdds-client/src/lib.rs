@@ -3,6 +3,7 @@
 //! ```text
 //!  block::writer ─► ring (Raft client of a pipeline, 9858) ─► leader ─► followers
 //!  block::reader ─► datanode (one gRPC call per command, 9859) ─► any replica
+//!  block::striped ─► datanode ─► each replica of an erasure-coded block group
 //!  scm::…        ─► hadoop-rpc ─► SCM 9860, 9861, 9863         addresses: where they are
 //! ```
 //! * A writer gives back what no PutBlock has acknowledged, so that its owner can send it again to
@@ -23,9 +24,10 @@ pub mod security;
 mod settings;
 
 pub use block::{
-    BlockLength, BlockLocation, BlockReader, BlockWriter, Chunk, Exclude, ExcludeList, Node,
-    Pipeline, Replicas, block_chunks, finalize_block, finalize_in_pipeline, longest_replica,
+    BlockGroup, BlockLength, BlockLocation, BlockReader, BlockWriter, Chunk, Exclude, ExcludeList,
+    Node, Pipeline, Replicas, StripeReader, StripeWriter, block_chunks, finalize_block,
+    finalize_in_pipeline, longest_replica,
 };
-pub use datanode::{Datanodes, command};
+pub use datanode::{CommandStream, Datanodes, command};
 pub use error::BlockError;
 pub use settings::{BlockSettings, WatchLevel};

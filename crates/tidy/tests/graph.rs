@@ -55,6 +55,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     // block layer
     ("hdds-types", &[]),
+    ("erasure-code", &["hdds-types"]),
     ("hdds-proto", &["hdds-types", "proto-build"]),
     (
         "hdds-security",
@@ -89,6 +90,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "hdds-client",
         &[
+            "erasure-code",
             "hadoop-auth",
             "hdds-security",
             "ozone-transport",
@@ -238,7 +240,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "fsck",
-        &["ozone-client", "om-proto", "hdds-client", "hdds-proto", "hdds-types", "ozone-config"],
+        &[
+            "erasure-code",
+            "ozone-client",
+            "om-proto",
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "ozone-config",
+        ],
     ),
     ("backup", &["ozone-daemon", "ozone-db", "ozone-db-rocks", "ozone-http"]),
     (

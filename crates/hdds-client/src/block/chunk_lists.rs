@@ -12,8 +12,11 @@ const BLOCKS_MAX: usize = 256;
 /// About 20 MB: the lists of 32 blocks of 256 MB.
 const CHECKSUMS_MAX: usize = 1 << 19;
 
+/// A block with its replica index.
+pub(super) type ReplicaId = (BlockId, u32);
+
 struct Entry {
-    block: BlockId,
+    block: ReplicaId,
     /// By offset; there may be gaps.
     chunks: BTreeMap<u64, ChunkInfo>,
     checksums: usize,
@@ -23,13 +26,13 @@ struct Entry {
 #[derive(Default)]
 pub(crate) struct ChunkLists(Mutex<VecDeque<Entry>>);
 
-fn take(entries: &mut VecDeque<Entry>, block: BlockId) -> Option<Entry> {
+fn take(entries: &mut VecDeque<Entry>, block: ReplicaId) -> Option<Entry> {
     entries.remove(entries.iter().rposition(|entry| entry.block == block)?)
 }
 
 impl ChunkLists {
     /// The chunks that cover a range of a block, if all of them are cached.
-    pub fn get(&self, block: BlockId, range: &Range<u64>) -> Option<Vec<ChunkInfo>> {
+    pub fn get(&self, block: ReplicaId, range: &Range<u64>) -> Option<Vec<ChunkInfo>> {
         let mut entries = self.0.lock();
         let entry = take(&mut entries, block)?;
         entries.push_back(entry);
@@ -45,7 +48,7 @@ impl ChunkLists {
     }
 
     /// Adds chunks to those of a block. The last chunk of an open block grows, and is replaced.
-    pub fn insert(&self, block: BlockId, new: &[ChunkInfo]) {
+    pub fn insert(&self, block: ReplicaId, new: &[ChunkInfo]) {
         let mut entries = self.0.lock();
         let mut chunks = take(&mut entries, block).map(|entry| entry.chunks).unwrap_or_default();
         chunks.extend(new.iter().map(|chunk| (chunk.offset, chunk.clone())));
@@ -57,7 +60,7 @@ impl ChunkLists {
         }
     }
 
-    pub fn remove(&self, block: BlockId) {
+    pub fn remove(&self, block: ReplicaId) {
         self.0.lock().retain(|entry| entry.block != block);
     }
 }
@@ -68,8 +71,8 @@ mod tests {
 
     use super::*;
 
-    fn block(local: usize) -> BlockId {
-        BlockId { container: ContainerId(1), local: LocalId(local as u64), bcsid: 1 }
+    fn block(local: usize) -> ReplicaId {
+        (BlockId { container: ContainerId(1), local: LocalId(local as u64), bcsid: 1 }, 0)
     }
 
     #[test]

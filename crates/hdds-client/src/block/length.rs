@@ -7,7 +7,7 @@ use futures_util::stream::FuturesUnordered;
 use hdds_proto::datanode::{BlockData, Result as Code};
 use tokio::time::{Instant, timeout_at};
 
-use super::reader::NO_REPLICA;
+use super::source::NO_REPLICA;
 use super::{BlockLocation, Node};
 use crate::datanode::command::BlockCommands;
 use crate::{BlockError, Datanodes};

@@ -7,6 +7,8 @@ mod finalize;
 mod length;
 pub mod location;
 mod reader;
+mod source;
+mod striped;
 pub mod token;
 mod writer;
 
@@ -18,4 +20,5 @@ pub use finalize::{finalize_block, finalize_in_pipeline};
 pub use length::{BlockLength, Replicas, longest_replica};
 pub use location::{BlockLocation, Node, Pipeline};
 pub use reader::{BlockReader, block_chunks};
+pub use striped::{BlockGroup, StripeReader, StripeWriter, group_length};
 pub use writer::{BlockWriter, Written};

@@ -9,36 +9,21 @@
 
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::{Bytes, BytesMut};
-use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
-use hdds_proto::datanode::{
-    BlockData, ChunkInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
-};
-use tokio::task::JoinHandle;
+use bytes::Bytes;
+use hdds_proto::datanode::ChunkInfo;
+use tokio::task::JoinError;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{BlockLocation, Node};
-use crate::datanode::command::BlockCommands;
+use super::BlockLocation;
+use super::source::{Opened, Source};
 use crate::{BlockError, Datanodes};
-
-/// Said of a block that no datanode has reported.
-pub(super) const NO_REPLICA: &str =
-    "the container has no known replica; check for dead datanodes with `ozone admin status`";
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// For a range of a block of more bytes, only its chunks are asked for, and cached.
 const CACHED_BYTES_MIN: u64 = 1 << 20;
-
-/// What a replica answers first.
-enum Opened {
-    /// All data, verified.
-    Whole(Bytes),
-    Chunks(Vec<ChunkInfo>),
-}
 
 /// Reads a range of one block, in order.
 pub struct BlockReader {
@@ -51,28 +36,10 @@ pub struct BlockReader {
     /// First byte that is wanted, and the one after the last.
     from: u64,
     until: u64,
-    ahead: VecDeque<Ahead>,
+    /// Each chunk has a task, so that several are received and verified while the first is used.
+    ahead: VecDeque<AbortOnDropHandle<Result<Bytes, BlockError>>>,
     /// Where memory is short: the longest piece.
     piece_bytes: Option<NonZeroU64>,
-}
-
-/// A chunk that is being read by a task of its own, so that receiving and verifying several go on
-/// while the first is used. Dropping it ends the task.
-struct Ahead(JoinHandle<Result<Bytes, BlockError>>);
-
-impl Drop for Ahead {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-/// The block, and the replicas to read it from.
-struct Source {
-    datanodes: Datanodes,
-    location: BlockLocation,
-    nodes: Vec<Node>,
-    /// Index into `nodes` of the replica that answered last.
-    preferred: AtomicUsize,
 }
 
 impl BlockReader {
@@ -136,18 +103,19 @@ impl BlockReader {
             let source = Arc::clone(&self.source);
             let chunk = chunk.clone();
             let task = tokio::spawn(async move { source.read(&chunk, from, until).await });
-            self.ahead.push_back(Ahead(task));
+            self.ahead.push_back(AbortOnDropHandle::new(task));
             self.from = until;
             self.next += usize::from(until == end);
         }
-        let Some(mut first) = self.ahead.pop_front() else { return Ok(None) };
-        match (&mut first.0).await {
-            Ok(piece) => piece.map(Some),
-            Err(error) => Err(BlockError::Unreachable {
-                node: "this process".to_owned(),
-                message: format!("the read task failed: {error}"),
-            }),
-        }
+        let Some(first) = self.ahead.pop_front() else { return Ok(None) };
+        first.await.map_err(task_failed)?.map(Some)
+    }
+}
+
+pub(super) fn task_failed(error: JoinError) -> BlockError {
+    BlockError::Unreachable {
+        node: "this process".to_owned(),
+        message: format!("the read task failed: {error}"),
     }
 }
 
@@ -159,259 +127,5 @@ pub async fn block_chunks(
     datanodes: &Datanodes,
     location: &BlockLocation,
 ) -> Result<Vec<ChunkInfo>, BlockError> {
-    let source = Source::new(datanodes, location)?;
-    Ok(source.ask_any(|node| source.block_data_from(node)).await?.chunks)
-}
-
-impl Source {
-    fn new(datanodes: &Datanodes, location: &BlockLocation) -> Result<Self, BlockError> {
-        let wrong = |message| BlockError::Location { block: location.block, message };
-        let pipeline = location.pipeline.as_ref().ok_or_else(|| wrong(NO_REPLICA))?;
-        let nodes: Vec<Node> = pipeline.read_order().into_iter().cloned().collect();
-        if nodes.is_empty() {
-            return Err(wrong(NO_REPLICA));
-        }
-        if pipeline.kind == hdds_proto::hdds::ReplicationType::Ec {
-            return Err(wrong("reading erasure coded keys is not supported yet"));
-        }
-        Ok(Self {
-            datanodes: datanodes.clone(),
-            location: location.clone(),
-            nodes,
-            preferred: AtomicUsize::new(0),
-        })
-    }
-
-    fn commands(&self) -> BlockCommands {
-        BlockCommands {
-            block: self.location.block,
-            replica_index: 0,
-            node: self.nodes.first().map(|node| node.uuid.clone()).unwrap_or_default(),
-            token: self.location.token.clone(),
-        }
-    }
-
-    /// The replicas to try, the one that answered last first.
-    fn tries(&self) -> Tries<'_> {
-        Tries { source: self, first: self.preferred.load(Ordering::Relaxed), step: 0, last: None }
-    }
-
-    /// The answer of the first replica that has one.
-    async fn ask_any<'a, T, F>(&'a self, ask: impl Fn(&'a Node) -> F) -> Result<T, BlockError>
-    where
-        F: Future<Output = Result<T, BlockError>>,
-    {
-        let mut tries = self.tries();
-        while let Some((index, node)) = tries.next() {
-            match ask(node).await {
-                Ok(answer) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(answer);
-                }
-                Err(error) => tries.failed(error)?,
-            }
-        }
-        Err(tries.exhausted())
-    }
-
-    async fn open(&self, whole: bool) -> Result<Opened, BlockError> {
-        self.ask_any(|node| async move {
-            if whole && let Some(data) = self.whole_from(node).await? {
-                return Ok(Opened::Whole(data));
-            }
-            Ok(Opened::Chunks(self.block_data_from(node).await?.chunks))
-        })
-        .await
-    }
-
-    /// At least the chunks that overlap a range.
-    async fn chunks_of(&self, range: Range<u64>) -> Result<Vec<ChunkInfo>, BlockError> {
-        let (lists, block) = (self.datanodes.chunk_lists(), self.location.block);
-        if let Some(chunks) = lists.get(block, &range) {
-            return Ok(chunks);
-        }
-        let request = || self.commands().get_block_range(&range);
-        let chunks = self.ask_any(|node| self.ask_for_block(node, request())).await?.chunks;
-        lists.insert(block, &chunks);
-        Ok(chunks)
-    }
-
-    /// `None` where the replica refuses, or the block has several chunks: only the checksums of the last come along.
-    async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
-        let answer = self.datanodes.exchange(node, self.commands().get_small_file()).await?;
-        let Some(small) = answer.get_small_file else { return Ok(None) };
-        let part = Part { info: small.data.chunk_data, first_piece: 0 };
-        if (part.info.offset, part.info.len) != (0, self.location.length) {
-            return Ok(None);
-        }
-        let data = small.data.response_data.map(buffers).unwrap_or_default();
-        self.check(node, &part, &data)?;
-        Ok(Some(cut(data, 0, part.info.len as usize)))
-    }
-
-    async fn block_data_from(&self, node: &Node) -> Result<BlockData, BlockError> {
-        self.ask_for_block(node, self.commands().get_block()).await
-    }
-
-    async fn ask_for_block(
-        &self,
-        node: &Node,
-        request: ContainerCommandRequestProto,
-    ) -> Result<BlockData, BlockError> {
-        let answer = self.datanodes.send(node, request).await?;
-        let malformed =
-            |message: String| BlockError::Malformed { node: self.datanodes.address(node), message };
-        let block = answer
-            .get_block
-            .map(|found| found.block_data)
-            .ok_or_else(|| malformed("the GetBlock response has no block".to_owned()))?;
-        check_chunks(&block.chunks).map_err(malformed)?;
-        Ok(block)
-    }
-
-    /// The bytes `from..until` (offsets in the block) of a chunk that covers them.
-    async fn read(&self, chunk: &ChunkInfo, from: u64, until: u64) -> Result<Bytes, BlockError> {
-        let part = Part::of(chunk, from, until);
-        let data = self.ask_any(|node| self.part_from(node, &part)).await;
-        // The checksums may be what is corrupt.
-        let data =
-            data.inspect_err(|_| self.datanodes.chunk_lists().remove(self.location.block))?;
-        Ok(cut(data, (from - part.info.offset) as usize, (until - from) as usize))
-    }
-
-    async fn part_from(&self, node: &Node, part: &Part) -> Result<Vec<Bytes>, BlockError> {
-        let request = self.commands().read_chunk(part.info.clone());
-        let answer = self.datanodes.send(node, request).await?;
-        let data = data_of(answer).ok_or_else(|| BlockError::Malformed {
-            node: self.datanodes.address(node),
-            message: "the ReadChunk response has no data".to_owned(),
-        })?;
-        self.check(node, part, &data)?;
-        Ok(data)
-    }
-
-    fn check(&self, node: &Node, part: &Part, data: &[Bytes]) -> Result<(), BlockError> {
-        let found: u64 = data.iter().map(|buffer| buffer.len() as u64).sum();
-        if found != part.info.len {
-            let message = format!("requested {} bytes, received {found}", part.info.len);
-            return Err(BlockError::Malformed { node: self.datanodes.address(node), message });
-        }
-        if !self.datanodes.settings().verify_checksum {
-            return Ok(());
-        }
-        let sums = &part.info.checksum_data;
-        chunk_checksum::verify_buffers(sums, part.first_piece, data).map_err(|source| {
-            BlockError::Corrupt {
-                node: self.datanodes.address(node),
-                block: self.location.block,
-                source,
-            }
-        })
-    }
-}
-
-/// Goes through the replicas of one block, once.
-struct Tries<'a> {
-    source: &'a Source,
-    first: usize,
-    step: usize,
-    last: Option<BlockError>,
-}
-
-impl<'a> Tries<'a> {
-    fn next(&mut self) -> Option<(usize, &'a Node)> {
-        let count = self.source.nodes.len();
-        if self.step == count {
-            return None;
-        }
-        let index = (self.first + self.step) % count;
-        self.step += 1;
-        self.source.nodes.get(index).map(|node| (index, node))
-    }
-
-    /// Remembers a failure; a refused token ends the search, since it would be refused everywhere.
-    fn failed(&mut self, error: BlockError) -> Result<(), BlockError> {
-        if error.is_token_refused() {
-            return Err(error);
-        }
-        tracing::debug!(block = %self.source.location.block, %error, "failed to read a replica; trying the next one");
-        self.last = Some(error);
-        Ok(())
-    }
-
-    fn exhausted(self) -> BlockError {
-        let block = self.source.location.block;
-        match self.last {
-            Some(last) => BlockError::NoReplica { block, last: Box::new(last) },
-            None => BlockError::Location { block, message: NO_REPLICA },
-        }
-    }
-}
-
-/// A part of a chunk, widened to whole checksum pieces.
-struct Part {
-    info: ChunkInfo,
-    first_piece: usize,
-}
-
-impl Part {
-    fn of(chunk: &ChunkInfo, from: u64, until: u64) -> Self {
-        let piece = u64::from(chunk.checksum_data.bytes_per_checksum);
-        let (begin, end) = (from - chunk.offset, until - chunk.offset);
-        let (begin, end, first_piece) = if chunk.checksum_data.checksums.is_empty() || piece == 0 {
-            (begin, end, 0)
-        } else {
-            let begin_piece = begin / piece;
-            (begin_piece * piece, (end.div_ceil(piece) * piece).min(chunk.len), begin_piece)
-        };
-        let info = ChunkInfo { offset: chunk.offset + begin, len: end - begin, ..chunk.clone() };
-        Self { info, first_piece: first_piece as usize }
-    }
-}
-
-/// Refuses a list of chunks with holes or overflowing offsets.
-fn check_chunks(chunks: &[ChunkInfo]) -> Result<(), String> {
-    let mut at = chunks.first().map_or(0, |chunk| chunk.offset);
-    for chunk in chunks {
-        if chunk.offset != at || chunk.len > crate::settings::CHUNK_BYTES_MAX {
-            return Err(format!(
-                "corrupt block metadata: chunk {} is not contiguous with the previous one",
-                chunk.chunk_name
-            ));
-        }
-        at = chunk
-            .offset
-            .checked_add(chunk.len)
-            .ok_or("corrupt block metadata: the end offset of a chunk overflows")?;
-    }
-    Ok(())
-}
-
-fn data_of(answer: ContainerCommandResponseProto) -> Option<Vec<Bytes>> {
-    answer.read_chunk?.response_data.map(buffers)
-}
-
-fn buffers(data: ResponseData) -> Vec<Bytes> {
-    match data {
-        ResponseData::Data(data) => vec![data],
-        ResponseData::DataBuffers(list) => list.buffers,
-    }
-}
-
-/// `length` bytes from `begin` of the concatenation; without copying when they lie in one buffer.
-fn cut(buffers: Vec<Bytes>, begin: usize, length: usize) -> Bytes {
-    if let [single] = &buffers[..] {
-        return single.slice(begin..begin + length);
-    }
-    let mut whole = BytesMut::with_capacity(length);
-    let (mut skip, mut left) = (begin, length);
-    for buffer in buffers {
-        let here = buffer.len().saturating_sub(skip).min(left);
-        if here > 0 {
-            whole.extend_from_slice(&buffer[skip..skip + here]);
-        }
-        skip = skip.saturating_sub(buffer.len());
-        left -= here;
-    }
-    whole.freeze()
+    Source::new(datanodes, location)?.chunks().await
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
-    ChunkInfo, ContainerCommandResponseProto, GetCommittedBlockLengthResponseProto,
+    ChecksumData, ChunkInfo, ContainerCommandResponseProto, GetCommittedBlockLengthResponseProto,
     PutBlockRequestProto, Result as Code, Type,
 };
 use hdds_types::BlockId;
@@ -233,19 +233,10 @@ impl BlockWriter {
     }
 
     fn describe(&self, data: &[u8]) -> ChunkInfo {
-        let number = self.chunks.len() + 1;
-        ChunkInfo {
-            chunk_name: format!("{}_chunk_{number}", self.commands.block.local),
-            offset: self.length,
-            len: data.len() as u64,
-            metadata: Vec::new(),
-            checksum_data: chunk_checksum::compute(
-                self.settings.checksum,
-                self.settings.bytes_per_checksum,
-                data,
-            ),
-            stripe_checksum: None,
-        }
+        let (algorithm, bytes) = (self.settings.checksum, self.settings.bytes_per_checksum);
+        let checksums = chunk_checksum::compute(algorithm, bytes, data);
+        let place = (self.chunks.len() as u64, self.length);
+        chunk_info(self.commands.block, place, data.len() as u64, checksums)
     }
 
     fn put_block(&mut self, eof: bool) {
@@ -387,7 +378,7 @@ impl BlockWriter {
 
     fn refused(&self, code: Code, message: String) -> BlockError {
         match code {
-            Code::ClosedContainerIo | Code::ContainerNotOpen | Code::ContainerUnhealthy => {
+            _ if is_closed(code) => {
                 BlockError::ContainerClosed { container: self.commands.block.container, message }
             }
             _ => BlockError::Refused { node: self.pipeline.id.to_string(), code, message },
@@ -397,6 +388,29 @@ impl BlockWriter {
     fn malformed(&self, message: String) -> BlockError {
         BlockError::Malformed { node: self.pipeline.id.to_string(), message }
     }
+}
+
+/// The chunk of a block with this number, counted from 0, at this offset.
+pub(super) fn chunk_info(
+    block: BlockId,
+    (number, offset): (u64, u64),
+    len: u64,
+    checksum_data: ChecksumData,
+) -> ChunkInfo {
+    let chunk_name = format!("{}_chunk_{}", block.local, number + 1);
+    ChunkInfo {
+        chunk_name,
+        offset,
+        len,
+        metadata: Vec::new(),
+        checksum_data,
+        stripe_checksum: None,
+    }
+}
+
+/// Whether a write failed because its container is closed.
+pub(super) fn is_closed(code: Code) -> bool {
+    matches!(code, Code::ClosedContainerIo | Code::ContainerNotOpen | Code::ContainerUnhealthy)
 }
 
 /// The block that a request committed, as its answer tells.

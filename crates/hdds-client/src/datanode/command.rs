@@ -14,6 +14,8 @@ use prost::Message;
 
 /// `ClientVersion` that every command names.
 const CLIENT_VERSION: u32 = 3;
+/// Metadata of an erasure-coded block: the data bytes of its whole group.
+pub(crate) const GROUP_LENGTH: &str = "blockGroupLen";
 
 /// What all commands about one block share.
 #[derive(Clone, Debug)]
@@ -113,6 +115,30 @@ impl BlockCommands {
             })),
             ..self.envelope(Type::PutBlock)
         }
+    }
+
+    /// PutBlock for one replica of a block group that has `group_length` data bytes so far.
+    pub fn put_group_block(
+        &self,
+        chunks: Vec<ChunkInfo>,
+        group_length: u64,
+        eof: bool,
+    ) -> ContainerCommandRequestProto {
+        let mut request = self.put_block(chunks, eof);
+        if let Some(put) = &mut request.put_block {
+            let value = Some(group_length.to_string());
+            put.block_data.metadata.push(KeyValue { key: GROUP_LENGTH.to_owned(), value });
+        }
+        request
+    }
+
+    /// WriteChunk with its data, for a datanode that is written to without Raft.
+    pub fn write_cell(&self, chunk: ChunkInfo, data: Bytes) -> ContainerCommandRequestProto {
+        let mut request = self.write_chunk(ChunkInfo { stripe_checksum: None, ..chunk }, None);
+        if let Some(write) = &mut request.write_chunk {
+            write.data = Some(data);
+        }
+        request
     }
 
     /// FinalizeBlock: nothing more is written to it.

@@ -22,7 +22,7 @@ const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
 /// A call waits no longer for its next read: a Java datanode that stops waits for all calls.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
-type Call = ratis::call::Call<Request, Response>;
+pub(super) type Call = ratis::call::Call<Request, Response>;
 
 /// A connection to one datanode, and the bound on what is in flight there.
 pub(super) struct Line {
@@ -50,19 +50,18 @@ impl Line {
                 return Ok(answer);
             }
         }
-        let opened = Call::open(
-            self.channel.clone(),
-            SEND_PATH,
-            request,
-            MESSAGE_BYTES_MAX,
-            BUFFERS.clone(),
-        );
-        let mut call = Box::pin(opened).await?;
+        let mut call = self.open(request).await?;
         let answer = call.reply().await?;
         if is_read {
             self.keep(call);
         }
         Ok(answer)
+    }
+
+    /// Opens a call with its first command.
+    pub async fn open(&self, first: Request) -> Result<Call, Status> {
+        let channel = self.channel.clone();
+        Box::pin(Call::open(channel, SEND_PATH, first, MESSAGE_BYTES_MAX, BUFFERS.clone())).await
     }
 
     fn keep(self: &Arc<Self>, call: Call) {

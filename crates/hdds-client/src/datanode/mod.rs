@@ -2,6 +2,7 @@
 
 pub mod command;
 mod line;
+mod stream;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 use tonic::transport::Endpoint;
 
 use self::line::Line;
+pub use self::stream::CommandStream;
 use crate::block::ChunkLists;
 use crate::ring::Ring;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
@@ -135,13 +137,7 @@ impl Datanodes {
         node: &Node,
         request: ContainerCommandRequestProto,
     ) -> Result<ContainerCommandResponseProto, BlockError> {
-        let answer = self.exchange(node, request).await?;
-        let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
-        if code == Code::Success {
-            return Ok(answer);
-        }
-        let message = answer.message.unwrap_or_default();
-        Err(BlockError::Refused { node: self.address(node), code, message })
+        succeeded(self.exchange(node, request).await?, || self.address(node))
     }
 
     /// The Raft group of a pipeline.
@@ -187,6 +183,18 @@ impl Datanodes {
         channels.insert(address.to_owned(), line.clone());
         Ok(line)
     }
+}
+
+/// The response, if its result is SUCCESS.
+fn succeeded(
+    answer: ContainerCommandResponseProto,
+    address: impl FnOnce() -> String,
+) -> Result<ContainerCommandResponseProto, BlockError> {
+    let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
+    if code == Code::Success {
+        return Ok(answer);
+    }
+    Err(BlockError::Refused { node: address(), code, message: answer.message.unwrap_or_default() })
 }
 
 /// `host:port`, with brackets around an IPv6 address.

@@ -1,0 +1,317 @@
+//! The replicas that hold the same bytes of a block: requests go to one after the other until one succeeds.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::{Bytes, BytesMut};
+use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
+use hdds_proto::datanode::{
+    BlockData, ChunkInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
+};
+
+use super::chunk_lists::ReplicaId;
+use super::{BlockLocation, Node};
+use crate::datanode::command::BlockCommands;
+use crate::{BlockError, Datanodes};
+
+/// Said of a block that no datanode has reported.
+pub(super) const NO_REPLICA: &str =
+    "the container has no known replica; check for dead datanodes with `ozone admin status`";
+
+/// What a replica answers first.
+pub(super) enum Opened {
+    /// All data, verified.
+    Whole(Bytes),
+    Chunks(Vec<ChunkInfo>),
+}
+
+/// The block, and the replicas to read it from.
+pub(super) struct Source {
+    pub datanodes: Datanodes,
+    location: BlockLocation,
+    /// 0 unless the block is erasure coded.
+    replica_index: u32,
+    nodes: Vec<Node>,
+    /// Index into `nodes` of the replica that answered last.
+    preferred: AtomicUsize,
+}
+
+impl Source {
+    pub fn new(datanodes: &Datanodes, location: &BlockLocation) -> Result<Self, BlockError> {
+        let wrong = |message| BlockError::Location { block: location.block, message };
+        let pipeline = location.pipeline.as_ref().ok_or_else(|| wrong(NO_REPLICA))?;
+        let nodes: Vec<Node> = pipeline.read_order().into_iter().cloned().collect();
+        if nodes.is_empty() {
+            return Err(wrong(NO_REPLICA));
+        }
+        if pipeline.kind == hdds_proto::hdds::ReplicationType::Ec {
+            return Err(wrong("it is erasure coded, and must be read as a block group"));
+        }
+        Ok(Self::of_nodes(datanodes, location, 0, nodes))
+    }
+
+    /// The datanodes with one replica index of a block group, as SCM has ordered them; `None` if there is none.
+    pub fn of_index(datanodes: &Datanodes, location: &BlockLocation, index: u32) -> Option<Self> {
+        let pipeline = location.pipeline.as_ref()?;
+        let members = pipeline.nodes.iter().zip(&pipeline.replica_indexes);
+        let nodes: Vec<Node> =
+            members.filter(|(_, own)| **own == index).map(|(node, _)| node.clone()).collect();
+        (!nodes.is_empty()).then(|| Self::of_nodes(datanodes, location, index, nodes))
+    }
+
+    fn of_nodes(
+        datanodes: &Datanodes,
+        location: &BlockLocation,
+        replica_index: u32,
+        nodes: Vec<Node>,
+    ) -> Self {
+        let (datanodes, location) = (datanodes.clone(), location.clone());
+        Self { datanodes, location, replica_index, nodes, preferred: AtomicUsize::new(0) }
+    }
+
+    fn commands(&self, node: &Node) -> BlockCommands {
+        BlockCommands {
+            block: self.location.block,
+            replica_index: self.replica_index.cast_signed(),
+            node: node.uuid.clone(),
+            token: self.location.token.clone(),
+        }
+    }
+
+    /// All chunks of the block.
+    pub async fn chunks(&self) -> Result<Vec<ChunkInfo>, BlockError> {
+        Ok(self.ask_any(|node| self.block_data_from(node)).await?.chunks)
+    }
+
+    /// The replicas to try, the one that answered last first.
+    fn tries(&self) -> Tries<'_> {
+        Tries { source: self, first: self.preferred.load(Ordering::Relaxed), step: 0, last: None }
+    }
+
+    /// The answer of the first replica that has one.
+    async fn ask_any<'a, T, F>(&'a self, ask: impl Fn(&'a Node) -> F) -> Result<T, BlockError>
+    where
+        F: Future<Output = Result<T, BlockError>>,
+    {
+        let mut tries = self.tries();
+        while let Some((index, node)) = tries.next() {
+            match ask(node).await {
+                Ok(answer) => {
+                    self.preferred.store(index, Ordering::Relaxed);
+                    return Ok(answer);
+                }
+                Err(error) => tries.failed(error)?,
+            }
+        }
+        Err(tries.exhausted())
+    }
+
+    pub async fn open(&self, whole: bool) -> Result<Opened, BlockError> {
+        self.ask_any(|node| async move {
+            if whole && let Some(data) = self.whole_from(node).await? {
+                return Ok(Opened::Whole(data));
+            }
+            Ok(Opened::Chunks(self.block_data_from(node).await?.chunks))
+        })
+        .await
+    }
+
+    fn cache_key(&self) -> ReplicaId {
+        (self.location.block, self.replica_index)
+    }
+
+    /// At least the chunks that overlap a range.
+    pub async fn chunks_of(&self, range: Range<u64>) -> Result<Vec<ChunkInfo>, BlockError> {
+        let (lists, block) = (self.datanodes.chunk_lists(), self.cache_key());
+        if let Some(chunks) = lists.get(block, &range) {
+            return Ok(chunks);
+        }
+        let request = |node| self.commands(node).get_block_range(&range);
+        let chunks = self.ask_any(|node| self.ask_for_block(node, request(node))).await?.chunks;
+        lists.insert(block, &chunks);
+        Ok(chunks)
+    }
+
+    /// `None` where the replica refuses, or the block has several chunks: only the checksums of the last come along.
+    async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
+        let answer = self.datanodes.exchange(node, self.commands(node).get_small_file()).await?;
+        let Some(small) = answer.get_small_file else { return Ok(None) };
+        let part = Part { info: small.data.chunk_data, first_piece: 0 };
+        if (part.info.offset, part.info.len) != (0, self.location.length) {
+            return Ok(None);
+        }
+        let data = small.data.response_data.map(buffers).unwrap_or_default();
+        self.check(node, &part, &data)?;
+        Ok(Some(cut(data, 0, part.info.len as usize)))
+    }
+
+    async fn block_data_from(&self, node: &Node) -> Result<BlockData, BlockError> {
+        self.ask_for_block(node, self.commands(node).get_block()).await
+    }
+
+    async fn ask_for_block(
+        &self,
+        node: &Node,
+        request: ContainerCommandRequestProto,
+    ) -> Result<BlockData, BlockError> {
+        let answer = self.datanodes.send(node, request).await?;
+        let malformed =
+            |message: String| BlockError::Malformed { node: self.datanodes.address(node), message };
+        let block = answer
+            .get_block
+            .map(|found| found.block_data)
+            .ok_or_else(|| malformed("the GetBlock response has no block".to_owned()))?;
+        check_chunks(&block.chunks).map_err(malformed)?;
+        Ok(block)
+    }
+
+    /// The bytes `from..until` (offsets in the block) of a chunk that covers them.
+    pub async fn read(
+        &self,
+        chunk: &ChunkInfo,
+        from: u64,
+        until: u64,
+    ) -> Result<Bytes, BlockError> {
+        let part = Part::of(chunk, from, until);
+        let data = self.ask_any(|node| self.part_from(node, &part)).await;
+        // The checksums may be what is corrupt.
+        let data = data.inspect_err(|_| self.datanodes.chunk_lists().remove(self.cache_key()))?;
+        Ok(cut(data, (from - part.info.offset) as usize, (until - from) as usize))
+    }
+
+    async fn part_from(&self, node: &Node, part: &Part) -> Result<Vec<Bytes>, BlockError> {
+        let request = self.commands(node).read_chunk(part.info.clone());
+        let answer = self.datanodes.send(node, request).await?;
+        let data = data_of(answer).ok_or_else(|| BlockError::Malformed {
+            node: self.datanodes.address(node),
+            message: "the ReadChunk response has no data".to_owned(),
+        })?;
+        self.check(node, part, &data)?;
+        Ok(data)
+    }
+
+    fn check(&self, node: &Node, part: &Part, data: &[Bytes]) -> Result<(), BlockError> {
+        let found: u64 = data.iter().map(|buffer| buffer.len() as u64).sum();
+        if found != part.info.len {
+            let message = format!("requested {} bytes, received {found}", part.info.len);
+            return Err(BlockError::Malformed { node: self.datanodes.address(node), message });
+        }
+        if !self.datanodes.settings().verify_checksum {
+            return Ok(());
+        }
+        let sums = &part.info.checksum_data;
+        chunk_checksum::verify_buffers(sums, part.first_piece, data).map_err(|source| {
+            BlockError::Corrupt {
+                node: self.datanodes.address(node),
+                block: self.location.block,
+                source,
+            }
+        })
+    }
+}
+
+/// Goes through the replicas of one block, once.
+struct Tries<'a> {
+    source: &'a Source,
+    first: usize,
+    step: usize,
+    last: Option<BlockError>,
+}
+
+impl<'a> Tries<'a> {
+    fn next(&mut self) -> Option<(usize, &'a Node)> {
+        let count = self.source.nodes.len();
+        if self.step == count {
+            return None;
+        }
+        let index = (self.first + self.step) % count;
+        self.step += 1;
+        self.source.nodes.get(index).map(|node| (index, node))
+    }
+
+    /// Remembers a failure; a refused token ends the search, since it would be refused everywhere.
+    fn failed(&mut self, error: BlockError) -> Result<(), BlockError> {
+        if error.is_token_refused() {
+            return Err(error);
+        }
+        tracing::debug!(block = %self.source.location.block, %error, "failed to read a replica; trying the next one");
+        self.last = Some(error);
+        Ok(())
+    }
+
+    fn exhausted(self) -> BlockError {
+        let block = self.source.location.block;
+        match self.last {
+            Some(last) => BlockError::NoReplica { block, last: Box::new(last) },
+            None => BlockError::Location { block, message: NO_REPLICA },
+        }
+    }
+}
+
+/// A part of a chunk, widened to whole checksum pieces.
+struct Part {
+    info: ChunkInfo,
+    first_piece: usize,
+}
+
+impl Part {
+    fn of(chunk: &ChunkInfo, from: u64, until: u64) -> Self {
+        let piece = u64::from(chunk.checksum_data.bytes_per_checksum);
+        let (begin, end) = (from - chunk.offset, until - chunk.offset);
+        let (begin, end, first_piece) = if chunk.checksum_data.checksums.is_empty() || piece == 0 {
+            (begin, end, 0)
+        } else {
+            let begin_piece = begin / piece;
+            (begin_piece * piece, (end.div_ceil(piece) * piece).min(chunk.len), begin_piece)
+        };
+        let info = ChunkInfo { offset: chunk.offset + begin, len: end - begin, ..chunk.clone() };
+        Self { info, first_piece: first_piece as usize }
+    }
+}
+
+/// Refuses a list of chunks with holes or overflowing offsets.
+fn check_chunks(chunks: &[ChunkInfo]) -> Result<(), String> {
+    let mut at = chunks.first().map_or(0, |chunk| chunk.offset);
+    for chunk in chunks {
+        if chunk.offset != at || chunk.len > crate::settings::CHUNK_BYTES_MAX {
+            return Err(format!(
+                "corrupt block metadata: chunk {} is not contiguous with the previous one",
+                chunk.chunk_name
+            ));
+        }
+        at = chunk
+            .offset
+            .checked_add(chunk.len)
+            .ok_or("corrupt block metadata: the end offset of a chunk overflows")?;
+    }
+    Ok(())
+}
+
+fn data_of(answer: ContainerCommandResponseProto) -> Option<Vec<Bytes>> {
+    answer.read_chunk?.response_data.map(buffers)
+}
+
+fn buffers(data: ResponseData) -> Vec<Bytes> {
+    match data {
+        ResponseData::Data(data) => vec![data],
+        ResponseData::DataBuffers(list) => list.buffers,
+    }
+}
+
+/// `length` bytes from `begin` of the concatenation; without copying when they lie in one buffer.
+fn cut(buffers: Vec<Bytes>, begin: usize, length: usize) -> Bytes {
+    if let [single] = &buffers[..] {
+        return single.slice(begin..begin + length);
+    }
+    let mut whole = BytesMut::with_capacity(length);
+    let (mut skip, mut left) = (begin, length);
+    for buffer in buffers {
+        let here = buffer.len().saturating_sub(skip).min(left);
+        if here > 0 {
+            whole.extend_from_slice(&buffer[skip..skip + here]);
+        }
+        skip = skip.saturating_sub(buffer.len());
+        left -= here;
+    }
+    whole.freeze()
+}

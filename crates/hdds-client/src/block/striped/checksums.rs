@@ -1,0 +1,135 @@
+//! Stripe checksums: the checksums of all cells of a stripe, one unit after the other. Each unit that has a cell in every stripe stores
+//! them, so they outlive the loss of any cell that can be decoded.
+
+use bytes::Bytes;
+use hdds_proto::datanode::{ChecksumData, ChunkInfo};
+
+use super::{BlockGroup, failure};
+use crate::BlockError;
+use crate::block::writer::chunk_info;
+
+pub(super) fn stripe_checksum(cells: &[ChecksumData]) -> Bytes {
+    let checksums = cells.iter().flat_map(|cell| &cell.checksums);
+    checksums.flat_map(|checksum| checksum.iter().copied()).collect()
+}
+
+/// What the replicas have recorded about a stripe.
+struct Recorded {
+    /// The chunk of a unit that stores stripe checksums.
+    chunk: ChunkInfo,
+    /// By unit. `None` if the stripe checksum does not fit the chunk: Java Ozone reconstructs with its own checksum settings.
+    cells: Option<Vec<ChecksumData>>,
+}
+
+impl BlockGroup {
+    /// The data cells in the order of their bytes, as the chunks of a replicated block would describe them.
+    ///
+    /// # Errors
+    /// No replica has usable stripe checksums.
+    pub async fn data_chunks(&self) -> Result<Vec<ChunkInfo>, BlockError> {
+        let (mut chunks, mut offset) = (Vec::new(), 0);
+        for stripe in 0..self.stripes() {
+            let unusable =
+                || failure(self.block, format!("stripe {stripe} has no valid stripe checksum"));
+            let cells = self.recorded(stripe).await?.cells.ok_or_else(unusable)?;
+            for (unit, checksums) in cells.into_iter().enumerate().take(self.layout.data()) {
+                let length = self.cell_length(stripe, unit);
+                if length > 0 {
+                    let place = (chunks.len() as u64, offset);
+                    chunks.push(chunk_info(self.block, place, length, checksums));
+                    offset += length;
+                }
+            }
+        }
+        Ok(chunks)
+    }
+
+    /// Decodes the cells that the replicas with these indexes (from 1) have in a stripe, and verifies them against the stripe checksum.
+    /// Returns a chunk with its data for each index; `None` where the stripe has no such cell.
+    ///
+    /// # Errors
+    /// Too few replicas are readable, or a cell does not match.
+    pub async fn reconstruct(
+        &self,
+        stripe: u64,
+        indexes: &[u32],
+    ) -> Result<Vec<Option<(ChunkInfo, Bytes)>>, BlockError> {
+        let wanted = indexes.iter().map(|index| match (*index as usize).checked_sub(1) {
+            Some(unit) if unit < self.layout.units() => {
+                Ok((unit, 0..self.cell_length(stripe, unit)))
+            }
+            _ => Err(failure(self.block, format!("there is no replica index {index}"))),
+        });
+        let wanted: Vec<_> = wanted.collect::<Result<_, _>>()?;
+        let cells = self.read_stripe(stripe, &wanted).await?;
+        let recorded = self.recorded(stripe).await?;
+        let describe = |((unit, _), cell): ((usize, _), Bytes)| {
+            let chunk = (!cell.is_empty()).then(|| self.describe(stripe, unit, &cell, &recorded));
+            Ok(chunk.transpose()?.map(|chunk| (chunk, cell)))
+        };
+        wanted.into_iter().zip(cells).map(describe).collect()
+    }
+
+    fn describe(
+        &self,
+        stripe: u64,
+        unit: usize,
+        cell: &[u8],
+        recorded: &Recorded,
+    ) -> Result<ChunkInfo, BlockError> {
+        let like = &recorded.chunk.checksum_data;
+        let algorithm = chunk_checksum::algorithm_of(like).map_err(|it| failure(self.block, it))?;
+        let checksums = chunk_checksum::compute(algorithm, like.bytes_per_checksum, cell);
+        if recorded.cells.as_ref().is_some_and(|cells| cells[unit].checksums != checksums.checksums)
+        {
+            let index = unit + 1;
+            let cause = format!(
+                "the decoded cell of replica index {index} in stripe {stripe} does not match the stripe checksum; a source replica is corrupt"
+            );
+            return Err(failure(self.block, cause));
+        }
+        let place = (stripe, stripe * self.layout.cell_bytes());
+        let mut chunk = chunk_info(self.block, place, cell.len() as u64, checksums);
+        if self.layout.is_in_every_stripe(unit) {
+            chunk.stripe_checksum.clone_from(&recorded.chunk.stripe_checksum);
+        }
+        Ok(chunk)
+    }
+
+    async fn recorded(&self, stripe: u64) -> Result<Recorded, BlockError> {
+        let mut found = Err(failure(self.block, "no replica with stripe checksums is known"));
+        let units = self.preferred_units().into_iter();
+        for unit in units.filter(|unit| self.layout.is_in_every_stripe(*unit)) {
+            match self.chunk(stripe, unit).await {
+                Ok(chunk) => {
+                    let cells = self.split(stripe, unit, chunk);
+                    let is_valid = cells.is_some();
+                    found = Ok(Recorded { chunk: chunk.clone(), cells });
+                    if is_valid {
+                        break;
+                    }
+                }
+                Err(error) => {
+                    self.suspect(unit, true);
+                    found = found.or(Err(error));
+                }
+            }
+        }
+        found
+    }
+
+    /// The checksums of each cell, if those of this unit are among them.
+    fn split(&self, stripe: u64, unit: usize, chunk: &ChunkInfo) -> Option<Vec<ChecksumData>> {
+        let own = &chunk.checksum_data;
+        let width = own.checksums.first().map(Bytes::len).filter(|width| *width > 0)?;
+        let all = chunk.stripe_checksum.as_ref().filter(|_| own.bytes_per_checksum > 0)?;
+        let mut checksums = all.chunks(width).map(|checksum| all.slice_ref(checksum));
+        let mut cells = Vec::new();
+        for unit in 0..self.layout.units() {
+            let count = self.cell_length(stripe, unit).div_ceil(own.bytes_per_checksum.into());
+            let checksums = (0..count).map(|_| checksums.next()).collect::<Option<_>>()?;
+            cells.push(ChecksumData { checksums, ..*own });
+        }
+        (checksums.next().is_none() && cells[unit] == *own).then_some(cells)
+    }
+}

@@ -1,0 +1,90 @@
+//! Pipelined commands to one datanode. The commands of one gRPC call are executed in order, by Java Ozone too.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hdds_proto::datanode::{
+    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
+};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+use super::line::Line;
+use super::{status_text, succeeded};
+use crate::{BlockError, Datanodes, Node};
+
+/// Sends commands without waiting for the responses to earlier ones. Its owner bounds how many are outstanding.
+pub struct CommandStream {
+    address: String,
+    timeout: Duration,
+    requests: UnboundedSender<Request>,
+    responses: UnboundedReceiver<Result<Response, Status>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Datanodes {
+    /// A stream of commands to a datanode; it connects with the first.
+    ///
+    /// # Errors
+    /// The address is invalid.
+    pub fn stream(&self, node: &Node) -> Result<CommandStream, BlockError> {
+        let address = self.address(node);
+        let line = self.line(&address)?;
+        let (requests, queue) = unbounded_channel();
+        let (sender, responses) = unbounded_channel();
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            if let Err(status) = forward(line, queue, &sender).await {
+                let _ = sender.send(Err(status));
+            }
+        }));
+        let timeout = self.settings().read_timeout;
+        Ok(CommandStream { address, timeout, requests, responses, _task: task })
+    }
+}
+
+impl CommandStream {
+    /// Queues a command. If the stream has failed, [`Self::response`] says so.
+    pub fn send(&self, request: Request) {
+        let _ = self.requests.send(request);
+    }
+
+    /// The response to the oldest outstanding command. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`BlockError::Unreachable`] or [`BlockError::Refused`]; the stream must not be used again.
+    pub async fn response(&mut self) -> Result<Response, BlockError> {
+        let message = match tokio::time::timeout(self.timeout, self.responses.recv()).await {
+            Ok(Some(Ok(response))) => return succeeded(response, || self.address.clone()),
+            Ok(Some(Err(status))) => status_text(&status),
+            Ok(None) => "an earlier command failed".to_owned(),
+            Err(_) => format!("timed out after {:?}", self.timeout),
+        };
+        Err(BlockError::Unreachable { node: self.address.clone(), message })
+    }
+}
+
+/// A call lasts only while commands are outstanding, so that an idle writer does not notice a restart of the datanode.
+async fn forward(
+    line: Arc<Line>,
+    mut queue: UnboundedReceiver<Request>,
+    responses: &UnboundedSender<Result<Response, Status>>,
+) -> Result<(), Status> {
+    while let Some(first) = queue.recv().await {
+        let (mut call, mut outstanding) = (line.open(first).await?, 1_usize);
+        while outstanding > 0 {
+            tokio::select! {
+                biased;
+                Some(request) = queue.recv() => {
+                    call.send(request);
+                    outstanding += 1;
+                }
+                response = call.reply() => {
+                    let _ = responses.send(Ok(response?));
+                    outstanding -= 1;
+                }
+            }
+        }
+    }
+    Ok(())
+}
