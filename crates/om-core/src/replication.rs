@@ -87,6 +87,26 @@ pub fn of_key(
     }
 }
 
+/// As [`of_key`], on the leader. Ozonide's clients send the factor THREE without a type for a small key: it is then replicated instead
+/// of erasure coded, and `args` says so to every member.
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub fn of_new_key(
+    args: &mut KeyArgs,
+    bucket: &BucketInfo,
+    agreed: &Agreed,
+) -> Result<ReplicationConfig, OmError> {
+    let replication = of_key(args, bucket, agreed)?;
+    let (kind, three, _) = convert::replication_proto(ReplicationConfig::DEFAULT);
+    let prefers_replicas = args.r#type.is_none() && args.factor == three;
+    if prefers_replicas && matches!(replication, ReplicationConfig::Ec(_)) {
+        args.r#type = Some(kind.into());
+        return Ok(ReplicationConfig::DEFAULT);
+    }
+    Ok(replication)
+}
+
 /// A bucket's default.
 ///
 /// # Errors

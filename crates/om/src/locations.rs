@@ -187,7 +187,11 @@ impl Locations {
         for answer in answers {
             let container = answer.container_info.container_id;
             let pipeline = Arc::new(Known::new(answer.pipeline));
-            known.insert(container, (now, pipeline.clone()));
+            if lacks_data_replicas(&pipeline.pipeline) {
+                known.remove(&container);
+            } else {
+                known.insert(container, (now, pipeline.clone()));
+            }
             found.insert(container, pipeline);
         }
         Ok(found)
@@ -220,6 +224,12 @@ fn blocks_of(keys: Vec<&mut KeyInfo>) -> impl Iterator<Item = &mut KeyLocation> 
     keys.into_iter()
         .flat_map(|key| key.key_location_list.iter_mut())
         .flat_map(|list| list.key_locations.iter_mut())
+}
+
+/// Readers decode around a missing replica and never ask again, so such a location must not be cached beyond the reconstruction.
+fn lacks_data_replicas(pipeline: &Pipeline) -> bool {
+    let data = pipeline.ec_replication_config.as_ref().map_or(0, |ec| ec.data.unsigned_abs());
+    (1..=data).any(|index| !pipeline.member_replica_indexes.contains(&index))
 }
 
 fn is_of(answer: &ContainerWithPipeline, container: ContainerId) -> bool {

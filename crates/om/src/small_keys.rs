@@ -65,7 +65,9 @@ impl Service {
             convert::replication(kind, args.factor, args.ec_replication_config.as_ref())
         });
         let next = match taken.as_ref().map(|taken| taken.block.replication).or(replication) {
-            Some(replication) if reserves => self.reserve(&context.user, replication).await,
+            Some(replication @ ReplicationConfig::Ratis(_)) if reserves => {
+                self.reserve(&context.user, replication).await
+            }
             _ => None,
         };
         if let Some((id, _)) = &next {

@@ -2,7 +2,7 @@
 
 use hdds_proto::convert;
 use hdds_proto::hdds::{DefaultReplicationConfig, EcReplicationConfig};
-use hdds_types::ReplicationConfig;
+use hdds_types::{EcCodec, ReplicationConfig};
 use om_proto::KeyArgs;
 use ozone_config::{ConfigError, Configuration};
 
@@ -68,6 +68,20 @@ pub fn from_options(
         )),
         Err(error) => invalid(error.to_string()),
     }
+}
+
+/// Rejects what cannot be written, or would not survive the failures that its name promises.
+pub(crate) fn check_writable(replication: ReplicationConfig) -> Result<(), ClientError> {
+    let cause = match replication {
+        ReplicationConfig::StandAlone(_) => "use RATIS or EC",
+        ReplicationConfig::Ec(ec) if ec.codec == EcCodec::Xor && ec.parity > 1 => {
+            "the XOR codec computes only one parity cell; use the codec rs"
+        }
+        _ => return Ok(()),
+    };
+    Err(ClientError::Invalid(format!(
+        "writing keys with replication {replication} is not supported: {cause}"
+    )))
 }
 
 /// The three fields that messages carry.

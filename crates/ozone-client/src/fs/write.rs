@@ -100,8 +100,11 @@ impl OzoneFileSystem {
             return Err(not_here());
         }
         let found = self.bucket_or_new(&volume, &bucket).await?;
-        let new =
-            NewKey { size, replication: Some(replication(&found, wanted)), ..NewKey::default() };
+        let new = NewKey {
+            size,
+            replication: Some(replication(&found, wanted, size)),
+            ..NewKey::default()
+        };
         // Only in this layout does a key get its parent directories, and the checks of a file.
         if overwrite
             && found.layout == BucketLayoutProto::FileSystemOptimized
@@ -200,9 +203,11 @@ impl OzoneFileSystem {
 }
 
 /// The wanted one, else three copies; an erasure coded bucket decides itself
-/// (`OzoneClientUtils.resolveClientSideReplicationConfig`).
-fn replication(bucket: &Bucket, wanted: Option<ReplicationConfig>) -> ReplicationConfig {
+/// (`OzoneClientUtils.resolveClientSideReplicationConfig`), except that small files are replicated.
+fn replication(bucket: &Bucket, wanted: Option<ReplicationConfig>, size: u64) -> ReplicationConfig {
+    let is_small = (1..=crate::key::SMALL_BYTES_MAX as u64).contains(&size);
     match (bucket.replication, wanted) {
+        (Some(ReplicationConfig::Ec(_)), _) if is_small => ReplicationConfig::DEFAULT,
         (Some(ec @ ReplicationConfig::Ec(_)), _) => ec,
         (_, Some(wanted)) => wanted,
         _ => ReplicationConfig::Ratis(ReplicationFactor::Three),

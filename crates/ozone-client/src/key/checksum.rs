@@ -2,12 +2,12 @@
 //! (`ReplicatedFileChecksumHelper`).
 
 use chunk_checksum::Algorithm;
-use hdds_client::block_chunks;
 use hdds_proto::datanode::ChunkInfo;
 use md5::{Digest, Md5};
 use ozone_config::{ConfigError, Configuration};
 
 use super::Key;
+use super::block::data_chunks;
 use crate::{ClientError, OzoneClient};
 
 /// Where the genuine client's buffer of block checksums begins; its unused rest is digested too.
@@ -122,7 +122,7 @@ impl OzoneClient {
     async fn composite_crc(&self, key: &Key) -> Result<FileChecksum, ClientError> {
         let mut whole = (USUAL, Crc::default());
         for location in &key.locations {
-            for chunk in &block_chunks(&self.blocks, location).await? {
+            for chunk in &data_chunks(&self.blocks, location, key.summary.replication).await? {
                 let (algorithm, part) = chunk_crc(chunk)?;
                 if whole.1.bytes > 0 && whole.0 != algorithm {
                     return Err(unusable("chunks with different checksum types"));
@@ -136,7 +136,7 @@ impl OzoneClient {
     async fn md5_md5_crc(&self, key: &Key) -> Result<FileChecksum, ClientError> {
         let (mut blocks, mut bytes_per_crc, mut algorithm) = (Vec::new(), 0, USUAL);
         for location in &key.locations {
-            let chunks = block_chunks(&self.blocks, location).await?;
+            let chunks = data_chunks(&self.blocks, location, key.summary.replication).await?;
             // What the last block says of itself is told for all.
             if let Some(first) = chunks.first() {
                 algorithm = crc_of(first)?;

@@ -7,10 +7,10 @@
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hdds_client::{BlockError, BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
+use hdds_client::{BlockError, BlockLocation, Chunk, Exclude, ExcludeList};
 use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
 use om_proto::abort::OpenKeyId;
@@ -20,6 +20,7 @@ use om_proto::{
 };
 
 use super::abort::AbortOnDrop;
+use super::block::Writer;
 use super::encryption::Cipher;
 use super::gdpr::Encryptor;
 use super::location;
@@ -31,6 +32,8 @@ use crate::{ClientError, OzoneClient};
 
 /// An hsync ends a block that has so many chunks: each one adds a chunk, and sends the list of all.
 const SYNCED_CHUNKS_MAX: usize = 1024;
+/// The pause before a retry when block groups keep failing: each needs all its datanodes, and one may be restarting.
+const STRIPED_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Writes a key or a part that the OM has opened.
 pub(super) struct OpenKey {
@@ -42,7 +45,7 @@ pub(super) struct OpenKey {
     secret: Secret,
     /// Blocks reserved but not begun.
     reserved: VecDeque<BlockLocation>,
-    current: Option<Box<BlockWriter>>,
+    current: Option<Writer>,
     done: Vec<(BlockId, u64)>,
     /// Bytes that do not fill a chunk yet.
     buffer: Chunk,
@@ -125,10 +128,7 @@ impl OzoneClient {
         let ec = info.ec_replication_config.as_ref();
         let replication = hdds_proto::convert::replication(info.r#type, info.factor, ec)
             .ok_or(ClientError::Malformed("a known replication config"))?;
-        if !matches!(replication, ReplicationConfig::Ratis(_)) {
-            let text = format!("writing keys with replication {replication} is not supported yet");
-            return Err(ClientError::Invalid(text));
-        }
+        crate::replication::check_writable(replication)?;
         put_replication(&mut args, replication);
         let secret = match &info.file_encryption_info {
             Some(file) => Secret::Bucket(Box::new(Box::pin(self.cipher(file)).await?)),
@@ -174,7 +174,19 @@ impl OpenKey {
         self.append(data).await
     }
 
+    fn is_striped(&self) -> bool {
+        matches!(self.replication, ReplicationConfig::Ec(_))
+    }
+
     async fn append(&mut self, mut data: Bytes) -> Result<(), ClientError> {
+        if self.is_striped() && !data.is_empty() {
+            // Its writer gathers the stripes itself.
+            let mut rest = VecDeque::from([data]);
+            return match self.send_all(&mut rest).await? {
+                Some(error) => self.recover(error, rest).await,
+                None => Ok(()),
+            };
+        }
         while !data.is_empty() {
             let chunk_bytes = self.next_chunk_bytes().await?;
             let take = data.len().min(chunk_bytes - self.buffer.len());
@@ -210,8 +222,9 @@ impl OpenKey {
 
     /// Makes all data durable. The OM is asked only for a new block: readers get the length of the last from its datanodes.
     pub async fn hsync(&mut self) -> Result<(), ClientError> {
-        if self.args.multipart_number.is_some() || matches!(self.secret, Secret::Gdpr(_)) {
-            let text = "hsync is not supported for multipart uploads and in GDPR buckets";
+        let is_part = self.args.multipart_number.is_some();
+        if is_part || self.is_striped() || matches!(self.secret, Secret::Gdpr(_)) {
+            let text = "hsync is not supported for multipart uploads, for erasure-coded keys and in GDPR buckets";
             return Err(ClientError::Invalid(text.to_owned()));
         }
         let rest = std::mem::take(&mut self.buffer);
@@ -254,14 +267,16 @@ impl OpenKey {
 
     /// Waits for the replicas of the current block; returns it with its length, if it has data and stays open.
     async fn sync_block(&mut self) -> Result<Option<(BlockId, u64)>, ClientError> {
-        while let Some(block) = self.current.as_mut().filter(|block| block.length() > 0) {
+        while let Some(Writer::Replicated(block)) = &mut self.current
+            && block.length() > 0
+        {
             if block.chunk_count() >= SYNCED_CHUNKS_MAX {
                 self.finish_block().await?;
                 break;
             }
             match block.sync().await {
                 Ok(written) => return Ok(Some((written.block, written.length))),
-                Err(error) => self.recover(error).await?,
+                Err(error) => self.recover(error, VecDeque::new()).await?,
             }
         }
         Ok(None)
@@ -278,13 +293,13 @@ impl OpenKey {
         Ok(usize::try_from(block.remaining()).unwrap_or(chunk).min(chunk))
     }
 
-    async fn current_block(&mut self) -> Result<&mut BlockWriter, ClientError> {
+    async fn current_block(&mut self) -> Result<&mut Writer, ClientError> {
         if self.current.is_none() {
             let location = Box::pin(self.next_location()).await?;
-            let writer = BlockWriter::new(&self.client.blocks, &location)?;
-            return Ok(self.current.insert(Box::new(writer)));
+            let writer = Writer::new(&self.client.blocks, &location, self.replication)?;
+            return Ok(self.current.insert(writer));
         }
-        self.current.as_deref_mut().ok_or(ClientError::Malformed("a block"))
+        self.current.as_mut().ok_or(ClientError::Malformed("a block"))
     }
 
     async fn next_location(&mut self) -> Result<BlockLocation, ClientError> {
@@ -317,10 +332,13 @@ impl OpenKey {
     }
 
     async fn send(&mut self, chunk: Chunk, last: bool) -> Result<(), ClientError> {
-        let block = self.current_block().await?;
-        match block.write_chunk(chunk, last).await {
+        let written = match self.current_block().await? {
+            Writer::Replicated(block) => block.write_chunk(chunk, last).await,
+            striped => striped.write(Bytes::copy_from_slice(&chunk)).await,
+        };
+        match written {
             Ok(()) => Ok(()),
-            Err(error) => self.recover(error).await,
+            Err(error) => self.recover(error, VecDeque::new()).await,
         }
     }
 
@@ -335,19 +353,21 @@ impl OpenKey {
                     self.done.push((written.block, written.length));
                     self.current = None;
                 }
-                Err(error) => self.recover(error).await?,
+                Err(error) => self.recover(error, VecDeque::new()).await?,
             }
         }
         Ok(())
     }
 
-    /// Leaves the failed block: keeps what is acknowledged, sends the rest to other blocks.
-    async fn recover(&mut self, error: BlockError) -> Result<(), ClientError> {
-        let mut error = error;
-        let mut again: VecDeque<Bytes> = VecDeque::new();
+    /// Leaves the failed block: keeps what is acknowledged, sends the rest and then `again` to other blocks.
+    async fn recover(
+        &mut self,
+        mut error: BlockError,
+        mut again: VecDeque<Bytes>,
+    ) -> Result<(), ClientError> {
         loop {
-            let lacks_members =
-                self.current.as_ref().is_some_and(|block| !block.absent_nodes().is_empty());
+            let lacks_members = self.current.as_ref().is_some_and(|it| it.lacks_members(&error));
+            let is_repeat = self.is_striped() && !self.exclude.is_empty();
             again = self.leave_block(&error, again);
             let settings = &self.client.settings;
             let patience = lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
@@ -356,8 +376,9 @@ impl OpenKey {
                 return Err(error.into());
             }
             tracing::debug!(%error, retries, "failed to write a block; retrying with a new block");
-            tokio::time::sleep(self.client.settings.write_retry_interval).await;
-            match self.send_again(&mut again).await? {
+            let least = if is_repeat { STRIPED_RETRY_PAUSE } else { Duration::ZERO };
+            tokio::time::sleep(settings.write_retry_interval.max(least)).await;
+            match self.send_all(&mut again).await? {
                 None => return Ok(()),
                 Some(next) => error = next,
             }
@@ -367,16 +388,16 @@ impl OpenKey {
     /// Takes the failed block away; returns its unacknowledged chunks before those in `rest`.
     fn leave_block(&mut self, error: &BlockError, rest: VecDeque<Bytes>) -> VecDeque<Bytes> {
         let Some(block) = self.current.take() else { return rest };
-        avoid(&self.client, &mut self.exclude, &block, error);
-        let (written, unacknowledged) = block.abandon();
+        let (exclusions, (written, unacknowledged)) = block.abandon(&self.client.blocks, error);
+        exclusions.into_iter().for_each(|item| self.exclude.add(item));
         if let Some(written) = written {
             self.done.push((written.block, written.length));
         }
         unacknowledged.into_iter().chain(rest).collect()
     }
 
-    /// Sends chunks to fresh blocks; the failure of one is returned with the rest left in `chunks`.
-    async fn send_again(
+    /// Sends chunks to as many blocks as it takes; the failure of one is returned with the rest left in `chunks`.
+    async fn send_all(
         &mut self,
         chunks: &mut VecDeque<Bytes>,
     ) -> Result<Option<BlockError>, ClientError> {
@@ -392,7 +413,7 @@ impl OpenKey {
             if chunk.len() > fits {
                 chunks.push_front(chunk.split_off(fits));
             }
-            if let Err(error) = block.write(chunk, false).await {
+            if let Err(error) = block.write(chunk).await {
                 return Ok(Some(error));
             }
         }
@@ -436,18 +457,6 @@ impl OpenKey {
             Session::Open { id: self.session, is_plain: matches!(self.secret, Secret::None) };
         self.client.commit_key(&self.args, Box::new(key_args), session, self.replication).await
     }
-}
-
-/// Keeps further blocks of a key away from where this one has failed.
-pub(super) fn avoid(
-    client: &OzoneClient,
-    exclude: &mut ExcludeList,
-    block: &BlockWriter,
-    error: &BlockError,
-) {
-    exclude.add(block.exclusion(error));
-    block.absent_nodes().into_iter().for_each(|node| exclude.add(Exclude::Node(node)));
-    client.blocks.forget_ring(block.pipeline());
 }
 
 pub(super) fn wire(block: BlockId, length: u64) -> KeyLocation {

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hdds_client::{BlockError, BlockLocation, BlockReader};
+use hdds_client::{BlockError, BlockLocation};
 
 use tokio::time::Instant;
 
 use super::Key;
+use super::block::Reader;
 use super::encryption::Cipher;
 use super::gdpr::{self, Decryptor};
 use crate::{ClientError, OzoneClient};
@@ -25,7 +26,7 @@ pub struct KeyReader {
     key: Key,
     /// Blocks still to be read, with the range in each.
     pending: VecDeque<Range>,
-    current: Option<(Range, BlockReader)>,
+    current: Option<(Range, Reader)>,
     length: u64,
     retries: u32,
     /// When the first of these failed.
@@ -213,9 +214,9 @@ impl KeyReader {
         let Some((range, reader)) = &mut self.current else {
             let Some(range) = self.pending.front().cloned() else { return Ok(Step::End) };
             let location = &self.key.locations[range.block];
-            let blocks = &self.client.blocks;
+            let (blocks, replication) = (&self.client.blocks, self.key.summary.replication);
             let mut reader =
-                BlockReader::open(blocks, location, range.offset, range.length).await?;
+                Reader::open(blocks, location, replication, range.offset, range.length).await?;
             if let Some(bytes) = self.piece_bytes {
                 reader.narrow(bytes);
             }

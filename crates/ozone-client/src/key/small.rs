@@ -17,8 +17,9 @@ use om_proto::abort::Abort;
 use om_proto::{CommitKeyRequest, KeyArgs, OmRequest, Status, Type};
 use parking_lot::Mutex;
 
+use super::block::exclusions;
 use super::committed::Answers;
-use super::open_key::{OpenKey, avoid, wire};
+use super::open_key::{OpenKey, wire};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
@@ -218,7 +219,9 @@ impl SmallKey {
             Ok(written) => written,
             Err(error) => {
                 tracing::debug!(%error, "failed to write a reserved block; falling back to an open key");
-                avoid(&self.client, &mut self.exclude, &writer, &error);
+                for item in exclusions(&self.client.blocks, &writer, &error) {
+                    self.exclude.add(item);
+                }
                 return Ok(Put::MustOpen);
             }
         };
@@ -262,7 +265,9 @@ impl OzoneClient {
             Session::New => (0, true),
             Session::Open { id, is_plain } => (id, is_plain),
         };
-        let reserves = is_plain && is_small(&key_args) && self.ahead.wants(self, bucket);
+        let is_replicated = matches!(replication, ReplicationConfig::Ratis(_));
+        let reserves =
+            is_plain && is_replicated && is_small(&key_args) && self.ahead.wants(self, bucket);
         let commit = CommitKeyRequest {
             key_args: *key_args,
             client_id,

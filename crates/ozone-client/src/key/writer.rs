@@ -235,6 +235,12 @@ impl OzoneClient {
             // A rewritten key keeps its owner.
             owner_name: new.expected_generation.is_none().then(|| self.writer()),
             expected_data_generation: new.expected_generation,
+            // A factor without a type asks for replicas in place of the bucket's erasure coding. Java Ozone ignores it.
+            factor: if args.r#type.is_none() && is_small(&args) {
+                replication::to_fields(ReplicationConfig::DEFAULT).factor
+            } else {
+                args.factor
+            },
             ..args.clone()
         };
         Ok((args, create))
@@ -317,7 +323,7 @@ impl KeyWriter {
     /// the key keeps those data until its lease is recovered.
     ///
     /// # Errors
-    /// Data could not be written, the Ozone Manager has hsync disabled, or this is a part or a key under GDPR.
+    /// Data could not be written, the Ozone Manager has hsync disabled, or this is a part, an erasure-coded key or a key under GDPR.
     pub async fn hsync(&mut self) -> Result<(), ClientError> {
         loop {
             match &mut self.0 {

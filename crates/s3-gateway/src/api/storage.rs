@@ -9,10 +9,14 @@ use http::HeaderMap;
 use s3s::dto::StorageClass;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
+/// Names the erasure coding of `STANDARD_IA`.
+const EC_HEADER: &str = "x-amz-meta-storage-config";
+const EC_DEFAULT: &str = "rs-3-2-1024k";
+
 /// The replication that a request asks for; else what the gateway is set to, or `None`: the bucket decides.
 ///
 /// # Errors
-/// There is no such class, or none can be written yet.
+/// There is no such class or erasure coding.
 pub fn of_request(
     headers: &HeaderMap,
     configured: Option<ReplicationConfig>,
@@ -27,13 +31,17 @@ pub fn of_request(
             Ok(Some(ReplicationConfig::Ratis(ReplicationFactor::One)))
         }
         Some(StorageClass::STANDARD_IA) => {
-            let text =
-                "writing with the storage class STANDARD_IA (erasure coding) is not supported";
-            Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
+            let config = headers.get(EC_HEADER).map(|text| text.to_str().unwrap_or("?"));
+            let config = config.filter(|text| !text.is_empty()).unwrap_or(EC_DEFAULT);
+            ReplicationConfig::parse("EC", config).map(Some).map_err(|error| {
+                let text = format!("invalid {EC_HEADER}: {error}");
+                S3Error::with_message(S3ErrorCode::InvalidArgument, text)
+            })
         }
         Some(other) => {
-            let text =
-                format!("the storage class must be STANDARD or REDUCED_REDUNDANCY, got {other}");
+            let text = format!(
+                "the storage class must be STANDARD, STANDARD_IA or REDUCED_REDUNDANCY, got {other}"
+            );
             Err(S3Error::with_message(S3ErrorCode::InvalidStorageClass, text))
         }
     }
@@ -71,11 +79,12 @@ mod tests {
 
     #[test]
     fn an_object_has_the_class_that_it_was_written_with() {
-        for name in [StorageClass::STANDARD, StorageClass::REDUCED_REDUNDANCY] {
+        for name in
+            [StorageClass::STANDARD, StorageClass::STANDARD_IA, StorageClass::REDUCED_REDUNDANCY]
+        {
             assert_eq!(class(asked(name).unwrap()), name);
         }
         assert_eq!(asked("").unwrap(), None);
         assert_eq!(asked("GLACIER").unwrap_err().code(), &S3ErrorCode::InvalidStorageClass);
-        assert_eq!(asked("STANDARD_IA").unwrap_err().code(), &S3ErrorCode::NotImplemented);
     }
 }

@@ -56,7 +56,7 @@ pub(crate) fn prepare(
         encryption::share_with_part(args, &bucket, ns, caller)?;
         return Ok(None);
     }
-    let replication = replication::of_key(args, &bucket.info, ns.agreed)?;
+    let replication = replication::of_new_key(args, &bucket.info, ns.agreed)?;
     if args.data_size.is_none_or(|size| size.cast_signed() <= 0) {
         args.data_size = Some(blocks_min * ns.agreed.block_bytes);
     }

@@ -1,0 +1,134 @@
+//! One block of a key, whether it is replicated or erasure coded.
+
+use std::num::NonZeroU64;
+
+use bytes::Bytes;
+use hdds_client::block::Written;
+use hdds_client::{
+    BlockError, BlockGroup, BlockLocation, BlockReader, BlockWriter, Datanodes, Exclude,
+    StripeReader, StripeWriter, block_chunks,
+};
+use hdds_proto::datanode::ChunkInfo;
+use hdds_types::ReplicationConfig;
+
+pub(super) enum Writer {
+    Replicated(Box<BlockWriter>),
+    Striped(Box<StripeWriter>),
+}
+
+impl Writer {
+    pub fn new(
+        datanodes: &Datanodes,
+        location: &BlockLocation,
+        replication: ReplicationConfig,
+    ) -> Result<Self, BlockError> {
+        Ok(match replication {
+            ReplicationConfig::Ec(ec) => {
+                Self::Striped(StripeWriter::new(datanodes, location, ec)?.into())
+            }
+            _ => Self::Replicated(BlockWriter::new(datanodes, location)?.into()),
+        })
+    }
+
+    pub fn remaining(&self) -> u64 {
+        match self {
+            Self::Replicated(writer) => writer.remaining(),
+            Self::Striped(writer) => writer.remaining(),
+        }
+    }
+
+    pub async fn write(&mut self, data: Bytes) -> Result<(), BlockError> {
+        match self {
+            Self::Replicated(writer) => writer.write(data, false).await,
+            Self::Striped(writer) => writer.write(data).await,
+        }
+    }
+
+    pub async fn finish(&mut self) -> Result<Written, BlockError> {
+        match self {
+            Self::Replicated(writer) => writer.finish().await,
+            Self::Striped(writer) => writer.finish().await,
+        }
+    }
+
+    /// Whether the block failed because datanodes are unreachable.
+    pub fn lacks_members(&self, error: &BlockError) -> bool {
+        match self {
+            Self::Replicated(writer) => !writer.absent_nodes().is_empty(),
+            Self::Striped(_) => matches!(error, BlockError::Unreachable { .. }),
+        }
+    }
+
+    /// Gives the block up: what further blocks must avoid, what is acknowledged, and the data that are not.
+    pub fn abandon(
+        self,
+        datanodes: &Datanodes,
+        error: &BlockError,
+    ) -> (Vec<Exclude>, (Option<Written>, Vec<Bytes>)) {
+        match self {
+            Self::Replicated(writer) => (exclusions(datanodes, &writer, error), writer.abandon()),
+            Self::Striped(writer) => (writer.exclusions(), writer.abandon()),
+        }
+    }
+}
+
+/// What further blocks of a key must avoid after this one has failed.
+pub(super) fn exclusions(
+    datanodes: &Datanodes,
+    block: &BlockWriter,
+    error: &BlockError,
+) -> Vec<Exclude> {
+    let absent = block.absent_nodes().into_iter().map(Exclude::Node);
+    datanodes.forget_ring(block.pipeline());
+    [block.exclusion(error)].into_iter().chain(absent).collect()
+}
+
+pub(super) enum Reader {
+    Replicated(BlockReader),
+    Striped(StripeReader),
+}
+
+impl Reader {
+    pub async fn open(
+        datanodes: &Datanodes,
+        location: &BlockLocation,
+        replication: Option<ReplicationConfig>,
+        offset: u64,
+        length: u64,
+    ) -> Result<Self, BlockError> {
+        match replication {
+            Some(ReplicationConfig::Ec(ec)) => {
+                StripeReader::new(datanodes, location, ec, offset, length).map(Self::Striped)
+            }
+            _ => BlockReader::open(datanodes, location, offset, length).await.map(Self::Replicated),
+        }
+    }
+
+    pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
+        match self {
+            Self::Replicated(reader) => reader.narrow(piece_bytes),
+            Self::Striped(reader) => reader.narrow(piece_bytes),
+        }
+    }
+
+    pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
+        match self {
+            Self::Replicated(reader) => reader.next().await,
+            Self::Striped(reader) => reader.next().await,
+        }
+    }
+}
+
+/// The checksums of a block's data, in the order of the bytes.
+pub(super) async fn data_chunks(
+    datanodes: &Datanodes,
+    location: &BlockLocation,
+    replication: Option<ReplicationConfig>,
+) -> Result<Vec<ChunkInfo>, BlockError> {
+    match replication {
+        Some(ReplicationConfig::Ec(ec)) => {
+            BlockGroup::new(datanodes, location, ec)?.data_chunks().await
+        }
+        _ => block_chunks(datanodes, location).await,
+    }
+}
