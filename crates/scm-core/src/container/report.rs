@@ -1,7 +1,9 @@
 //! Datanodes report their copies of containers (`AbstractContainerReportHandler` and its heirs).
 
 use hdds_proto::hdds::{ContainerReplicaProto, ContainerReportsProto};
-use hdds_types::{ContainerEvent, ContainerId, ContainerState, DatanodeId, ReplicationConfig};
+use hdds_types::{
+    ContainerEvent, ContainerId, ContainerState, DatanodeId, PipelineState, ReplicationConfig,
+};
 use rustc_hash::FxHashSet;
 
 use crate::ledger::{Container, Replica, ReplicaState};
@@ -28,12 +30,17 @@ impl Core {
         }
     }
 
-    /// Only a closed container is re-replicated, and an idle pipeline does not notice that a member has lost a replica.
+    /// Only a closed container is re-replicated, and an idle pipeline does not notice that a member has lost a replica. The
+    /// pipeline closes too: if that member leads it, the close would never be submitted.
     fn close_after_replica_loss(&mut self, id: ContainerId) {
         let Some(container) = self.ledger.container(id) else { return };
         if container.state == ContainerState::Open && self.leader_term.is_some() {
             let (event, sequence) = (ContainerEvent::Finalize, container.sequence);
+            let pipeline = container.pipeline.filter(|id| self.ledger.pipeline(*id).is_some());
             self.propose(Call::UpdateContainerState { id, event, sequence });
+            if let Some(id) = pipeline {
+                self.propose(Call::UpdatePipelineState { id, state: PipelineState::Closed });
+            }
         }
     }
 

@@ -329,4 +329,9 @@ fn an_open_container_closes_when_a_datanode_has_lost_its_replica() {
     world.full_report(1, &ContainerReportsProto::default());
     world.settle();
     assert_eq!(state(&world, id), ContainerState::Closing);
+    let pipeline = world.core.ledger.container(id).unwrap().pipeline.unwrap();
+    assert_eq!(
+        world.core.ledger.pipeline(pipeline).unwrap().state,
+        hdds_types::PipelineState::Closed
+    );
 }
