@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use multiraft::SilentFollower;
 use ozone_http::axum::Router;
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
+use ratis_proto::common::RaftPeerProto;
 
 use crate::heartbeat::reports;
 use crate::node::Node;
@@ -17,13 +19,22 @@ pub fn routes(node: Arc<Node>) -> Router {
             let seen = tokio::task::spawn_blocking(move || observe(&node));
             let mut seen = seen.await.unwrap_or_default();
             if let Some(raft) = raft {
-                for follower in raft.silent_followers().await {
-                    seen.unreachable(follower.id, follower.silence);
+                let silent = raft.silent_followers().await;
+                let groups = raft.groups().into_iter().filter_map(|group| raft.info(group));
+                let peers: Vec<RaftPeerProto> = groups.flat_map(|group| group.peers).collect();
+                for follower in silent.iter().filter(|it| !has_moved(&it.id, &silent, &peers)) {
+                    seen.unreachable(follower.id.clone(), follower.silence);
                 }
             }
             seen
         }
     })
+}
+
+/// Whether a peer has another address, at which it is not silent. Closed pipelines keep the old one until SCM removes them.
+fn has_moved(id: &str, silent: &[SilentFollower], peers: &[RaftPeerProto]) -> bool {
+    let is_silent_at = |address: &str| silent.iter().any(|it| it.id == id && it.address == address);
+    peers.iter().any(|peer| peer.id == id.as_bytes() && !is_silent_at(&peer.address))
 }
 
 /// Blocks: it reads the free space of the disks.
