@@ -80,6 +80,10 @@ impl ContainerStore {
         container.set_presence(gone(format!("ContainerID {id} does not exist")));
         self.changed(container);
         let forgotten = self.witness.removed(id);
+        if container.replica_index() > 0 {
+            // No pipeline keeps a late writer from creating it again, with one block in place of all.
+            self.witness.add_missing([id]);
+        }
         self.serve_shadowed(id);
         empty_trash_of(container, &trash).and(forgotten)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use container_store::Container;
 use hdds_proto::hdds::close_pipeline_info::Reason;
@@ -12,6 +12,7 @@ use ozone_daemon::stop;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval_at};
 
+use crate::copy::Scrubber;
 use crate::heartbeat::capacity::{Capacity, Thresholds};
 use crate::heartbeat::reports;
 use crate::node::{Node, Services};
@@ -57,6 +58,10 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
         leave_slow_logs(node, services, slow)
     });
     report_capacity_changes(node, services);
+    let scrubber = Mutex::new(Scrubber::new(settings.copies.recovering_timeout));
+    every(node, services, settings.copies.scrub_interval, move |_, services| {
+        scrubber.lock().run(&services.store, Instant::now());
+    });
     every(node, services, IDLE_INTERVAL, |_, services| services.store.close_idle_databases());
     every(node, services, settings.usage_refresh_interval, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.measure_used());

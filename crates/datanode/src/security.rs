@@ -18,7 +18,7 @@ use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_security::SecretKey;
 use hdds_security::certificate::{Files, Store};
 use hdds_security::token::{self, Access, Needed, Presented};
-use hdds_types::BlockId;
+use hdds_types::{BlockId, ContainerId};
 use ozone_config::Configuration;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -147,14 +147,26 @@ impl Security {
 
     /// A token with which this datanode reads a block from another one.
     pub fn own_token(&self, block: BlockId) -> Option<String> {
+        let (key, until) = self.signing_key()?;
+        let access = [Access::Read, Access::Write, Access::Delete];
+        Some(token::encode(&token::for_block(&key, &self.user, block, &access, 0, until)))
+    }
+
+    /// A token with which this datanode lists, creates and closes replicas on others.
+    pub fn own_container_token(&self, container: ContainerId) -> Option<String> {
+        let (key, until) = self.signing_key()?;
+        Some(token::encode(&token::for_container(&key, &self.user, container, until)))
+    }
+
+    /// The key for a new token, and when that expires; `None` where no tokens are asked for.
+    fn signing_key(&self) -> Option<(Arc<SecretKey>, u64)> {
         // With container tokens alone, a command still has to carry some token.
         if !self.settings.block_tokens && !self.settings.container_tokens {
             return None;
         }
         let key = self.secrets.known().current()?;
         let until = now_ms() + self.settings.token_life.as_millis() as u64;
-        let access = [Access::Read, Access::Write, Access::Delete];
-        Some(token::encode(&token::for_block(&key, &self.user, block, &access, 0, until)))
+        Some((key, until))
     }
 
     /// What a command has to show; `None` where no tokens are asked for.

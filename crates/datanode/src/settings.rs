@@ -287,6 +287,16 @@ fn copies(conf: &Configuration) -> anyhow::Result<CopySettings> {
         orders_max: conf.integer("hdds.datanode.replication.queue.limit", 4096)?,
         bytes_per_second: conf.size("ozonide.datanode.replication.bandwidth", 0)?,
         compression,
+        recovering_timeout: conf.duration(
+            "ozone.recovering.container.timeout",
+            Duration::from_secs(20 * 60),
+            Unit::Milliseconds,
+        )?,
+        scrub_interval: conf.duration(
+            "hdds.datanode.recovering.container.scrubbing.service.interval",
+            Duration::from_secs(60),
+            Unit::Milliseconds,
+        )?,
     })
 }
 

@@ -313,6 +313,7 @@ impl Core {
                 if *event == ContainerEvent::Finalize {
                     self.release_reservation(*id);
                     self.lease(*id, now);
+                    self.close_ec_pipeline_of(*id, now);
                 }
                 self.suspect(*id, None);
             }
@@ -422,9 +423,11 @@ impl Core {
 
     /// Some pipeline of this replication is proposed but not applied.
     pub(crate) fn is_pipeline_coming(&self, replication: ReplicationConfig) -> bool {
-        let (kind, factor, _) = convert::replication_proto(replication);
-        self.coming_pipelines()
-            .any(|wire| wire.r#type == Some(kind.into()) && wire.factor == factor)
+        let (kind, factor, ec) = convert::replication_proto(replication);
+        self.coming_pipelines().any(|wire| {
+            (wire.r#type, wire.factor) == (Some(kind.into()), factor)
+                && wire.ec_replication_config == ec
+        })
     }
 
     /// A container for this owner is proposed but not applied.

@@ -1,7 +1,7 @@
 //! Which datanodes get data: one rule for pipelines, copies and balancing.
 //!
 //! Copies stand in at least two racks where there are two; of three, two share one, so that only one of them crosses
-//! the network between racks (`SCMContainerPlacementRackAware`).
+//! the network between racks (`SCMContainerPlacementRackAware`). Erasure-coded replicas are scattered over all racks.
 
 use smallvec::SmallVec;
 
@@ -95,6 +95,39 @@ pub fn choose<'a>(
         chosen.push(found.node);
     }
     chosen
+}
+
+/// Chooses datanodes for an erasure-coded container: each in a rack with the fewest of its replicas so far
+/// (`SCMContainerPlacementRackScatter`). A strict choice takes only a rack that would still have fewer than the most crowded one.
+pub fn scatter<'a>(
+    order: impl Iterator<Item = &'a Candidate> + Clone,
+    wanted: Wanted<'_>,
+) -> SmallVec<[NodeIndex; 3]> {
+    let mut taken = wanted.beside.to_vec();
+    let mut chosen: SmallVec<[NodeIndex; 3]> = SmallVec::new();
+    while chosen.len() < wanted.count {
+        let free = order.clone().filter(|candidate| !chosen.contains(&candidate.node));
+        let with = |count: usize| {
+            let fitting = free.clone().filter(|it| replicas_in(&taken, it.rack) == count);
+            fitting.take(wanted.compared.max(1)).min_by_key(|candidate| candidate.load)
+        };
+        let most = most_in_one_rack(&taken);
+        let limit = if wanted.strict { most.saturating_sub(1) } else { most + 1 };
+        let Some(found) = (0..limit).find_map(with) else { break };
+        taken.push(found.rack);
+        chosen.push(found.node);
+    }
+    chosen
+}
+
+/// How many of the replicas in `racks` are in this one.
+pub fn replicas_in(racks: &[Rack], rack: Rack) -> usize {
+    racks.iter().filter(|other| **other == rack).count()
+}
+
+/// The replicas that the loss of one rack can take.
+pub fn most_in_one_rack(racks: &[Rack]) -> usize {
+    racks.iter().map(|rack| replicas_in(racks, *rack)).max().unwrap_or(0)
 }
 
 /// Whether copies in these racks are spread as they should be, in a cluster of so many racks.

@@ -35,6 +35,10 @@ pub struct Rules {
     pub pending_container_ms: Millis,
     /// Open containers per pipeline and owner and volume (`ozone.scm.pipeline.owner.container.count`).
     pub containers_per_owner: u64,
+    /// Open pipelines of each EC config, at least (`ozone.scm.ec.pipeline.minimum`).
+    pub ec_pipelines_min: usize,
+    /// Open replicas of each EC config per data volume (`ozone.scm.ec.pipeline.per.volume.factor`).
+    pub ec_pipelines_per_volume: f64,
     /// RATIS/THREE pipelines per datanode.
     pub pipeline_limit: PipelineLimit,
     /// A datanode where writes wait for so long for the Raft log gets no pipelines
@@ -129,6 +133,8 @@ impl Default for Rules {
             container_bytes: 5 << 30,
             pending_container_ms: 10 * MINUTE,
             containers_per_owner: 3,
+            ec_pipelines_min: 5,
+            ec_pipelines_per_volume: 1.0,
             pipeline_limit: PipelineLimit::Fixed(2),
             log_delay_max_ms: 15 * SECOND,
             pipelines_max: 0,

@@ -365,6 +365,10 @@ fn pipeline_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<()>
     millis(conf, "ozone.scm.pipeline.destroy.timeout", &mut rules.pipeline_destroy_timeout_ms)?;
     rules.containers_per_owner =
         conf.integer("ozone.scm.pipeline.owner.container.count", rules.containers_per_owner)?;
+    rules.ec_pipelines_min =
+        conf.integer("ozone.scm.ec.pipeline.minimum", rules.ec_pipelines_min)?;
+    rules.ec_pipelines_per_volume =
+        conf.float("ozone.scm.ec.pipeline.per.volume.factor", rules.ec_pipelines_per_volume)?;
     rules.pipeline_limit = pipeline_limit(conf)?;
     rules.log_delay_max_ms = BlockSettings::load(conf)?.slow_write().as_millis() as u64;
     rules.pipelines_max = conf.integer("ozone.scm.ratis.pipeline.limit", rules.pipelines_max)?;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  SCM ─► Copies (orders by urgency) ─► workers ─┬─► push: pack ─► upload to the other's port 9886
+//!                                                ├─► reconstruct: decode from the other replicas ─► port 9859
 //!                                                └─► pull: download from there ─► import
 //!  port 9886 ─► service ─┬─► upload   ─► import          whoever receives checks all before it counts
 //!                        └─► download ─► pack
@@ -11,13 +12,16 @@
 
 mod compression;
 mod orders;
+mod reconstruct;
+mod recovering;
 mod service;
 mod transfer;
 
 use std::time::Duration;
 
 pub use compression::Compression;
-pub use orders::{Copies, CopyMetrics, CopyOrder};
+pub use orders::{Copies, CopyMetrics, CopyOrder, Task};
+pub(crate) use recovering::Scrubber;
 pub use service::serve;
 
 /// The path's name for the port, in what datanodes tell of themselves.
@@ -48,4 +52,8 @@ pub struct CopySettings {
     pub compression: Compression,
     /// `ozonide.datanode.replication.bandwidth`, 0: bytes that all copies together send in a second; 0 for no limit.
     pub bytes_per_second: u64,
+    /// `ozone.recovering.container.timeout`, 20 min: a reconstruction that writes nothing for so long is abandoned.
+    pub recovering_timeout: Duration,
+    /// `hdds.datanode.recovering.container.scrubbing.service.interval`, 1 min: how often that is checked.
+    pub scrub_interval: Duration,
 }

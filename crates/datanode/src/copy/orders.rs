@@ -1,4 +1,4 @@
-//! Copies that SCM ordered: the urgent ones first, a few at a time.
+//! The queue of replications and reconstructions (`ReplicationSupervisor`): the urgent ones first, a few at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use hdds_proto::hdds::{
-    CommandStatus, DatanodeDetailsProto, ReplicateContainerCommandProto,
-    ReplicationCommandPriority, command_status, scm_command_proto,
+    CommandStatus, DatanodeDetailsProto, ReconstructEcContainersCommandProto,
+    ReplicateContainerCommandProto, ReplicationCommandPriority, command_status, scm_command_proto,
 };
 use hdds_types::{ContainerId, OperationalState};
 use ozone_metrics::{Counter, Records, Timer};
@@ -15,16 +15,26 @@ use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use rustc_hash::FxHashSet;
 
+use super::reconstruct::Reconstruction;
 use super::transfer::{Pace, Peer, SuspectSource, pull, push};
 use super::{CopySettings, transfer};
 use crate::care;
 use crate::node::{Node, Services};
 
-/// One copy.
+/// How new replicas are made.
+#[derive(Clone, Debug)]
+pub enum Task {
+    /// From another replica.
+    Replicate(Box<ReplicateContainerCommandProto>),
+    /// By decoding the other replicas of an erasure-coded container.
+    Reconstruct(Box<ReconstructEcContainersCommandProto>),
+}
+
+/// One command.
 #[derive(Clone, Debug)]
 pub struct CopyOrder {
     /// What SCM sent.
-    pub command: ReplicateContainerCommandProto,
+    pub command: Task,
     /// Until when SCM counts on it, in milliseconds since 1970.
     pub deadline: Option<i64>,
     /// Of the SCM that ordered it.
@@ -32,17 +42,38 @@ pub struct CopyOrder {
 }
 
 /// What makes two orders the same.
-type Aim = (i64, Option<String>);
+type Aim = (ContainerId, Vec<Option<String>>);
 
 impl CopyOrder {
+    fn container(&self) -> ContainerId {
+        ContainerId(match &self.command {
+            Task::Replicate(command) => command.container_id.cast_unsigned(),
+            Task::Reconstruct(command) => command.container_id.cast_unsigned(),
+        })
+    }
+
     fn aim(&self) -> Aim {
-        let target = self.command.target.as_ref();
-        (self.command.container_id, target.and_then(|target| target.uuid.clone()))
+        let targets = match &self.command {
+            Task::Replicate(command) => command.target.as_slice(),
+            Task::Reconstruct(command) => &command.targets,
+        };
+        (self.container(), targets.iter().map(|target| target.uuid.clone()).collect())
     }
 
     /// Copies that only balance wait for those that replace lost ones.
     fn is_urgent(&self) -> bool {
-        self.command.priority() != ReplicationCommandPriority::Low
+        !matches!(&self.command, Task::Replicate(it) if it.priority() == ReplicationCommandPriority::Low)
+    }
+
+    fn failed(&self) -> CommandStatus {
+        let (cmd_id, kind) = match &self.command {
+            Task::Replicate(it) => (it.cmd_id, scm_command_proto::Type::ReplicateContainerCommand),
+            Task::Reconstruct(it) => {
+                (it.cmd_id, scm_command_proto::Type::ReconstructEcContainersCommand)
+            }
+        };
+        let status = command_status::Status::Failed.into();
+        CommandStatus { cmd_id, status, r#type: kind.into(), ..CommandStatus::default() }
     }
 }
 
@@ -129,7 +160,7 @@ impl Copies {
             let mut state = copies.state.lock();
             if state.waiting.len() >= copies.settings.orders_max {
                 tracing::warn!(
-                    container = order.command.container_id,
+                    container = %order.container(),
                     "the replication queue is full; dropped a command"
                 );
                 return;
@@ -194,38 +225,48 @@ impl Copies {
     }
 
     async fn carry_out(&self, node: &Arc<Node>, services: &Arc<Services>, order: &CopyOrder) {
-        let id = ContainerId(order.command.container_id.cast_unsigned());
+        let id = order.container();
         if !node.leadership.counts(order.term) || !node.is_in_time(id, order.deadline) {
             self.metrics.late.inc();
             return;
         }
         let (began, mut bytes) = (Instant::now(), 0);
-        let copied = match &order.command.target {
-            Some(target) => self.push(node, services, id, target, &mut bytes).await.map(|()| true),
-            None => self.pull(node, services, id, &order.command.sources, &mut bytes).await,
+        let copied = match &order.command {
+            Task::Replicate(command) => match &command.target {
+                Some(to) => self.push(node, services, id, to, &mut bytes).await.map(|()| true),
+                None => self.pull(node, services, id, &command.sources, &mut bytes).await,
+            },
+            Task::Reconstruct(command) => match Reconstruction::new(node, command, &self.pace) {
+                Ok(task) => Box::pin(task.run(&mut bytes)).await.map(|()| true),
+                Err(error) => Err(error),
+            },
         };
         if copied.is_err() {
             // SCM would otherwise wait for the command to time out.
-            node.outbox.command_done(&CommandStatus {
-                cmd_id: order.command.cmd_id,
-                status: command_status::Status::Failed.into(),
-                r#type: scm_command_proto::Type::ReplicateContainerCommand.into(),
-                ..CommandStatus::default()
-            });
+            node.outbox.command_done(&order.failed());
         }
+        let is_reconstruction = matches!(order.command, Task::Reconstruct(_));
         match copied {
             Ok(true) => {
                 let took = began.elapsed();
                 self.metrics.done.took(took);
                 self.metrics.bytes.add(bytes);
-                tracing::info!(container = %id, bytes, ?took, "container replicated");
+                if is_reconstruction {
+                    tracing::info!(container = %id, bytes, ?took, "container reconstructed");
+                } else {
+                    tracing::info!(container = %id, bytes, ?took, "container replicated");
+                }
             }
             Ok(false) => self.metrics.skipped.inc(),
             Err(error) => {
                 self.metrics.failed.inc();
                 self.metrics.failed_bytes.add(bytes);
                 self.metrics.failed_ms.add(began.elapsed().as_millis() as u64);
-                tracing::warn!(container = %id, "failed to replicate container: {error:#}");
+                if is_reconstruction {
+                    tracing::warn!(container = %id, "failed to reconstruct container: {error:#}");
+                } else {
+                    tracing::warn!(container = %id, "failed to replicate container: {error:#}");
+                }
                 // SCM must not choose this source again. The export has just read it at full speed, too.
                 if let Some(container) =
                     services.store.get(id).filter(|_| error.is::<SuspectSource>())

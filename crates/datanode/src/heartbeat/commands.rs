@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::care;
-use crate::copy::{Copies, CopyOrder};
+use crate::copy::{Copies, CopyOrder, Task};
 use crate::dispatch::replicas::{Closing, deletion_reason};
 use crate::layout;
 use crate::node::{Node, Services};
@@ -176,7 +176,13 @@ async fn execute(node: &Arc<Node>, order: Order) {
         }
         Type::ReplicateContainerCommand => {
             if let Some(command) = command.replicate_container_command_proto {
-                let order = CopyOrder { command: *command, deadline, term };
+                let order = CopyOrder { command: Task::Replicate(command), deadline, term };
+                Copies::add(node, &services, order);
+            }
+        }
+        Type::ReconstructEcContainersCommand => {
+            if let Some(command) = command.reconstruct_ec_containers_command_proto {
+                let order = CopyOrder { command: Task::Reconstruct(command), deadline, term };
                 Copies::add(node, &services, order);
             }
         }

@@ -349,7 +349,6 @@ impl Core {
         let replica = container.replica(source.node)?;
         let is_plain = !run.moves.contains_key(&id)
             && container.state == ContainerState::Closed
-            && !matches!(container.replication, ReplicationConfig::Ec(_))
             && replica.state == ReplicaState::Closed
             && self.replication.health(id) == Health::Healthy
             && self.replication.under_way(id) == 0;
@@ -401,6 +400,12 @@ impl Core {
             .filter_map(|replica| Some(self.nodes.at(replica.node)?.rack))
             .chain([to])
             .collect();
+        if let ReplicationConfig::Ec(_) = container.replication {
+            // The rack that it moves to ends up with no more replicas than the one that it leaves had.
+            let stays = |from: &Node| placement::replicas_in(&racks, from.rack);
+            let before = self.nodes.at(from).map_or(0, |it| stays(it) + usize::from(it.rack != to));
+            return placement::replicas_in(&racks, to) <= before;
+        }
         placement::is_spread(&racks, self.usable_racks())
     }
 }

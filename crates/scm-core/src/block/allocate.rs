@@ -83,14 +83,16 @@ impl Core {
             );
             return Allocation::Refused(ScmError::new(Status::InvalidBlockSize, text));
         }
-        if let ReplicationConfig::Ec(_) = request.replication {
-            // Pipelines of a Java SCM may be there, but their containers follow rules of their own.
-            let text =
-                format!("blocks of {} are not supported by this SCM yet", request.replication);
-            return Allocation::Refused(ScmError::new(Status::UnsupportedOperation, text));
+        let is_striped = matches!(request.replication, ReplicationConfig::Ec(_));
+        if is_striped && let Err(error) = self.add_ec_pipeline_below_limit(request, now) {
+            return Allocation::Refused(error);
         }
         while blocks.len() < request.count {
-            let container = match self.writable_container(request, now) {
+            let found = match is_striped {
+                true => self.writable_ec_container(request, now),
+                false => self.writable_container(request, now),
+            };
+            let container = match found {
                 Ok(found) => found,
                 Err(outcome) => return outcome,
             };
@@ -185,7 +187,7 @@ impl Core {
     }
 
     /// Whether a member would reject writes to any container, or soon will.
-    fn has_full_member(&self, pipeline: PipelineId) -> bool {
+    pub(super) fn has_full_member(&self, pipeline: PipelineId) -> bool {
         let members = self.ledger.pipeline(pipeline).into_iter().flat_map(|record| &record.members);
         members.filter_map(|id| self.nodes.get(*id)).any(Node::is_full)
     }
@@ -225,7 +227,7 @@ impl Core {
 }
 
 /// The message begins as that of Java Ozone's provider: Ozone Managers recognize both by it.
-fn no_container(request: &BlockRequest, cause: ScmError) -> ScmError {
+pub(super) fn no_container(request: &BlockRequest, cause: ScmError) -> ScmError {
     ScmError::new(
         cause.code,
         format!(

@@ -305,7 +305,9 @@ impl Core {
     ) {
         let mut done = Vec::new();
         for status in &report.cmd_status {
-            if status.r#type == i32::from(Type::ReplicateContainerCommand)
+            let makes_replicas =
+                [Type::ReplicateContainerCommand, Type::ReconstructEcContainersCommand];
+            if makes_replicas.map(i32::from).contains(&status.r#type)
                 && status.status == i32::from(CommandState::Failed)
             {
                 self.replication_failed(status.cmd_id, now);

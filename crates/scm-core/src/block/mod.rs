@@ -5,6 +5,7 @@ mod deletion;
 mod ids;
 mod reclaim;
 mod stats;
+mod striped;
 #[cfg(test)]
 mod tests;
 

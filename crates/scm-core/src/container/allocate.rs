@@ -5,6 +5,7 @@ use hdds_proto::hdds::ContainerInfoProto;
 use hdds_types::{ContainerId, PipelineId, PipelineState, ReplicationConfig};
 
 use crate::ledger::{Container, sequence};
+use crate::pipeline::PlacementError;
 use crate::{Call, Core, Millis, ScmError, convert};
 
 /// The outcome of looking for a container.
@@ -72,7 +73,7 @@ impl Core {
     }
 
     /// Proposes up to so many new containers on a pipeline. True when one is on its way.
-    fn order_containers(
+    pub(crate) fn order_containers(
         &mut self,
         pipeline: PipelineId,
         owner: &str,
@@ -150,6 +151,10 @@ impl Core {
     ) -> Result<Option<(ContainerId, Call)>, ScmError> {
         if let Some(text) = self.safe_mode.refuses("allocateContainer") {
             return Err(ScmError::new(Status::SafeModeException, text));
+        }
+        if let ReplicationConfig::Ec(_) = replication {
+            // Each comes with its own pipeline, when blocks are allocated.
+            return Err((&PlacementError::Unsupported(replication)).into());
         }
         let open: Vec<PipelineId> = self
             .ledger

@@ -244,6 +244,11 @@ impl Nodes {
         self.usable.iter().filter(|count| **count > 0).count()
     }
 
+    /// Each rack with the number of its datanodes that take data.
+    pub(crate) fn usable_by_rack(&self) -> impl Iterator<Item = (Rack, usize)> {
+        (0..).map(Rack).zip(self.usable.iter().copied())
+    }
+
     /// To be called when a datanode has come, is in another state or has another task.
     pub(crate) fn count(&mut self, index: NodeIndex) {
         let Some(node) = self.at_mut(index) else { return };

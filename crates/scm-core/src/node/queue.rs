@@ -7,8 +7,9 @@ use hdds_proto::hdds::{
     CloseContainerCommandProto, ClosePipelineCommandProto, CommandQueueReportProto,
     CreatePipelineCommandProto, DatanodeDetailsProto, DeleteBlocksCommandProto,
     DeleteContainerCommandProto, FinalizeNewLayoutVersionCommandProto, LayoutVersionProto,
-    ReconcileContainerCommandProto, ReplicateContainerCommandProto, ReplicationCommandPriority,
-    ReregisterCommandProto, ScmCommandProto, SetNodeOperationalStateCommandProto,
+    ReconcileContainerCommandProto, ReconstructEcContainersCommandProto,
+    ReplicateContainerCommandProto, ReplicationCommandPriority, ReregisterCommandProto,
+    ScmCommandProto, SetNodeOperationalStateCommandProto,
 };
 use hdds_types::{ContainerId, DatanodeId, OperationalState, PipelineId};
 use rustc_hash::FxHashMap;
@@ -59,6 +60,8 @@ pub enum Command {
         /// Before copies that only balance.
         is_urgent: bool,
     },
+    /// Decode lost replicas of an erasure-coded container onto the targets.
+    ReconstructContainer(Box<ReconstructEcContainersCommandProto>),
     /// Compare your copy with those of these datanodes.
     ReconcileContainer {
         /// Container.
@@ -139,6 +142,11 @@ impl Command {
                         priority: Some(priority.into()),
                     }));
                 Type::ReplicateContainerCommand
+            }
+            Self::ReconstructContainer(mut command) => {
+                command.cmd_id = id;
+                proto.reconstruct_ec_containers_command_proto = Some(command);
+                Type::ReconstructEcContainersCommand
             }
             Self::ReconcileContainer { container, peers } => {
                 proto.reconcile_container_command_proto =

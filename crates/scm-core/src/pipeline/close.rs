@@ -1,7 +1,9 @@
 //! Closing and removing pipelines (`PipelineManagerImpl.closePipeline`, `scrubPipelines`).
 
 use hdds_proto::hdds::DatanodeDetailsProto;
-use hdds_types::{ContainerId, ContainerState, DatanodeId, PipelineId, PipelineState};
+use hdds_types::{
+    ContainerId, ContainerState, DatanodeId, PipelineId, PipelineState, ReplicationConfig,
+};
 use rustc_hash::FxHashSet;
 
 use crate::ledger::Pipeline;
@@ -97,6 +99,7 @@ impl Core {
         for pipeline in self.ledger.pipelines() {
             if pipeline.state == PipelineState::Allocated
                 && since(pipeline.state_entered_ms) >= self.rules.pipeline_allocated_timeout_ms
+                || self.lacks_ec_member(pipeline, now)
             {
                 given_up.push(pipeline.id);
             }
@@ -160,7 +163,9 @@ impl Core {
     }
 
     fn remember_members(&mut self, id: PipelineId) {
-        if let Some(pipeline) = self.ledger.pipeline(id) {
+        if let Some(pipeline) = self.ledger.pipeline(id)
+            && !matches!(pipeline.replication, ReplicationConfig::Ec(_))
+        {
             self.removing.insert(id, pipeline.members.to_vec());
         }
     }

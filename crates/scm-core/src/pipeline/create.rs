@@ -198,17 +198,21 @@ impl Core {
         Ok(self.propose_pipeline(replication, &members, leader, now))
     }
 
-    fn propose_pipeline(
+    pub(crate) fn propose_pipeline(
         &mut self,
         replication: ReplicationConfig,
         members: &[NodeIndex],
         leader: Option<NodeIndex>,
         now: Millis,
     ) -> PipelineId {
-        // Nobody has to agree on a group of its own before it can be written to.
+        // Only a Raft group has to form before it can be written to.
         let state = match replication {
-            ReplicationConfig::StandAlone(_) => hdds::PipelineState::PipelineOpen,
-            _ => hdds::PipelineState::PipelineAllocated,
+            ReplicationConfig::Ratis(_) => hdds::PipelineState::PipelineAllocated,
+            _ => hdds::PipelineState::PipelineOpen,
+        };
+        let member_replica_indexes = match replication {
+            ReplicationConfig::Ec(_) => (1..).take(members.len()).collect(),
+            _ => vec![0; members.len()],
         };
         let id = PipelineId(self.rng.uuid());
         let leader = leader.and_then(|leader| self.nodes.id(leader));
@@ -222,7 +226,7 @@ impl Core {
             id: convert::pipeline_id_proto(id),
             leader_id: Some(String::new()),
             creation_time_stamp: Some(self.ledger.wall(now)),
-            member_replica_indexes: vec![0; members.len()],
+            member_replica_indexes,
             ec_replication_config: ec,
             suggested_leader_datanode_id: leader.map(convert::datanode_id_proto),
             ..hdds::Pipeline::default()

@@ -68,6 +68,11 @@ impl Core {
         Some(ScmError::new(code, text))
     }
 
+    /// Whether a datanode can take a new container.
+    pub(crate) fn is_available(&self, node: &Node, now: Millis) -> bool {
+        self.why_unavailable(node, now).is_none()
+    }
+
     fn why_unavailable(&self, node: &Node, now: Millis) -> Option<Cause> {
         let (bytes, log_bytes) = (self.rules.container_bytes, self.rules.metadata_free_bytes_min);
         let forget_before = now.saturating_sub(self.rules.pending_container_ms);

@@ -123,6 +123,12 @@ impl Core {
             copies.iter().find(|copy| copy.replica.node == node).ok_or("there is no such replica")
         };
         let required = container.replication.required_nodes();
+        if let ReplicationConfig::Ec(ec) = container.replication
+            && let DeleteReason::Surplus(node) | DeleteReason::MakesRoom(node) = reason
+        {
+            let makes_room = reason == DeleteReason::MakesRoom(node);
+            return Self::check_index_redundant(container, ec, copies, find(node)?, makes_room);
+        }
         match reason {
             DeleteReason::Surplus(node) if self.is_undecided(container, copies) => {
                 let least = self.rules.stuck_best_copies.min(self.rules.stuck_other_copies);
@@ -164,10 +170,8 @@ impl Core {
         ) {
             return Ok(Permit::Replica { node, index, force: true, kept: None });
         }
-        if !matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed)
-            || matches!(container.replication, ReplicationConfig::Ec(_))
-        {
-            return Err("the container is not closed, or is erasure coded");
+        if !matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed) {
+            return Err("the container is not closed");
         }
         let staying = || {
             let others = copies.iter().filter(|copy| copy.replica.node != node);
@@ -251,7 +255,7 @@ impl Core {
 
 /// A replica of a deleted container was away while the last blocks were deleted.
 pub(super) fn holds_only_deleted_blocks(container: &Container, replica: &Replica) -> bool {
-    matches!(container.replication, ReplicationConfig::Ratis(_))
+    !matches!(container.replication, ReplicationConfig::StandAlone(_))
         && replica.sequence <= container.sequence
         && replica.delete_transaction < container.delete_transaction
 }

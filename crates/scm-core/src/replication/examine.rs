@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::compare::matches_closed;
 use super::life_cycle::has_closed_replica;
-use super::{DeleteReason, Health, Kind, Order, Reconciliation};
+use super::{DeleteReason, Health, Kind, Order, Reconciliation, Reconstruction};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Node, NodeIndex, Rack};
 use crate::{Core, Millis};
@@ -38,6 +38,8 @@ pub enum Step {
     Reconcile(Reconciliation),
     /// Copies are made.
     Copy(Copying),
+    /// Lost replicas of an erasure-coded container are decoded from the others.
+    Reconstruct(Reconstruction),
 }
 
 /// Copies to make.
@@ -315,7 +317,7 @@ impl Core {
             return;
         }
         match container.replication {
-            ReplicationConfig::Ec(ec) => self.examine_parts(container, ec, copies, plan),
+            ReplicationConfig::Ec(ec) => self.examine_erasure_coded(container, ec, copies, plan),
             _ if is_undecided => self.examine_stuck(container, copies, plan),
             _ => self.examine_full_copies(container, copies, plan),
         }

@@ -32,6 +32,11 @@ impl Core {
             let (node, seconds) = (self.name(order.node), now.saturating_sub(order.since) / 1000);
             let rest = order.until.saturating_sub(now) / 1000;
             let what = match (order.kind, order.source) {
+                (Kind::Copy, Some(source))
+                    if order.index > 0 && container.replica(source).is_none() =>
+                {
+                    format!("reconstructing replica index {} on {node}", order.index)
+                }
                 (Kind::Copy, Some(source)) => {
                     format!("replicating from {} to {node}", self.name(source))
                 }
@@ -84,6 +89,9 @@ impl Core {
                 _ => "",
             };
             let mut facts = format!("{} blocks", replica.keys);
+            if replica.index > 0 {
+                facts += &format!(", replica index {}", replica.index);
+            }
             if replica.checksum != 0 {
                 facts += &format!(", checksum {:x}", replica.checksum);
             }
@@ -130,6 +138,10 @@ impl Core {
                 let targets: Vec<String> =
                     reconciliation.targets.iter().map(|node| self.name(*node)).collect();
                 format!("reconcile the replicas on {}", targets.join(" and "))
+            }
+            Step::Reconstruct(wanted) => {
+                let indexes: Vec<String> = wanted.missing.iter().map(u8::to_string).collect();
+                format!("reconstruct replica index {}", indexes.join(" and "))
             }
             Step::Copy(copying) => {
                 let sources: Vec<String> =

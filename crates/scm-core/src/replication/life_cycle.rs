@@ -3,7 +3,7 @@
 use hdds_types::{ContainerEvent, ContainerState, ReplicationConfig};
 
 use super::deletion::holds_only_deleted_blocks;
-use super::examine::{Copies, Held, SURPLUS};
+use super::examine::{Copies, SURPLUS};
 use super::{DeleteReason, Health, Plan, Step};
 use crate::Core;
 use crate::ledger::{Container, Replica, ReplicaState};
@@ -16,15 +16,14 @@ impl Core {
         copies: &Copies<'_>,
         plan: &mut Plan,
     ) {
-        let is_corrupt = |copy: &Held<'_>| copy.replica.state == ReplicaState::Unhealthy;
         if copies.is_empty() {
             if container.was_reported() && !planted!(self, StaleReplicasCount) {
                 plan.health = Health::Missing;
                 plan.obstacle = Some("no datanode has a replica");
             }
         } else if matches!(container.replication, ReplicationConfig::Ec(_)) {
-            if copies.iter().all(is_corrupt) {
-                plan.add_at_once(Step::Advance(ContainerEvent::Close), "every replica is corrupt");
+            if copies.iter().all(|copy| copy.replica.is_settled()) {
+                plan.add_at_once(Step::Advance(ContainerEvent::Close), "no replica is open");
             }
         } else if has_closed_replica(container, copies) {
             plan.add_at_once(Step::Advance(ContainerEvent::Close), "a replica is closed");
@@ -64,11 +63,11 @@ impl Core {
             false => replica.is_settled() && !is_unwanted(replica),
         };
         let replicas = || copies.iter().filter(|copy| !copy.doomed).map(|copy| copy.replica);
-        // This version cannot tell whether the rest of an erasure coded group still needs a replica.
         let is_coded = matches!(container.replication, ReplicationConfig::Ec(_));
         let best = replicas().filter(is_wanted).max_by_key(|replica| replica.last_sequence());
-        if let Some(replica) = best.filter(|_| !is_coded) {
+        if let Some(replica) = best {
             let state = match replica.state {
+                _ if is_coded => ContainerState::Closed,
                 ReplicaState::Closed => ContainerState::Closed,
                 _ => ContainerState::QuasiClosed,
             };
@@ -78,8 +77,8 @@ impl Core {
         for replica in replicas() {
             if is_unwanted(replica) {
                 plan.add_at_once(Step::Delete(reason(replica)), "the container is deleted");
-            } else if replica.is_open() && !is_coded {
-                let step = Step::Close { node: replica.node, force: false };
+            } else if replica.is_open() {
+                let step = Step::Close { node: replica.node, force: is_coded };
                 plan.add_at_once(step, "the replica is still open");
             }
         }

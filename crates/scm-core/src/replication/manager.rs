@@ -13,8 +13,8 @@ use super::pending::Pending;
 use super::retry::Failures;
 use super::{Copying, DeleteReason, Health, Kind, Order, Plan, Planned, Step};
 use crate::ledger::Replica;
-use crate::node::{Command, NodeIndex};
-use crate::placement::{Candidate, Wanted, choose};
+use crate::node::{Command, Node, NodeIndex};
+use crate::placement::{Candidate, Wanted, choose, scatter};
 use crate::{Call, Core, Millis};
 
 /// Containers looked at under one lock: well below a millisecond.
@@ -468,6 +468,7 @@ impl Core {
         for planned in &steps {
             let taken = match &planned.step {
                 Step::Copy(copying) => self.order_copies(id, copying, field, now),
+                Step::Reconstruct(wanted) => self.order_reconstruction(id, wanted, field, now),
                 _ => self.take_step(id, planned, now),
             };
             match taken {
@@ -520,7 +521,7 @@ impl Core {
             Step::Reconcile(ref reconciliation) => {
                 self.order_reconciliation(id, reconciliation, now)
             }
-            Step::Copy(_) => Outcome::Later,
+            Step::Copy(_) | Step::Reconstruct(_) => Outcome::Later,
         }
     }
 
@@ -573,6 +574,10 @@ impl Core {
         field
     }
 
+    pub(super) fn is_cluster_at_limit(&self) -> bool {
+        self.replication.pending.copies() >= self.replication.field.2
+    }
+
     fn order_copies(
         &mut self,
         id: ContainerId,
@@ -585,7 +590,7 @@ impl Core {
         }
         let sources = self.preferred_sources(id, &copying.sources);
         for sent in 0..copying.count {
-            if self.replication.pending.copies() >= self.replication.field.2 {
+            if self.is_cluster_at_limit() {
                 return Outcome::Full;
             }
             let Some(source) = self.choose_source(&sources) else {
@@ -617,8 +622,10 @@ impl Core {
         until: Millis,
         now: Millis,
     ) -> bool {
+        let replica = self.ledger.container(id).and_then(|container| container.replica(way.0));
+        let index = replica.map_or(0, |replica| replica.index);
         self.choose_source(&[way.0]).is_some()
-            && self.order_copy(id, way, 0, (now, until), false) == Outcome::Done
+            && self.order_copy(id, way, index, (now, until), false) == Outcome::Done
     }
 
     fn order_copy(
@@ -662,7 +669,7 @@ impl Core {
 
     /// Who has least to send. One that leaves has nothing else to do and takes twice as many, but not near its end: the others
     /// would be idle while it works off its longer queue.
-    fn choose_source(&self, sources: &[NodeIndex]) -> Option<NodeIndex> {
+    pub(super) fn choose_source(&self, sources: &[NodeIndex]) -> Option<NodeIndex> {
         let limit = |index: NodeIndex| {
             let leaving = self.nodes.at(index).and_then(|node| self.leaving.get(&node.id));
             let usual = self.rules.copies_per_node_max;
@@ -689,7 +696,7 @@ impl Core {
     }
 
     /// Room that a datanode needs for a copy: for the archive, and for what is in it.
-    fn room_for(&self, id: ContainerId) -> u64 {
+    pub(super) fn room_for(&self, id: ContainerId) -> u64 {
         let used = self.ledger.container(id).map_or(0, |container| container.used_bytes);
         match self.rules.push_copies {
             true => used.saturating_mul(2),
@@ -732,7 +739,13 @@ impl Core {
             strict: false,
             compared: TARGETS_COMPARED,
         };
-        choose(order, wanted).first().copied()
+        if copying.index == 0 {
+            return choose(order, wanted).first().copied();
+        }
+        // A replica that could stay where it is moves only to a better rack.
+        let mut sources = copying.sources.iter().filter_map(|source| self.nodes.at(*source));
+        let strict = sources.any(Node::is_usable);
+        scatter(order, Wanted { strict, ..wanted }).first().copied()
     }
 }
 

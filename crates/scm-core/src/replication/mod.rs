@@ -14,10 +14,12 @@
 //! Start reading at `examine.rs`, then `manager.rs`.
 
 mod closed;
-mod coded;
 mod compare;
 mod deletion;
 mod divergence;
+mod erasure_coded;
+#[cfg(test)]
+mod erasure_coded_tests;
 mod examine;
 mod explain;
 mod force_close;
@@ -25,6 +27,7 @@ mod health;
 mod life_cycle;
 mod manager;
 mod pending;
+mod reconstruction;
 mod retry;
 #[cfg(test)]
 mod safety_tests;
@@ -40,3 +43,4 @@ pub use examine::{Copying, Plan, Planned, Step};
 pub use health::Health;
 pub use manager::{Manager, Totals};
 pub(crate) use pending::{Kind, Order};
+pub use reconstruction::Reconstruction;

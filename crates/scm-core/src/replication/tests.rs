@@ -439,44 +439,6 @@ fn hosts_that_cannot_go_are_named_with_the_reason() {
 }
 
 #[test]
-fn parts_of_an_erasure_coded_container_are_copied_from_who_leaves_and_never_deleted() {
-    let mut world = cluster(&["/a"; 7]);
-    let info = hdds_proto::hdds::ContainerInfoProto {
-        container_id: 900,
-        state: hdds_proto::hdds::LifeCycleState::Closed.into(),
-        owner: "om".to_owned(),
-        number_of_keys: 3,
-        replication_type: hdds_proto::hdds::ReplicationType::Ec.into(),
-        ec_replication_config: Some(hdds_proto::hdds::EcReplicationConfig {
-            data: 3,
-            parity: 2,
-            codec: "rs".to_owned(),
-            ec_chunk_size: 1 << 20,
-        }),
-        ..Default::default()
-    };
-    world.apply(Call::AddContainer(Box::new(info)));
-    let part = |index: i32| {
-        let mut part = replica(900, State::Closed, 0, 100);
-        part.replica_index = Some(index);
-        part
-    };
-    for number in 1..=5_u8 {
-        world.report(number, part(number.into()));
-    }
-    world.report(6, part(1));
-    let commands = turn(&mut world);
-    assert!(deletions(&commands).is_empty() && copies(&commands).is_empty());
-    world.core.dismiss(&[host(2)], Task::Decommission, false, world.now);
-    let commands = turn(&mut world);
-    assert_eq!(copies(&commands), [(2, 7)]);
-    let of_copy = |(_, command): &(u8, ScmCommandProto)| {
-        command.replicate_container_command_proto.as_ref().and_then(|copy| copy.replica_index)
-    };
-    assert_eq!(commands.iter().find_map(of_copy), Some(2));
-}
-
-#[test]
 fn what_each_writer_of_a_stuck_container_has_is_kept_by_itself() {
     let mut world = cluster(&["/a"; 7]);
     let id = closed(&mut world, 900, &[]);

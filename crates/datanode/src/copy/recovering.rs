@@ -1,0 +1,39 @@
+//! Replicas whose reconstruction was abandoned by its coordinator (`StaleRecoveringContainerScrubbingService`). SCM does not hear of a
+//! RECOVERING replica, and its datanode can take no other; as UNHEALTHY it is reported, and deleted once that is safe.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use container_store::{ContainerStore, ReplicaState};
+use hdds_types::ContainerId;
+use rustc_hash::FxHashMap;
+
+pub(crate) struct Scrubber {
+    timeout: Duration,
+    /// The writes and blocks of each RECOVERING replica, and since when they are unchanged.
+    progress: FxHashMap<ContainerId, ((u64, i64), Instant)>,
+}
+
+impl Scrubber {
+    pub fn new(timeout: Duration) -> Self {
+        Self { timeout, progress: FxHashMap::default() }
+    }
+
+    /// Blocks on the disk.
+    pub fn run(&mut self, store: &ContainerStore, now: Instant) {
+        let before = std::mem::take(&mut self.progress);
+        for container in store.writable_containers() {
+            if container.state() != ReplicaState::Recovering || container.replica_index() == 0 {
+                continue;
+            }
+            let done = (container.counters.writes.load(Ordering::Relaxed), container.blocks());
+            let unchanged = before.get(&container.id()).filter(|(then, _)| *then == done);
+            let since = unchanged.map_or(now, |(_, since)| *since);
+            if now - since >= self.timeout {
+                store.report_corrupt(&container, "its reconstruction timed out");
+            } else {
+                self.progress.insert(container.id(), (done, since));
+            }
+        }
+    }
+}

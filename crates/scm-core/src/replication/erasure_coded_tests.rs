@@ -1,0 +1,308 @@
+//! Erasure-coded containers, from allocation to repair.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hdds_proto::hdds::container_replica_proto::State;
+use hdds_proto::hdds::{self, ContainerReplicaProto, ScmCommandProto};
+use hdds_types::{ContainerId, ContainerState, OperationalState, PipelineState, ReplicationConfig};
+
+use super::Health;
+use super::tests::{cluster, copies, deletions, host, kill, task_of, turn};
+use crate::block::{AllocatedBlock, Allocation, BlockRequest};
+use crate::node::Task;
+use crate::rng::Rng;
+use crate::test_world::{World, block_request, node_id, replica};
+use crate::{Call, ScmError, convert};
+
+const ID: ContainerId = ContainerId(900);
+
+fn ec(text: &str) -> ReplicationConfig {
+    ReplicationConfig::parse("EC", text).unwrap()
+}
+
+fn request() -> BlockRequest {
+    BlockRequest { replication: ec("rs-3-2-1024k"), ..block_request(1) }
+}
+
+fn allocate(world: &mut World, request: &BlockRequest) -> Result<AllocatedBlock, ScmError> {
+    let mut blocks = Vec::new();
+    for _ in 0..20 {
+        let outcome = world.core.allocate_blocks(request, &mut blocks, world.now);
+        world.settle();
+        match outcome {
+            Allocation::Done => return Ok(blocks.remove(0)),
+            Allocation::Wait(_) => {}
+            Allocation::Refused(error) | Allocation::NoPipeline(error) => return Err(error),
+        }
+    }
+    panic!("still waiting");
+}
+
+fn number(details: &hdds::DatanodeDetailsProto) -> u8 {
+    details.host_name.trim_start_matches("dn").parse().unwrap()
+}
+
+fn unit(index: u8, state: State) -> ContainerReplicaProto {
+    ContainerReplicaProto { replica_index: Some(index.into()), ..replica(ID.0, state, 0, 100) }
+}
+
+/// A cluster with a closed rs-3-2 container whose index n is on datanode n.
+fn with_container(racks: &[&str]) -> World {
+    let mut world = cluster(racks);
+    let (kind, _, config) = convert::replication_proto(request().replication);
+    world.apply(Call::AddContainer(Box::new(hdds::ContainerInfoProto {
+        container_id: ID.0.cast_signed(),
+        state: hdds::LifeCycleState::Closed.into(),
+        owner: "om".to_owned(),
+        number_of_keys: 10,
+        replication_type: kind.into(),
+        ec_replication_config: config,
+        ..Default::default()
+    })));
+    for index in 1..=5 {
+        world.report(index, unit(index, State::Closed));
+    }
+    world
+}
+
+/// Of each command: its sources, and its targets with their indexes.
+fn reconstructions(commands: &[(u8, ScmCommandProto)]) -> Vec<(Vec<u8>, Vec<(u8, u8)>)> {
+    let parts = |(_, command): &(u8, ScmCommandProto)| {
+        let it = command.reconstruct_ec_containers_command_proto.as_ref()?;
+        let targets =
+            it.targets.iter().map(number).zip(it.missing_container_indexes.iter().copied());
+        Some((
+            it.sources.iter().map(|it| number(&it.datanode_details)).collect(),
+            targets.collect(),
+        ))
+    };
+    commands.iter().filter_map(parts).collect()
+}
+
+#[test]
+fn pipelines_are_scattered_over_the_racks_and_have_one_container_each() {
+    let racks = ["/a", "/a", "/a", "/a", "/b", "/b", "/b", "/c", "/c"];
+    let mut world = cluster(&racks);
+    let mut containers = BTreeMap::new();
+    for _ in 0..100 {
+        let block = allocate(&mut world, &request()).unwrap();
+        assert_eq!(block.pipeline.member_replica_indexes, [1, 2, 3, 4, 5]);
+        let members: BTreeSet<u8> = block.pipeline.members.iter().map(number).collect();
+        let in_rack =
+            |rack| members.iter().filter(|it| racks[usize::from(**it) - 1] == rack).count();
+        assert!(members.len() == 5 && ["/a", "/b", "/c"].map(in_rack).iter().all(|n| *n <= 2));
+        let pipeline = convert::pipeline_id(&block.pipeline.id).unwrap();
+        assert_eq!(*containers.entry(pipeline).or_insert(block.container), block.container);
+    }
+    assert_eq!(containers.len(), world.core.rules.ec_pipelines_min);
+    let (pipeline, container) = containers.pop_first().unwrap();
+    world.core.close_container(container, world.now);
+    world.settle();
+    assert_eq!(world.core.ledger.pipeline(pipeline).unwrap().state, PipelineState::Closed);
+}
+
+#[test]
+fn an_excluded_datanode_is_used_only_if_the_others_are_too_few() {
+    for (count, is_used) in [(6, false), (5, true)] {
+        let mut world = cluster(&vec!["/a"; count]);
+        (0..20).for_each(|_| drop(allocate(&mut world, &request())));
+        let avoiding = BlockRequest { excluded_nodes: vec![node_id(1)], ..request() };
+        for _ in 0..20 {
+            let members = allocate(&mut world, &avoiding).unwrap().pipeline.members;
+            assert_eq!(members.iter().any(|member| number(member) == 1), is_used);
+        }
+    }
+}
+
+#[test]
+fn too_few_datanodes_are_counted_in_the_error() {
+    let mut world = cluster(&["/a"; 5]);
+    let wide = BlockRequest { replication: ec("rs-6-3-1024k"), ..request() };
+    let error = allocate(&mut world, &wide).unwrap_err();
+    assert!(error.message.contains("9 required, 5 of 5 available"), "{error}");
+    allocate(&mut world, &request()).unwrap();
+    kill(&mut world, &[2]);
+    let error = allocate(&mut world, &request()).unwrap_err();
+    assert!(
+        error.message.contains("5 required, 4 of 5 available, 1 stale or dead (dn2)"),
+        "{error}"
+    );
+}
+
+#[test]
+fn one_command_reconstructs_all_lost_indexes() {
+    let mut world = with_container(&["/a"; 7]);
+    kill(&mut world, &[2, 4]);
+    let next = world.core.explain_container(ID, world.now).unwrap().join("\n");
+    assert!(next.contains("reconstruct replica index 2 and 4"), "{next}");
+    let [(sources, targets)] = &reconstructions(&turn(&mut world))[..] else { panic!() };
+    assert_eq!(sources, &[1, 3, 5]);
+    assert!(matches!(targets[..], [(6, 2), (7, 4)] | [(7, 2), (6, 4)]), "{targets:?}");
+    assert_eq!(reconstructions(&turn(&mut world)), []);
+    for (target, index) in targets {
+        world.report(*target, unit(*index, State::Closed));
+    }
+    assert_eq!(world.core.replication.health(ID), Health::Healthy);
+}
+
+#[test]
+fn a_corrupt_replica_makes_room_only_while_the_others_can_replace_it() {
+    let mut world = with_container(&["/a"; 5]);
+    for index in 1..=3 {
+        world.report(index, unit(index, State::Unhealthy));
+    }
+    assert_eq!(deletions(&turn(&mut world)), [] as [u8; 0]);
+    assert_eq!(world.core.replication.health(ID), Health::Unhealthy);
+    world.report(3, unit(3, State::Closed));
+    let [first] = deletions(&turn(&mut world))[..] else { panic!() };
+    world.report(first, unit(first, State::Deleted));
+    let commands = turn(&mut world);
+    assert!(deletions(&commands).is_empty() && reconstructions(&commands).len() == 1);
+}
+
+#[test]
+fn a_replica_that_a_late_writer_recreated_never_replaces_the_complete_one() {
+    let mut world = with_container(&["/a"; 6]);
+    let mut recreated = unit(2, State::Closed);
+    recreated.key_count = Some(1);
+    world.report(6, recreated);
+    assert_eq!(deletions(&turn(&mut world)), [6]);
+}
+
+#[test]
+fn a_decommissioning_datanode_stays_until_its_index_is_closed_elsewhere() {
+    let mut world = with_container(&["/a"; 7]);
+    world.report(6, unit(2, State::Unhealthy));
+    world.core.dismiss(&[host(2)], Task::Decommission, false, world.now);
+    let commands = turn(&mut world);
+    assert!(reconstructions(&commands).is_empty() && deletions(&commands).is_empty());
+    assert_eq!(copies(&commands), [(2, 7)]);
+    let index = |(_, it): &(u8, ScmCommandProto)| {
+        it.replicate_container_command_proto.as_ref()?.replica_index
+    };
+    assert_eq!(commands.iter().find_map(index), Some(2));
+    assert_eq!(task_of(&world, 2), OperationalState::Decommissioning);
+    world.report(7, unit(2, State::Closed));
+    assert_eq!(deletions(&turn(&mut world)), [6]);
+}
+
+#[test]
+fn a_deleted_container_is_restored_by_a_replica_that_missed_no_deletion() {
+    let mut world = with_container(&["/a"; 6]);
+    for index in 1..=5 {
+        let empty = ContainerReplicaProto {
+            key_count: Some(0),
+            is_empty: Some(true),
+            ..unit(index, State::Closed)
+        };
+        world.report(index, empty);
+    }
+    turn(&mut world);
+    assert_eq!(world.core.ledger.container(ID).unwrap().state, ContainerState::Deleting);
+    assert!(world.report(6, unit(2, State::Closed)).is_empty());
+    assert_eq!(world.core.ledger.container(ID).unwrap().state, ContainerState::Closed);
+}
+
+/// Datanodes execute SCM's commands late or never, while replicas are corrupted and datanodes die, return and leave.
+#[test]
+fn no_command_destroys_an_index_and_the_container_ends_complete_and_scattered() {
+    const RACKS: [&str; 10] = ["/a", "/a", "/a", "/a", "/b", "/b", "/b", "/c", "/c", "/c"];
+    let runs = std::env::var("RUNS").map_or(60, |runs| runs.parse().unwrap());
+    for seed in 0..runs {
+        println!("seed {seed}");
+        let (mut world, mut rng) = (with_container(&RACKS), Rng::new(seed));
+        let mut disks: BTreeMap<u8, (u8, State)> =
+            (1..=5).map(|n| (n, (n, State::Closed))).collect();
+        let (mut dead, mut queued) = (Vec::<u8>::new(), Vec::new());
+        let healthy = |disks: &BTreeMap<u8, (u8, State)>, dead: &[u8]| -> BTreeSet<u8> {
+            let able =
+                disks.iter().filter(|(node, it)| it.1 == State::Closed && !dead.contains(node));
+            able.map(|(_, it)| it.0).collect()
+        };
+        for round in 0..70 {
+            let (has_faults, node) = (round < 40, rng.below(RACKS.len()) as u8 + 1);
+            let may_lose = has_faults && healthy(&disks, &dead).len() > 3 && !dead.contains(&node);
+            match rng.below(6) {
+                0 if may_lose && disks.contains_key(&node) => {
+                    let index = disks[&node].0;
+                    disks.insert(node, (index, State::Unhealthy));
+                    queued.extend(
+                        world
+                            .report(node, unit(index, State::Unhealthy))
+                            .into_iter()
+                            .map(|it| (node, it)),
+                    );
+                }
+                1 if may_lose && dead.len() < 2 => {
+                    dead.push(node);
+                    queued.clear();
+                    kill(&mut world, &dead);
+                }
+                2 if has_faults && round % 10 == 0 => {
+                    world.core.dismiss(&[host(node)], Task::Decommission, false, world.now);
+                }
+                _ if round % 5 == 0 => {
+                    if let Some(back) = dead.pop() {
+                        world.beat_plain(back);
+                        disks
+                            .get(&back)
+                            .map(|(index, state)| world.report(back, unit(*index, *state)));
+                    }
+                    world.core.recommission(&[host(node)], world.now);
+                }
+                _ => {}
+            }
+            if round == 40 {
+                world.core.recommission(&(1..=10).map(host).collect::<Vec<_>>(), world.now);
+            }
+            queued.extend(turn(&mut world));
+            if has_faults && rng.below(3) == 0 {
+                continue;
+            }
+            let (commands, before) = (std::mem::take(&mut queued), healthy(&disks, &dead));
+            let mut changes: Vec<(u8, u8, State)> = Vec::new();
+            for (sources, targets) in reconstructions(&commands) {
+                if sources
+                    .iter()
+                    .filter(|it| disks.get(it).is_some_and(|it| it.1 == State::Closed))
+                    .count()
+                    >= 3
+                {
+                    changes.extend(
+                        targets.into_iter().map(|(node, index)| (node, index, State::Closed)),
+                    );
+                }
+            }
+            let copied = copies(&commands).into_iter();
+            changes.extend(
+                copied.filter_map(|(from, to)| disks.get(&from).map(|it| (to, it.0, it.1))),
+            );
+            let deleted = deletions(&commands).into_iter();
+            changes.extend(
+                deleted.filter_map(|node| disks.get(&node).map(|it| (node, it.0, State::Deleted))),
+            );
+            for (node, index, state) in changes {
+                match state {
+                    State::Deleted => drop(disks.remove(&node)),
+                    _ => assert_eq!(disks.insert(node, (index, state)), None, "seed {seed}"),
+                }
+                queued.extend(
+                    world.report(node, unit(index, state)).into_iter().map(|it| (node, it)),
+                );
+            }
+            // A fault may hit the twin while a deletion is on its way.
+            let after = healthy(&disks, &dead);
+            assert!(
+                after.len() >= 3 && (has_faults || after.is_superset(&before)),
+                "seed {seed}: {disks:?}"
+            );
+            if queued.is_empty() {
+                world.pass(world.core.rules.order_timeout_ms);
+            }
+        }
+        let in_rack = |rack| disks.keys().filter(|it| RACKS[usize::from(**it) - 1] == rack).count();
+        assert_eq!((disks.len(), healthy(&disks, &dead).len()), (5, 5), "seed {seed}: {disks:?}");
+        assert!(["/a", "/b", "/c"].map(in_rack).iter().all(|n| *n <= 2), "seed {seed}: {disks:?}");
+        assert_eq!(world.core.replication.health(ID), Health::Healthy, "seed {seed}");
+    }
+}

@@ -1,0 +1,114 @@
+//! Commands that reconstruct lost replicas of an erasure-coded container (`ECUnderReplicationHandler`).
+
+use hdds_proto::hdds::{DatanodeDetailsAndReplicaIndexProto, ReconstructEcContainersCommandProto};
+use hdds_types::ContainerId;
+use smallvec::SmallVec;
+
+use super::manager::Outcome;
+use super::{Copying, DeleteReason, Kind, Order};
+use crate::node::{Command, NodeIndex, Rack};
+use crate::placement::Candidate;
+use crate::{Core, Millis, convert};
+
+/// Replicas to decode from the others.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Reconstruction {
+    /// One closed replica for each index that has one.
+    pub sources: Vec<(u8, NodeIndex)>,
+    /// The replica indexes to make.
+    pub missing: SmallVec<[u8; 4]>,
+    /// Racks of the replicas that stay.
+    pub beside: SmallVec<[Rack; 4]>,
+    /// A corrupt replica that may go first if no datanode is left to take another.
+    pub spare: Option<NodeIndex>,
+}
+
+impl Core {
+    /// One command makes all replicas for which there are targets, so that the sources are read once. The least busy target runs it.
+    pub(super) fn order_reconstruction(
+        &mut self,
+        id: ContainerId,
+        wanted: &Reconstruction,
+        field: &[Candidate],
+        now: Millis,
+    ) -> Outcome {
+        if self.is_backing_off(id, now) {
+            return Outcome::Later;
+        }
+        if self.is_cluster_at_limit() {
+            return Outcome::Full;
+        }
+        let targets = self.choose_targets(id, wanted, field);
+        if targets.is_empty() {
+            if let Some(node) = wanted.spare.filter(|_| !self.is_being_copied(id)) {
+                self.delete(id, DeleteReason::MakesRoom(node), now);
+            }
+            return Outcome::Later;
+        }
+        let Some(coordinator) = self.choose_source(&targets) else {
+            self.replication.totals.replications_deferred += 1;
+            return Outcome::Later;
+        };
+        let command = self.reconstruct_command(id, wanted, &targets);
+        let Some((to, command)) = self.nodes.id(coordinator).zip(command) else {
+            return Outcome::Later;
+        };
+        if !self.send_timely(to, command, now) {
+            return Outcome::Later;
+        }
+        let (bytes, until) = (self.room_for(id), now + self.rules.order_timeout_ms);
+        for (target, index) in targets.iter().zip(wanted.missing.iter().copied()) {
+            let (source, command) = (Some(coordinator), self.next_command);
+            let order = Order::on(*target, Kind::Copy, now, until);
+            self.replication.pending.add(id, Order { source, index, bytes, command, ..order });
+            self.replication.totals.copies_ordered += 1;
+        }
+        if targets.len() == wanted.missing.len() {
+            return Outcome::Done;
+        }
+        self.replication.totals.partial_replications += 1;
+        Outcome::Later
+    }
+
+    /// A datanode for each of the first missing indexes.
+    fn choose_targets(
+        &self,
+        id: ContainerId,
+        wanted: &Reconstruction,
+        field: &[Candidate],
+    ) -> Vec<NodeIndex> {
+        let (mut field, mut targets) = (field.to_vec(), Vec::new());
+        let (sources, beside) = (SmallVec::new(), wanted.beside.clone());
+        let mut next = Copying { sources, index: 0, count: 1, beside, spare: None };
+        for index in &wanted.missing {
+            next.index = *index;
+            let Some(target) = self.preferred_target(id, &next, &field) else { break };
+            field.retain(|candidate| candidate.node != target);
+            next.beside.extend(self.nodes.at(target).map(|node| node.rack));
+            targets.push(target);
+        }
+        targets
+    }
+
+    fn reconstruct_command(
+        &self,
+        id: ContainerId,
+        wanted: &Reconstruction,
+        targets: &[NodeIndex],
+    ) -> Option<Command> {
+        let details = |node: &NodeIndex| Some((*self.nodes.at(*node)?.details).clone());
+        let source = |(index, node): &(u8, NodeIndex)| {
+            let (datanode_details, replica_index) = (details(node)?, i32::from(*index));
+            Some(DatanodeDetailsAndReplicaIndexProto { datanode_details, replica_index })
+        };
+        let (.., ec) = convert::replication_proto(self.ledger.container(id)?.replication);
+        Some(Command::ReconstructContainer(Box::new(ReconstructEcContainersCommandProto {
+            container_id: id.0.cast_signed(),
+            sources: wanted.sources.iter().map(source).collect::<Option<_>>()?,
+            targets: targets.iter().map(details).collect::<Option<_>>()?,
+            missing_container_indexes: wanted.missing.iter().copied().take(targets.len()).collect(),
+            ec_replication_config: ec?,
+            cmd_id: 0,
+        })))
+    }
+}
