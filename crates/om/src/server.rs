@@ -195,7 +195,11 @@ async fn initialize(
         init::init(conf).await.context("failed to rebuild the corrupt om/current/VERSION")?;
     }
     init::read_version(settings)?.with_context(|| {
-        format!("{} is not initialized; run `ozone om --init`", settings.directory.display())
+        format!(
+            "{} is not initialized; run `ozone om --init` in a new cluster. If the directory was lost, see docs/recovery.md \
+             for `ozone repair restore` and for replacing a member",
+            settings.directory.display()
+        )
     })
 }
 

@@ -186,6 +186,11 @@ impl LocalCluster {
         self.s3.address()
     }
 
+    /// Whether the gateway and the web ports serve no plain HTTP.
+    pub fn is_https_only(&self) -> bool {
+        self.s3.secure_address() == Some(self.s3.address())
+    }
+
     /// Whether that takes only keys that `ozone s3 getsecret` has made.
     pub fn checks_s3_keys(&self) -> bool {
         self.s3.checks_keys()

@@ -161,8 +161,6 @@ fn common(plan: &mut Plan) -> anyhow::Result<Pairs> {
         ("ozone.om.http-bind-host", plan.host.to_string()),
         ("ozone.scm.http-bind-host", plan.host.to_string()),
         ("hdds.datanode.http-bind-host", plan.host.to_string()),
-        ("ozone.replication", factor.to_owned()),
-        ("ozone.replication.type", "RATIS".to_owned()),
         ("ozone.server.default.replication", factor.to_owned()),
         ("ozone.server.default.replication.type", "RATIS".to_owned()),
         ("hdds.scm.safemode.min.datanode", replication.to_string()),
@@ -177,7 +175,9 @@ fn common(plan: &mut Plan) -> anyhow::Result<Pairs> {
         ("hdds.datanode.dir.du.reserved.percent", "0".to_owned()),
     ];
     let pairs = pairs.into_iter().map(|(key, value)| (key.to_owned(), value));
-    Ok(pairs.chain(oms).chain(scms).collect())
+    // File systems ask for three replicas unless this says otherwise. It would override the replication of buckets.
+    let single = (replication < 3).then(|| ("ozone.replication".to_owned(), factor.to_owned()));
+    Ok(pairs.chain(single).chain(oms).chain(scms).collect())
 }
 
 /// Puts the file in place whole: a client that comes during a restart must not read half of it.

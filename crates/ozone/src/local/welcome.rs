@@ -26,8 +26,9 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
         directory.display(),
         took.as_secs_f64()
     );
+    let scheme = if cluster.is_https_only() { "https" } else { "http" };
     let url = |address: Option<SocketAddr>| {
-        address.map_or_else(String::new, |address| format!("  http://{address}/"))
+        address.map_or_else(String::new, |address| format!("  {scheme}://{address}/"))
     };
     let scms: Vec<_> = cluster.scms().collect();
     let oms: Vec<_> = cluster.oms().collect();
