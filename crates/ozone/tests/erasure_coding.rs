@@ -1,0 +1,296 @@
+//! Erasure-coded keys against a whole cluster in one process.
+
+#![cfg(feature = "daemons")]
+
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hdds_types::ReplicationConfig;
+use ozone_client::bucket::NewBucket;
+use ozone_client::key::{Combine, Key, KeyWriter, NewKey};
+use ozone_client::volume::NewVolume;
+use ozone_client::{ClientError, OmAddress, OzoneClient};
+use ozone_config::{Configuration, Sources};
+use tempfile::TempDir;
+
+const OZONE: &str = env!("CARGO_BIN_EXE_ozone");
+const DEADLINE: Duration = Duration::from_secs(180);
+const CELL: usize = 1 << 20;
+const STRIPE: usize = 3 * CELL;
+/// Of the file in Java Ozone's recorded layout: a stripe, a cell and 100,000 bytes.
+const GOLDEN: usize = 4_294_304;
+/// With blocks of 8 MB, a group holds 24 MB.
+const SIZES: [usize; 10] =
+    [0, 5, CELL - 1, CELL, CELL + 1, STRIPE - 1, STRIPE, STRIPE + 1, GOLDEN, 25 * CELL + 7];
+
+fn ec(text: &str) -> Option<ReplicationConfig> {
+    ReplicationConfig::parse("EC", text).ok()
+}
+
+fn content(size: usize) -> Bytes {
+    let period: Vec<u8> = (0..251).collect();
+    Bytes::from(period.repeat(size / 251 + 1)).slice(..size)
+}
+
+/// With the bucket `/vol/coded` of rs-3-2-1024k.
+struct Cluster {
+    process: Child,
+    home: TempDir,
+    client: OzoneClient,
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+impl Cluster {
+    async fn start(datanodes: u8, settings: &[&str]) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let mut command = Command::new(OZONE);
+        command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]);
+        command.arg(home.path()).args(["--datanodes", &datanodes.to_string()]);
+        command.arg(format!("-Dhdds.scm.safemode.min.datanode={datanodes}"));
+        let usual = [
+            "ozone.scm.block.size=8MB",
+            "ozone.scm.container.size=128MB",
+            "ozone.scm.close.container.wait.duration=1s",
+            "ozone.client.read.max.retries=1",
+        ];
+        command.args(usual.iter().chain(settings).map(|setting| format!("-D{setting}")));
+        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines =
+            BufReader::new(process.stdout.take().unwrap()).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "it does not start");
+        std::thread::spawn(move || lines.for_each(drop));
+        let sources = Sources { directory: Some(home.path().join("conf")), ..Sources::default() };
+        let conf = Configuration::load(&sources).unwrap();
+        let client = OzoneClient::new(&conf, &OmAddress::Configured).unwrap();
+        let cluster = Self { process, home, client };
+        cluster.client.create_volume("vol", NewVolume::default()).await.unwrap();
+        let new = NewBucket { replication: ec("rs-3-2-1024k"), ..NewBucket::default() };
+        cluster.client.create_bucket("vol", "coded", new).await.unwrap();
+        cluster
+    }
+
+    fn run(&self, words: &str) -> String {
+        let mut command = Command::new(OZONE);
+        command.env("OZONE_CONF_DIR", self.home.path().join("conf")).args(words.split(' '));
+        let output = command.output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    fn switch(&self, verb: &str, datanode: u8) {
+        let mut command = Command::new(OZONE);
+        command.args(["local", verb, &format!("dn{datanode}"), "--data-dir"]).arg(self.home.path());
+        assert!(command.output().unwrap().status.success(), "{verb} dn{datanode}");
+    }
+
+    async fn create(&self, name: &str, replication: Option<ReplicationConfig>) -> KeyWriter {
+        let new = NewKey { replication, ..NewKey::default() };
+        self.client.create_key("vol", "coded", name, new).await.unwrap()
+    }
+
+    /// A key that is named after its size.
+    async fn put(&self, size: usize) {
+        let mut writer = self.create(&size.to_string(), None).await;
+        let data = content(size);
+        for piece in data.chunks(700_001) {
+            writer.write(data.slice_ref(piece)).await.unwrap();
+        }
+        writer.close().await.unwrap();
+    }
+
+    async fn key(&self, name: impl ToString) -> Key {
+        self.client.key("vol", "coded", &name.to_string(), false).await.unwrap()
+    }
+
+    async fn read(&self, key: Key, offset: usize, length: usize) -> Result<Bytes, ClientError> {
+        let mut reader = self.client.read(key, offset as u64, length as u64).await?;
+        let mut whole = Vec::new();
+        while let Some(piece) = reader.next().await? {
+            whole.extend_from_slice(&piece);
+        }
+        Ok(whole.into())
+    }
+
+    /// The whole key, and ranges within a cell and across the borders of cells, stripes and groups.
+    async fn check(&self, size: usize) {
+        let (key, data) = (self.key(size).await, content(size));
+        for (offset, length) in
+            [(0, size), (3, 1), (CELL - 9, 20), (STRIPE - 9, CELL), (24 * CELL - 1, 2)]
+        {
+            let expected = &data[offset.min(size)..(offset + length).min(size)];
+            let read = self.read(key.clone(), offset, length).await.unwrap();
+            assert!(read == expected, "{length} bytes at {offset} of {size}");
+        }
+    }
+
+    /// The files of a key's first block group, each with its datanode and its replica index, in the order of that.
+    fn files(&self, key: &Key) -> Vec<(u32, u8, PathBuf)> {
+        let name = format!("{}.block", key.locations[0].block.local);
+        let of = |datanode: u8| {
+            let file = find(&self.home.path().join(format!("dn{datanode}")), &name)?;
+            let id = key.locations[0].block.container;
+            let text = std::fs::read_to_string(find(
+                file.parent()?.parent()?,
+                &format!("{id}.container"),
+            )?)
+            .ok()?;
+            let index = text.lines().find_map(|line| line.strip_prefix("replicaIndex: "))?;
+            (!text.contains("state: RECOVERING")).then_some((index.parse().ok()?, datanode, file))
+        };
+        let mut files: Vec<_> = (1..=7).filter_map(of).collect();
+        files.sort();
+        files
+    }
+
+    async fn until(&self, what: &str, holds: impl Fn() -> bool) {
+        let begun = Instant::now();
+        while !holds() {
+            assert!(begun.elapsed() < DEADLINE, "{what}\n{}", self.run("admin fsck"));
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+fn find(directory: &Path, name: &str) -> Option<PathBuf> {
+    std::fs::read_dir(directory).ok()?.flatten().find_map(|entry| match entry.file_name() == name {
+        true => Some(entry.path()),
+        false => find(&entry.path(), name),
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_stored_as_java_ozone_stores_them_and_survive_any_two_datanodes() {
+    let cluster = Cluster::start(5, &[]).await;
+    for size in SIZES {
+        cluster.put(size).await;
+        cluster.check(size).await;
+    }
+    let golden = cluster.key(GOLDEN).await;
+    assert_eq!(golden.summary.replication, ec("rs-3-2-1024k"));
+    let digest = |(.., file): &(u32, u8, PathBuf)| {
+        let output = Command::new("sha256sum").arg(file).output().unwrap().stdout;
+        String::from_utf8_lossy(&output[..16]).into_owned()
+    };
+    assert_eq!(
+        cluster.files(&golden).iter().map(digest).collect::<Vec<_>>().join(" "),
+        "ff7953ca9e4c08aa 3f777ec6a9050d49 c85ef98b88946506 4db148231555e979 3e8dc4bb218d8bb7"
+    );
+
+    let mut writer = cluster.create("replicated", Some(ReplicationConfig::DEFAULT)).await;
+    writer.write(content(GOLDEN)).await.unwrap();
+    writer.close().await.unwrap();
+    let checksum = async |name: &str| {
+        cluster.client.key_checksum("vol", "coded", name, Combine::CompositeCrc).await.unwrap()
+    };
+    let expected = checksum("replicated").await;
+
+    for first in 1..5 {
+        cluster.switch("stop", first);
+        for second in first + 1..=5 {
+            cluster.switch("stop", second);
+            for size in SIZES {
+                cluster.check(size).await;
+            }
+            assert_eq!(checksum(&GOLDEN.to_string()).await, expected);
+            cluster.switch("start", second);
+        }
+        cluster.switch("start", first);
+    }
+
+    (1..=3).for_each(|datanode| cluster.switch("stop", datanode));
+    let error = cluster.read(golden, 0, GOLDEN).await.unwrap_err().to_string();
+    assert!(error.contains("rs-3-2-1024k requires 3 replicas, 2 are readable"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_and_corrupt_replicas_are_reconstructed_byte_for_byte() {
+    let timings = [
+        "ozone.scm.stale.node.interval=8s",
+        "ozone.scm.dead.node.interval=16s",
+        "ozone.scm.heartbeat.thread.interval=1s",
+    ];
+    let cluster = Cluster::start(7, &timings).await;
+    for size in SIZES {
+        cluster.put(size).await;
+    }
+    let golden = cluster.key(GOLDEN).await;
+    let contents = |files: &[(u32, u8, PathBuf)]| -> Vec<Vec<u8>> {
+        files.iter().filter_map(|(.., file)| std::fs::read(file).ok()).collect()
+    };
+    let before = cluster.files(&golden);
+    let expected = contents(&before);
+
+    // A writer that loses a datanode goes on in another group.
+    let size = 20 * CELL + 1;
+    let mut writer = cluster.create(&size.to_string(), None).await;
+    writer.write(content(size).slice(..18 * CELL + 5)).await.unwrap();
+    let lost = [before[1].1, before[3].1];
+    lost.iter().for_each(|datanode| cluster.switch("stop", *datanode));
+    writer.write(content(size).slice(18 * CELL + 5..)).await.unwrap();
+    writer.close().await.unwrap();
+    cluster.check(size).await;
+
+    let left = || {
+        let mut files = cluster.files(&golden);
+        files.retain(|(_, datanode, _)| !lost.contains(datanode));
+        files
+    };
+    cluster.until("reconstruction", || contents(&left()) == expected).await;
+
+    // No datanode is free, so the corrupt replica is replaced in place.
+    let (_, _, file) = &left()[0];
+    let mut corrupt = expected[0].clone();
+    corrupt[100] ^= 1;
+    std::fs::write(file, corrupt).unwrap();
+    cluster.check(GOLDEN).await;
+    cluster.switch("stop", left()[0].1);
+    std::fs::write(file, b"truncated").unwrap();
+    cluster.switch("start", left()[0].1);
+    cluster.check(GOLDEN).await;
+    cluster.until("repair", || contents(&left()) == expected).await;
+
+    let is_clean = || {
+        let report = cluster.run("admin fsck");
+        let is_finding = |line: &str| line.contains(" /vol/coded/");
+        report.contains("UNREACHABLE") && !report.lines().any(is_finding)
+    };
+    cluster.until("all keys are fully replicated", is_clean).await;
+    // The new replicas are needed now.
+    left()[2..4].iter().for_each(|(_, datanode, _)| cluster.switch("stop", *datanode));
+    for size in SIZES.into_iter().chain([size]) {
+        cluster.check(size).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_keys_are_replicated_and_what_cannot_be_written_is_rejected_with_its_cause() {
+    let cluster = Cluster::start(3, &[]).await;
+    let put = async |name: &str, size: usize, replication| {
+        let new = NewKey { size: size as u64, replication, ..NewKey::default() };
+        let mut writer = cluster.client.create_key("vol", "coded", name, new).await?;
+        writer.write(content(size)).await?;
+        writer.close().await
+    };
+    // The later ones take the path with one request.
+    for size in 10_000..10_006 {
+        put(&size.to_string(), size, None).await.unwrap();
+        assert_eq!(cluster.key(size).await.summary.replication, Some(ReplicationConfig::DEFAULT));
+        cluster.check(size).await;
+    }
+    for (size, replication, cause) in [
+        (CELL, None, "5 required, 3 of 3 available"),
+        (10_000, ec("rs-6-3-1024k"), "9 required, 3 of 3 available"),
+        (CELL, ec("xor-3-2-1024k"), "only one parity cell"),
+    ] {
+        let error = put("rejected", size, replication).await.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}

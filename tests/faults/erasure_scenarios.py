@@ -1,0 +1,196 @@
+"""Scenarios with buckets of rs-3-2-1024k."""
+
+import contextlib
+import dataclasses
+import pathlib
+import random
+from collections.abc import Iterator
+
+import clients
+from machines import BUCKET, Machines, Options, machines
+from objects import S3_BUCKET, Objects, digest
+from operated import SECURE, require
+from power_scenarios import Clients
+
+CELL = 1 << 20
+# Around the borders of cells and stripes, and beyond the first PutBlock.
+SIZES = [5, 100_000, CELL, CELL + 1, 3 * CELL - 1, 3 * CELL, 4_294_304, 19 * CELL + 1]
+EC = ("--type", "EC", "--replication", "rs-3-2-1024k")
+DATANODES = 7
+SETTINGS: dict[str, object] = {"ozone.scm.ec.pipeline.minimum": 2, "ozone.scm.heartbeat.thread.interval": "1s"}
+# Java daemons start slowly, and run their replication manager by these timers.
+JAVA_SETTINGS: dict[str, object] = {
+    "ozone.scm.stale.node.interval": "20s",
+    "ozone.scm.dead.node.interval": "40s",
+    "hdds.scm.replication.under.replicated.interval": "2s",
+    "hdds.scm.replication.over.replicated.interval": "2s",
+    "ozone.scm.pipeline.creation.auto.factor.one": "false",
+    "ozone.scm.datanode.pipeline.limit": 1,
+}
+
+
+def use_erasure_coding(daemons: Machines) -> None:
+    daemons.await_registration(*daemons.datanodes)
+    for bucket in (BUCKET, f"/s3v{S3_BUCKET}"):
+        daemons.admin.run("sh", "bucket", "set-replication-config", bucket, *EC)
+
+
+def begin(daemons: Machines) -> Objects:
+    daemons.begin(DATANODES)
+    objects = Objects(daemons)
+    objects.start_gateway()
+    use_erasure_coding(daemons)
+    return objects
+
+
+def holders(daemons: Machines) -> dict[int, dict[int, str]]:
+    """For each erasure-coded container with blocks, the running datanode that has each replica index closed."""
+    listed = daemons.admin.query("container", "list", "--all", *EC)
+    found = {row["containerID"]: daemons.admin.replicas(row["containerID"]) for row in listed}
+    return {
+        id: {row["replicaIndex"]: name for name, row in replicas.items() if row["state"] == "CLOSED" and name in daemons.processes}
+        for id, replicas in found.items()
+        if len(replicas) >= 3 and any(row["keyCount"] for row in replicas.values())
+    }
+
+
+def await_complete(daemons: Machines) -> None:
+    def is_complete() -> bool:
+        daemons.admin.close_containers()
+        found = holders(daemons)
+        return bool(found) and all(len(indexes) == 5 for indexes in found.values())
+
+    daemons.until("every replica index is closed on a running datanode", is_complete, lambda: holders(daemons))
+
+
+def lose(daemons: Machines, *names: str) -> None:
+    for name in names:
+        daemons.processes.pop(name).kill()
+
+
+def reconstruct_and_depend_on_it(daemons: Machines, objects: Objects, lost: list[str]) -> str:
+    """Two datanodes are lost for good. After the reconstruction, two more are. Replicated objects need not survive that."""
+    await_complete(daemons)
+    lose(daemons, *lost)
+    objects.verify()
+    await_complete(daemons)
+    objects.verify()
+    for names in (objects.files, objects.s3_objects):
+        for name in [name for name in names if not name.startswith("java") and int(name.rsplit("-", 1)[1]) <= 65_536]:
+            del names[name]
+    lose(daemons, *[name for name in daemons.datanodes if name in daemons.processes][:2])
+    return objects.verify()
+
+
+def power_cut(options: Options) -> str:
+    """All machines lose power under load. Afterwards two datanodes are lost for good, and then two more."""
+    with machines(options, SETTINGS, DATANODES) as daemons, contextlib.ExitStack() as cleanup:
+        daemons.begin(DATANODES)
+        writers = Clients(daemons)
+        cleanup.callback(writers.kill_java)
+        # Erasure-coded keys have no hsync.
+        writers.steps, writers.hsynced = writers.steps[:3], None
+        use_erasure_coding(daemons)
+        writers.write_every_size()
+        with writers.load():
+            daemons.cut_power(*daemons.processes)
+        daemons.up(*daemons.managers, *daemons.datanodes)
+        writers.objects.start_gateway()
+        daemons.until("SCM leaves safe mode", daemons.is_out_of_safe_mode)
+        writers.verify()
+        return reconstruct_and_depend_on_it(daemons, writers.objects, random.Random(options.seed).sample(daemons.datanodes, 2))
+
+
+def secure(options: Options) -> str:
+    """Reconstruction works with TLS and tokens."""
+    with machines(options, SETTINGS, DATANODES, on_images=False) as daemons:
+        daemons.admin.run("keys", "new", daemons.root / "cluster.keys")
+        for conf in (daemons.root / "conf").iterdir():
+            daemons.configure(conf.name, SECURE | {"ozonide.security.key.file": daemons.root / "cluster.keys", "ozonide.login.principal": "admin"})
+        daemons.begin(DATANODES)
+        daemons.await_registration(*daemons.datanodes)
+        daemons.admin.run("sh", "bucket", "set-replication-config", BUCKET, *EC)
+        objects = Objects(daemons)
+        objects.put(SIZES)
+        return reconstruct_and_depend_on_it(daemons, objects, ["dn6", "dn7"])
+
+
+class Mixed(Machines):
+    """The daemons named in `java` are those of Java Ozone."""
+
+    java: tuple[str, ...] = ()
+
+    def program(self, name: str) -> pathlib.Path | str:
+        return clients.JAVA if name in self.java else self.binary
+
+
+@contextlib.contextmanager
+def mixed(options: Options, *java: str) -> Iterator[Mixed]:
+    daemons = Mixed(dataclasses.replace(options, ha=False), DATANODES, SETTINGS | JAVA_SETTINGS)
+    daemons.java = java
+    try:
+        yield daemons
+    finally:
+        daemons.kill()
+
+
+def read_with_java(objects: Objects, java: clients.JavaClient) -> None:
+    back = objects.work / "java-back"
+    for name, expected in objects.files.items():
+        answer = java(["sh", "key", "get", "--force", f"{BUCKET}/{name}", str(back)])
+        require(answer.code == 0 and digest(back.read_bytes()) == expected, f"the Java client failed to read {name}: {answer.err[-300:]}")
+
+
+def beside_java(options: Options, java_daemons: tuple[str, ...]) -> str:
+    """Both clients write to five datanodes of both kinds. Two are lost, and one new datanode of each kind replaces one of them."""
+    with mixed(options, *java_daemons) as daemons, contextlib.ExitStack() as cleanup:
+        first, spare = daemons.datanodes[:5], daemons.datanodes[5:]
+        daemons.begin(len(first))
+        daemons.await_registration(*first)
+        daemons.admin.run("sh", "bucket", "set-replication-config", BUCKET, *EC)
+        objects = Objects(daemons)
+        java = clients.JavaClient(daemons.conf, objects.work)
+        cleanup.callback(java.process.kill)
+        objects.put([size for size in SIZES if size > 65_536])
+        for size in SIZES:
+            objects.put_java(java, size)
+        read_with_java(objects, java)
+        await_complete(daemons)
+        lose(daemons, "dn1", "dn2")
+        objects.verify()
+        for count, name in enumerate(spare, 4):
+            daemons.up(name)
+            daemons.until(
+                f"{name} has reconstructed a replica of every container",
+                lambda count=count: all(len(indexes) == count for indexes in holders(daemons).values()),
+                lambda: holders(daemons),
+            )
+        lose(daemons, "dn3", "dn5")
+        read_with_java(objects, java)
+        return objects.verify()
+
+
+def java_datanodes(options: Options) -> str:
+    """Java and Ozonide clients read each other's keys, and the datanodes reconstruct from each other, under Ozonide's SCM."""
+    return beside_java(options, ("dn4", "dn7"))
+
+
+def java_scm(options: Options) -> str:
+    """The same under a Java SCM."""
+    return beside_java(options, ("scm1", "dn4", "dn7"))
+
+
+def s3(options: Options) -> str:
+    """Objects and multipart uploads through S3 survive four datanodes, two at a time; `fsck` agrees with the namespace."""
+    with machines(options, SETTINGS, DATANODES, on_images=False) as daemons:
+        objects = begin(daemons)
+        objects.put_s3_multipart()
+        for size in SIZES:
+            objects.put_s3(size)
+        listing = objects.s3("GET", "?list-type=2")
+        require(listing.count(b"STANDARD_IA") == len(objects) - 1, f"only the smallest object is replicated: {listing!r}")
+        daemons.admin.run("admin", "fsck")
+        return reconstruct_and_depend_on_it(daemons, objects, ["dn6", "dn7"])
+
+
+ALL = (power_cut, secure, s3, java_datanodes, java_scm)
