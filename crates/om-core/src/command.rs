@@ -261,7 +261,8 @@ pub fn prepare(
     let wanted = prepare_one(request, ns, caller)?;
     rights::check(request, ns, caller)?;
     if request.rename_keys_request.is_some() {
-        request.agreed = Some(Extension { now: Some(caller.now), rules_digest: None }.encoded());
+        request.agreed =
+            Some(Extension { now: Some(caller.now), ..Extension::default() }.encoded());
     }
     Ok(wanted)
 }
@@ -357,6 +358,11 @@ fn apply_to(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(),
     }
     if request.cmd_type == i32::from(Type::SetSnapshotProperty) {
         return server::snapshot_property::apply(request, tx.ns);
+    }
+    if request.cmd_type == i32::from(Type::SetKeyProperties)
+        && let Some(step) = tx.extension().conversion
+    {
+        return step.apply(tx);
     }
     if let Some(applied) = server::delegation_token::apply(request, tx) {
         return applied;

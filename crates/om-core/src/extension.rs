@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Its field numbers follow those of [`crate::reserved::ReservationChange`].
-#[derive(Clone, PartialEq, Eq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub(crate) struct Extension {
     /// The time of the leader in milliseconds since 1970, for requests that have no field for it.
     #[prost(uint64, optional, tag = "102")]
@@ -15,6 +15,9 @@ pub(crate) struct Extension {
     /// MD5 of the lifecycle rules by which the leader found versions expired.
     #[prost(bytes = "vec", optional, tag = "103")]
     pub rules_digest: Option<Vec<u8>>,
+    /// What the entry does, in place of the body of its request.
+    #[prost(message, optional, tag = "104")]
+    pub conversion: Option<crate::conversion::Step>,
 }
 
 impl Extension {

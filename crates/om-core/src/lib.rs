@@ -15,6 +15,7 @@
 pub mod acl;
 pub mod cache;
 pub mod command;
+pub mod conversion;
 pub mod deletion;
 pub mod encryption;
 pub mod error;

@@ -1,4 +1,4 @@
-//! What the lifecycle rules of a bucket end today, found a page at a time.
+//! What the lifecycle rules of a bucket expire or transition today, found a page at a time.
 
 use std::ops::ControlFlow;
 
@@ -12,6 +12,7 @@ use om_proto::{
 use prost::Message;
 use s3_lifecycle::{DAY, Object, PROPERTY, Rules};
 
+use crate::conversion::Candidate;
 use crate::error::Failure;
 use crate::extension::Extension;
 use crate::layout::Bucket;
@@ -42,6 +43,8 @@ pub struct Page {
     pub deletes: Option<DeleteVersionsRequest>,
     /// Uploads.
     pub aborts: Option<MultipartUploadsExpiredAbortRequest>,
+    /// Replicated keys and versions that are to be erasure coded.
+    pub transitions: Vec<Candidate>,
     /// The next page.
     pub next: Option<Next>,
 }
@@ -60,7 +63,8 @@ pub struct Governed {
 impl Governed {
     /// For the field `agreed` of a request that expires versions: it has no effect once the rules have changed.
     pub fn condition(&self) -> Bytes {
-        Extension { now: None, rules_digest: Some(Md5::digest(&self.rules).to_vec()) }.encoded()
+        let rules_digest = Some(Md5::digest(&self.rules).to_vec());
+        Extension { rules_digest, ..Extension::default() }.encoded()
     }
 }
 
@@ -120,6 +124,11 @@ fn expired(name: &str, version: &KeyInfo, is_newest: bool) -> ExpiredVersion {
         update_id: version.update_id.unwrap_or(0),
         is_newest: Some(is_newest),
     }
+}
+
+/// Every erasure-coded key has the storage class `STANDARD_IA` already.
+fn transition(key: &KeyInfo) -> Option<Candidate> {
+    key.ec_replication_config.is_none().then(|| Candidate::new(&key.key_name, key))
 }
 
 /// Shows rows until `visit` has enough, or there were many. Returns the row to go on behind, if there are more.
@@ -193,7 +202,7 @@ impl Wanted<'_> {
     }
 
     fn keys(&self, from: &[u8]) -> Result<Page, Failure> {
-        let mut ended = Vec::new();
+        let (mut ended, mut transitions) = (Vec::new(), Vec::new());
         let prefix = self.bucket.flat_row("");
         let more = scan(self.ns, self.bucket.layout.keys(), &prefix, from, |_, key| {
             let tags = tags(&key);
@@ -202,12 +211,14 @@ impl Wanted<'_> {
             let end = self.rules.expiry(object, commit_time(&key));
             if is_due(end.map(|(end, _)| end), self.now) {
                 ended.push(expired(&key.key_name, &key, true));
+            } else if is_due(self.rules.transition(object, commit_time(&key)), self.now) {
+                transitions.extend(transition(&key));
             }
             let is_full = ended.len() == ENDED_MAX;
             Ok(if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         let next = more.map_or_else(|| Next::Versions(Vec::new()), Next::Keys);
-        Ok(Page { deletes: self.deletes(ended), next: Some(next), aborts: None })
+        Ok(Page { deletes: self.deletes(ended), next: Some(next), aborts: None, transitions })
     }
 
     /// Whole names at a time, be there many versions of one.
@@ -215,7 +226,7 @@ impl Wanted<'_> {
         if self.bucket.versioning == Versioning::Off {
             return Ok(Page { next: Some(Next::Uploads(Vec::new())), ..Page::default() });
         }
-        let mut ended = Vec::new();
+        let (mut ended, mut transitions) = (Vec::new(), Vec::new());
         let mut group: Option<(String, Vec<KeyInfo>)> = None;
         let mut rows = 0;
         let mut next = None;
@@ -236,7 +247,8 @@ impl Wanted<'_> {
                 _ => {
                     let before = group.replace((version.key_name.clone(), vec![version]));
                     if let Some((name, versions)) = before
-                        && let Err(failure) = self.versions_of(&name, versions, &mut ended)
+                        && let Err(failure) =
+                            self.versions_of(&name, versions, &mut ended, &mut transitions)
                     {
                         failed = Err(failure);
                         return ControlFlow::Break(());
@@ -252,10 +264,10 @@ impl Wanted<'_> {
         })?;
         failed?;
         if let Some((name, versions)) = group {
-            self.versions_of(&name, versions, &mut ended)?;
+            self.versions_of(&name, versions, &mut ended, &mut transitions)?;
         }
         let next = next.map_or_else(|| Next::Uploads(Vec::new()), Next::Versions);
-        Ok(Page { deletes: self.deletes(ended), next: Some(next), aborts: None })
+        Ok(Page { deletes: self.deletes(ended), next: Some(next), aborts: None, transitions })
     }
 
     fn versions_of(
@@ -263,6 +275,7 @@ impl Wanted<'_> {
         name: &str,
         mut older: Vec<KeyInfo>,
         ended: &mut Vec<ExpiredVersion>,
+        transitions: &mut Vec<Candidate>,
     ) -> Result<(), Failure> {
         let current = self.ns.get(&tables::KEY, &self.bucket.flat_row(name))?;
         // The version `null` has its row behind the others, wherever it belongs.
@@ -286,6 +299,8 @@ impl Wanted<'_> {
             let object = Object { name, size: om_proto::object::size(&version), tags: &tags };
             if is_due(self.rules.version_expiry(object, replaced, newer), self.now) {
                 ended.push(expired(name, &version, false));
+            } else if is_due(self.rules.version_transition(object, replaced, newer), self.now) {
+                transitions.extend(transition(&version));
             }
             replaced = commit_time(&version);
         }
@@ -319,7 +334,7 @@ impl Wanted<'_> {
                 multipart_uploads: ended,
             }],
         });
-        Ok(Page { aborts, deletes: None, next: more.map(Next::Uploads) })
+        Ok(Page { aborts, next: more.map(Next::Uploads), ..Page::default() })
     }
 }
 

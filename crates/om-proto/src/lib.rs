@@ -2,6 +2,7 @@
 #![allow(clippy::all, clippy::pedantic, missing_docs, non_camel_case_types)]
 
 pub mod abort;
+pub mod conversion;
 pub mod fields;
 pub mod fsck;
 pub mod limits;

@@ -48,6 +48,8 @@ pub(crate) struct Service {
     pub upgrade: Arc<Upgrade>,
     pub service_list: Arc<ServiceList>,
     pub quota_repair: Arc<QuotaRepair>,
+    /// A conversion job was started or cancelled.
+    pub conversions_changed: Arc<tokio::sync::Notify>,
     pub locations: Locations,
     pub topology: Topology,
     pub scm: ScmClient,
@@ -94,6 +96,7 @@ impl Service {
             })),
             service_list: opened.service_list(conf)?,
             locations: Locations::new(scm.clone(), entries_max, ttl),
+            conversions_changed: Arc::default(),
             topology: Topology::read(conf)?,
             audit: AuditLog::open(conf, "om", "OMAudit", &settings.rpc.host)?,
             settings: settings.clone(),

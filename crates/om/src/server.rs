@@ -27,8 +27,8 @@ use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
 use crate::service::expired_leases::LeaseRecovery;
 use crate::service::{
-    directory_deleting, key_deleting, lifecycle, open_key_cleanup, reserved_block_cleanup,
-    token_removal, trash, upload_cleanup,
+    conversion, directory_deleting, key_deleting, lifecycle, open_key_cleanup,
+    reserved_block_cleanup, token_removal, trash, upload_cleanup,
 };
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
@@ -279,6 +279,7 @@ fn spawn_leader_services(
     stop: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
     let (context, stop) = (|| service.context(), || stop.clone());
+    let converter = conversion::Converter::new(service, datanodes.clone());
     let leases =
         LeaseRecovery { scm: service.scm.clone(), datanodes, access: service.access.clone() };
     let reserved = service.blocks.reserved.clone();
@@ -289,6 +290,7 @@ fn spawn_leader_services(
         tokio::spawn(reserved_block_cleanup::run(context(), scm, reserved, stop())),
         tokio::spawn(upload_cleanup::run(context(), stop())),
         tokio::spawn(lifecycle::run(context(), stop())),
+        tokio::spawn(conversion::run(converter, service.conversions_changed.clone(), stop())),
         tokio::spawn(trash::run(context(), service.preparer.clone(), stop())),
     ];
     if let Some(secured) = &service.access.secured {

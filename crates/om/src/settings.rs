@@ -90,6 +90,10 @@ pub struct Settings {
     pub upload_cleanup_parts_limit: usize,
     /// `ozonide.s3.lifecycle.day`, 24 h.
     pub lifecycle_day: Duration,
+    /// `ozonide.om.conversion.bandwidth`, 100 MB: bytes per second that all conversions together copy; 0 for no limit.
+    pub conversion_bandwidth: u64,
+    /// `ozonide.om.conversion.grace.period`, 1 h: the old blocks of a converted key stay readable for so long.
+    pub conversion_grace_period: Duration,
     /// When checkpoints of the trash are made and deleted; `None` where there is no trash.
     pub trash: Option<Schedule>,
 }
@@ -217,6 +221,12 @@ impl Settings {
             upload_cleanup_parts_limit: conf
                 .integer("ozone.om.open.mpu.parts.cleanup.limit.per.task", 1_000)?,
             lifecycle_day: seconds("ozonide.s3.lifecycle.day", 24 * 3600, Unit::Milliseconds)?,
+            conversion_bandwidth: conf.size("ozonide.om.conversion.bandwidth", 100 << 20)?,
+            conversion_grace_period: seconds(
+                "ozonide.om.conversion.grace.period",
+                3600,
+                Unit::Milliseconds,
+            )?,
             trash: Schedule::read(conf)?,
             service,
             node,

@@ -10,7 +10,7 @@ use om_core::command;
 use om_core::command::server::delegation_token;
 use om_proto::abort::Abort;
 use om_proto::partial::is_rejection;
-use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo};
+use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo, conversion};
 use prost::Message;
 
 use crate::allocator::{session_that_ends, session_that_opens};
@@ -87,7 +87,11 @@ impl Service {
         }
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
+        let changes_conversion = changes_conversion(&request);
         let reply = self.raft.propose(call, request).await;
+        if changes_conversion {
+            self.conversions_changed.notify_one();
+        }
         match (opening, closing, reply.as_deref().map(is_rejection)) {
             (Some(session), _, Ok(true)) => self.blocks.pool.ended(session),
             (Some(session), _, _) => self.blocks.writers.opened(session, &context.user),
@@ -126,6 +130,11 @@ impl Service {
             }
         }
     }
+}
+
+fn changes_conversion(request: &OmRequest) -> bool {
+    let args = request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref());
+    args.is_some_and(|args| args.metadata.iter().any(|pair| pair.key == conversion::PROPERTY))
 }
 
 /// The answer to a request that is refused.

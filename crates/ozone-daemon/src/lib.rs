@@ -26,6 +26,7 @@ pub mod location;
 pub mod logging;
 pub mod master_keys;
 pub mod outvoted;
+pub mod pace;
 pub mod permissions;
 pub mod properties;
 pub mod racks;

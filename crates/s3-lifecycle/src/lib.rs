@@ -1,4 +1,4 @@
-//! Rules by which objects of a bucket go when their time has come, as S3 has them.
+//! Rules by which objects of a bucket expire, or transition to `STANDARD_IA`, as S3 has them.
 //!
 //! All times are milliseconds since 1970. A time that a rule counts in days ends with a day, as at AWS: what is done once after
 //! midnight is done for the whole day.
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub const PROPERTY: &str = "s3.lifecycle.rules";
 /// A day.
 pub const DAY: u64 = 24 * 60 * 60 * 1000;
+/// Smaller objects transition only by a rule that names a size.
+const TRANSITION_BYTES_MIN: u64 = 128 << 10;
 
 /// What becomes of which objects. A field that this release does not know makes all rules unreadable: it could be a
 /// condition.
@@ -49,6 +51,18 @@ pub struct Rule {
     /// Days until an upload is given up that nobody completes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads_end_after_days: Option<u64>,
+    /// Days from the last write to the transition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transitions_after_days: Option<u64>,
+    /// From then on all current versions transition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transitions_from: Option<u64>,
+    /// Days from when a version became noncurrent to its transition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub versions_transition_after_days: Option<u64>,
+    /// So many of the newest noncurrent versions do not transition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub versions_not_transitioned: Option<usize>,
 }
 
 /// What rules look at.
@@ -72,6 +86,13 @@ pub struct Rules {
 }
 
 impl Rule {
+    /// Whether it moves objects to `STANDARD_IA`.
+    #[must_use]
+    pub fn has_transition(&self) -> bool {
+        let of_current = self.transitions_after_days.or(self.transitions_from);
+        of_current.or(self.versions_transition_after_days).is_some()
+    }
+
     fn concerns(&self, object: Object<'_>) -> bool {
         object.name.starts_with(&self.prefix)
             && self.larger_than.is_none_or(|size| object.size > size)
@@ -123,6 +144,42 @@ impl Rules {
     pub fn version_expiry(&self, object: Object<'_>, replaced: u64, newer: usize) -> Option<u64> {
         let rules = self.of(object).filter(|rule| newer >= rule.versions_kept.unwrap_or(0));
         rules.filter_map(|rule| Some(self.end(replaced, rule.versions_expire_after_days?))).min()
+    }
+
+    /// Whether any rule moves objects to `STANDARD_IA`.
+    #[must_use]
+    pub fn has_transitions(&self) -> bool {
+        self.rules.iter().any(Rule::has_transition)
+    }
+
+    fn transitions_of(&self, object: Object<'_>) -> impl Iterator<Item = &Rule> {
+        self.of(object).filter(move |rule| {
+            object.size >= TRANSITION_BYTES_MIN || rule.larger_than.or(rule.smaller_than).is_some()
+        })
+    }
+
+    /// When an object transitions that was written then.
+    #[must_use]
+    pub fn transition(&self, object: Object<'_>, written: u64) -> Option<u64> {
+        let times = self.transitions_of(object).flat_map(|rule| {
+            [rule.transitions_after_days.map(|days| self.end(written, days)), rule.transitions_from]
+        });
+        times.flatten().min()
+    }
+
+    /// When a noncurrent version transitions. The arguments are those of [`Self::version_expiry`].
+    #[must_use]
+    pub fn version_transition(
+        &self,
+        object: Object<'_>,
+        replaced: u64,
+        newer: usize,
+    ) -> Option<u64> {
+        let rules = self.transitions_of(object);
+        let rules = rules.filter(|rule| newer >= rule.versions_not_transitioned.unwrap_or(0));
+        rules
+            .filter_map(|rule| Some(self.end(replaced, rule.versions_transition_after_days?)))
+            .min()
     }
 
     /// When a mark of deletion goes that hides nothing any more.
@@ -232,6 +289,27 @@ mod tests {
             Rules::read(r#"[{"id":"a","expires-after-days":1,"only-on":"Sundays"}]"#, DAY).is_err()
         );
         assert!(Rules::read("", DAY).is_err());
+    }
+
+    #[test]
+    fn small_objects_transition_only_by_a_rule_that_names_a_size() {
+        let rule = Rule {
+            transitions_after_days: Some(0),
+            versions_transition_after_days: Some(2),
+            versions_not_transitioned: Some(1),
+            ..Rule::default()
+        };
+        let sized = |size| Object { size, ..named("a") };
+        let any_size = rules(&[Rule { larger_than: Some(0), ..rule.clone() }]);
+        assert_eq!(any_size.transition(sized(1), 5), Some(DAY));
+        let usual = rules(&[rule]);
+        assert_eq!(usual.transition(sized(TRANSITION_BYTES_MIN - 1), 5), None);
+        let large = sized(TRANSITION_BYTES_MIN);
+        assert_eq!((usual.transition(large, 5), usual.expiry(large, 5)), (Some(DAY), None));
+        assert_eq!(
+            [0, 1].map(|newer| usual.version_transition(large, 5, newer)),
+            [None, Some(3 * DAY)]
+        );
     }
 
     #[test]

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 pub use compression::Compression;
 pub use orders::{Copies, CopyMetrics, CopyOrder, Task};
-pub(crate) use recovering::Scrubber;
+pub use recovering::Scrubber;
 pub use service::serve;
 
 /// The path's name for the port, in what datanodes tell of themselves.

@@ -10,14 +10,15 @@ use hdds_proto::hdds::{
     ReplicateContainerCommandProto, ReplicationCommandPriority, command_status, scm_command_proto,
 };
 use hdds_types::{ContainerId, OperationalState};
+use ozone_daemon::pace::Pace;
 use ozone_metrics::{Counter, Records, Timer};
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use rustc_hash::FxHashSet;
 
+use super::CopySettings;
 use super::reconstruct::Reconstruction;
-use super::transfer::{Pace, Peer, SuspectSource, pull, push};
-use super::{CopySettings, transfer};
+use super::transfer::{Peer, SuspectSource, pull, push};
 use crate::care;
 use crate::node::{Node, Services};
 
@@ -118,7 +119,7 @@ struct State {
 impl Copies {
     /// None yet.
     pub fn new(settings: CopySettings) -> Self {
-        let pace = Arc::new(transfer::Pace::new(settings.bytes_per_second));
+        let pace = Arc::new(Pace::new(settings.bytes_per_second));
         let (state, running) = (Mutex::default(), AtomicUsize::new(0));
         let streams_max = AtomicUsize::new(settings.streams_max);
         Self { settings, state, running, streams_max, pace, metrics: CopyMetrics::default() }

@@ -25,8 +25,8 @@ use hdds_proto::datanode::{
 };
 use hdds_proto::hdds::{ReconstructEcContainersCommandProto, ReplicationType};
 use hdds_types::{BlockId, ContainerId, Ec, LocalId, PipelineId, ReplicationConfig};
+use ozone_daemon::pace::Pace;
 
-use super::transfer::Pace;
 use crate::node::Node;
 use crate::security::Security;
 

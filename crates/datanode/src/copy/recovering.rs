@@ -8,13 +8,15 @@ use container_store::{ContainerStore, ReplicaState};
 use hdds_types::ContainerId;
 use rustc_hash::FxHashMap;
 
-pub(crate) struct Scrubber {
+/// Marks RECOVERING replicas as UNHEALTHY once nothing is written to them for a timeout.
+pub struct Scrubber {
     timeout: Duration,
     /// The writes and blocks of each RECOVERING replica, and since when they are unchanged.
     progress: FxHashMap<ContainerId, ((u64, i64), Instant)>,
 }
 
 impl Scrubber {
+    /// Has seen no replica yet.
     pub fn new(timeout: Duration) -> Self {
         Self { timeout, progress: FxHashMap::default() }
     }

@@ -14,6 +14,7 @@ use hdds_proto::datanode::{
     SendContainerResponse,
 };
 use hdds_types::ContainerId;
+use ozone_daemon::pace::Pace;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{connections, protect};
 use tokio::net::TcpListener;
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::transfer::{Pace, pack, take_in};
+use super::transfer::{pack, take_in};
 use super::{Compression, Copies, MESSAGE_BYTES_MAX};
 
 /// Copies that one connection may ask for at a time.

@@ -2,8 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -14,10 +12,9 @@ use hdds_proto::datanode::{CopyContainerRequestProto, SendContainerRequest};
 use hdds_proto::hdds::DatanodeDetailsProto;
 use hdds_types::ContainerId;
 use ozone_daemon::archive::{self, PIECES_MAX, Pieces};
+use ozone_daemon::pace::Pace;
 use ozone_transport::{Channel, Dialer};
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
@@ -27,45 +24,6 @@ type Piece = io::Result<Bytes>;
 
 /// As Java asks for a whole container.
 const ALL: u64 = u64::MAX;
-
-/// Keeps all copies together below a rate.
-#[derive(Debug)]
-pub(super) struct Pace {
-    bytes_per_second: u64,
-    /// When the next piece may go.
-    next: Mutex<Instant>,
-    sent: AtomicU64,
-}
-
-impl Pace {
-    pub fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, next: Mutex::new(Instant::now()), sent: AtomicU64::new(0) }
-    }
-
-    /// Bytes that went so far.
-    pub fn sent(&self) -> u64 {
-        self.sent.load(Ordering::Relaxed)
-    }
-
-    /// Waits until so many bytes may go.
-    pub async fn take(&self, bytes: usize) {
-        self.wait(bytes).await;
-        // Only now: SCM forecasts by it, and every copy has a piece that waits.
-        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-
-    async fn wait(&self, bytes: usize) {
-        let nanos = (bytes as u64).saturating_mul(1_000_000_000);
-        let Some(nanos) = nanos.checked_div(self.bytes_per_second) else { return };
-        let at = {
-            let mut next = self.next.lock();
-            let at = (*next).max(Instant::now());
-            *next = at + Duration::from_nanos(nanos);
-            at
-        };
-        tokio::time::sleep_until(at).await;
-    }
-}
 
 /// A container as it is packed, piece by piece. An error is the last piece.
 pub(super) fn pack(
@@ -260,17 +218,4 @@ pub(super) async fn take_in(
     imported.unwrap_or_else(|error| {
         Err(StoreError::io("failed to import the replica", &io::Error::other(error)))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn pieces_that_wait_do_not_count_as_sent() {
-        let pace = Pace::new(100);
-        let ten = futures_util::future::join_all((0..10).map(|_| pace.take(100)));
-        assert!(tokio::time::timeout(Duration::from_millis(2500), ten).await.is_err());
-        assert_eq!(pace.sent(), 300);
-    }
 }

@@ -1,5 +1,6 @@
 //! Blocks: where they are, writing and reading them.
 
+pub mod any;
 mod chunk;
 mod chunk_lists;
 pub mod exclude;

@@ -3,6 +3,7 @@
 mod acls;
 mod authorizer;
 mod buckets;
+mod conversion;
 mod costs;
 mod encryption;
 mod files;

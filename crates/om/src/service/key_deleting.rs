@@ -9,7 +9,7 @@ use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::delete_scm_block_result::Result as BlockResult;
 use hdds_proto::block::{DeleteKeyBlocksResultProto, KeyBlocks};
 use om_core::snapshots::Needed;
-use om_core::{Namespace, key, replication, tables};
+use om_core::{Namespace, conversion, key, replication, tables};
 use om_proto::{
     BucketNameInfo, BucketPurgeKeysSize, DeletedKeys, KeyInfo, OmRequest, PurgeKeysRequest,
     RepeatedKeyInfo, Type,
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::deleting_metrics::KeyRound;
 use super::{Context, Stopped};
+use crate::ids::now_ms;
 
 /// Blocks handed to SCM in one request at most.
 const BLOCKS_PER_REQUEST_MAX: usize = 20_000;
@@ -68,7 +69,8 @@ async fn round(
     {
         let begun = Instant::now();
         let limit = left.min(KEYS_PER_REQUEST_MAX);
-        let found = context.tables.plan(move |ns| next_rows(ns, &from, limit)).await?;
+        let grace = context.settings.conversion_grace_period;
+        let found = context.tables.plan(move |ns| next_rows(ns, &from, limit, grace)).await?;
         next = found.next;
         if found.rows.is_empty() {
             break;
@@ -91,8 +93,14 @@ struct Found {
     next: Option<Vec<u8>>,
 }
 
-/// The next rows that no snapshot needs, up to the limit of one request.
-fn next_rows(ns: &Namespace<'_>, start: &[u8], limit: usize) -> Result<Found, DbError> {
+/// The next rows that neither a snapshot nor the reader of a converted key needs, up to the limit of one request.
+fn next_rows(
+    ns: &Namespace<'_>,
+    start: &[u8],
+    limit: usize,
+    grace: Duration,
+) -> Result<Found, DbError> {
+    let now = now_ms();
     let (mut rows, mut next) = (Vec::new(), None);
     let (mut blocks, mut passed) = (0, 0);
     let mut needed = Needed::default();
@@ -102,7 +110,7 @@ fn next_rows(ns: &Namespace<'_>, start: &[u8], limit: usize) -> Result<Found, Db
             // A row goes as a whole.
             let mut stays = false;
             for key in &info.key_info {
-                stays |= needed.has(ns, key)?;
+                stays |= conversion::is_in_grace_period(key, now, grace) || needed.has(ns, key)?;
             }
             Ok((info, stays))
         });
@@ -309,7 +317,7 @@ mod tests {
         cache.apply(Applied { term: 2, index: 100 }, rows.into());
         let agreed = Agreed::default();
         let ns = Namespace::new(&cache, &agreed);
-        let found = next_rows(&ns, b"", 10).unwrap();
+        let found = next_rows(&ns, b"", 10, Duration::ZERO).unwrap();
         let names: Vec<_> =
             found.rows.iter().map(|row| row.info.key_info[0].key_name.as_str()).collect();
         assert_eq!(names, ["key10", "key60"]);

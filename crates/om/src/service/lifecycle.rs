@@ -20,12 +20,17 @@ const LOOK_MIN: Duration = Duration::from_millis(500);
 /// Versions that one request ends.
 const BATCH: usize = 1000;
 
+/// How often the rules of all buckets are read.
+pub(super) fn look_interval(day: Duration) -> Duration {
+    (day / LOOKS_A_DAY).max(LOOK_MIN)
+}
+
 /// Works until stopped.
 pub async fn run(context: Context, stop: CancellationToken) {
     let day = context.settings.lifecycle_day;
     let mut done: HashMap<(String, String), (u64, String)> = HashMap::new();
     let mut term = 0;
-    while context.next_round((day / LOOKS_A_DAY).max(LOOK_MIN), &stop).await {
+    while context.next_round(look_interval(day), &stop).await {
         let found = context.tables.plan(|ns| Ok(lifecycle::buckets(ns))).await;
         let buckets = match found {
             Ok(Ok(buckets)) => buckets,

@@ -1,5 +1,6 @@
 //! Background work of the leader.
 
+pub mod conversion;
 pub(crate) mod deleting_metrics;
 pub mod directory_deleting;
 pub mod expired_leases;
@@ -38,6 +39,15 @@ pub(crate) enum Stopped {
     NotTaken { keys: usize, reason: &'static str },
     #[error("a background task failed: {0}")]
     Task(#[from] tokio::task::JoinError),
+}
+
+impl From<om_core::Failure> for Stopped {
+    fn from(failure: om_core::Failure) -> Self {
+        match failure {
+            om_core::Failure::Store(error) => Self::Store(error),
+            om_core::Failure::Refused(error) => Self::Refused(error.to_string()),
+        }
+    }
 }
 
 /// What every background service works with: it plans from the tables and writes through the log. A service that

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{Local, NaiveDateTime, TimeZone};
-use om_core::Failure;
 use om_core::trash::{self, Root, Step, Times};
 use om_proto::{OmRequest, OmResponse, Status};
 use ozone_config::Configuration;
@@ -218,15 +217,6 @@ async fn write_as_self(
         return Err(Stopped::Refused(error.to_string()));
     }
     Ok(context.raft.write_own(request).await?)
-}
-
-impl From<Failure> for Stopped {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Store(error) => Self::Store(error),
-            Failure::Refused(error) => Self::Refused(error.to_string()),
-        }
-    }
 }
 
 /// The name of a checkpoint.

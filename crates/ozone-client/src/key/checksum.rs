@@ -2,12 +2,12 @@
 //! (`ReplicatedFileChecksumHelper`).
 
 use chunk_checksum::Algorithm;
+use hdds_client::block::any::data_chunks;
 use hdds_proto::datanode::ChunkInfo;
 use md5::{Digest, Md5};
 use ozone_config::{ConfigError, Configuration};
 
 use super::Key;
-use super::block::data_chunks;
 use crate::{ClientError, OzoneClient};
 
 /// Where the genuine client's buffer of block checksums begins; its unused rest is digested too.

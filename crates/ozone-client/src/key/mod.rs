@@ -1,7 +1,6 @@
 //! Keys: what they are, and what can be done with one besides reading and writing it.
 
 mod abort;
-mod block;
 mod checksum;
 mod committed;
 mod encryption;

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hdds_client::block::any::Writer;
 use hdds_client::{BlockError, BlockLocation, Chunk, Exclude, ExcludeList};
 use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
@@ -20,7 +21,6 @@ use om_proto::{
 };
 
 use super::abort::AbortOnDrop;
-use super::block::Writer;
 use super::encryption::Cipher;
 use super::gdpr::Encryptor;
 use super::location;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hdds_client::block::any::Reader;
 use hdds_client::{BlockError, BlockLocation};
-
+use om_proto::s3::VERSION_ID;
 use tokio::time::Instant;
 
-use super::Key;
-use super::block::Reader;
 use super::encryption::Cipher;
 use super::gdpr::{self, Decryptor};
+use super::{Key, KeySummary};
 use crate::{ClientError, OzoneClient};
 
 /// How long a block without a known replica is looked for at least.
@@ -260,21 +260,50 @@ impl KeyReader {
             .om
             .tell(&format!("/{}/{}/{}: {error}", summary.volume, summary.bucket, summary.name));
         tokio::time::sleep(self.client.settings.read_retry_interval).await;
-        let old = &self.key.summary;
-        let found = self.client.stored_key(&old.volume, &old.bucket, &old.name, true).await?;
-        // An open file may have grown, and the Ozone Manager does not know the length of its last block.
-        let id = |at: &BlockLocation| (at.block.container, at.block.local);
-        let found: HashMap<_, _> = found.locations.iter().map(|found| (id(found), found)).collect();
-        for range in self.current.iter().map(|(range, _)| range).chain(&self.pending) {
-            let known = &mut self.key.locations[range.block];
-            // Otherwise the key was overwritten, and its new data would not fit what was read.
-            let Some(found) = found.get(&id(known)) else { return Err(error.into()) };
-            (known.pipeline, known.token) = (found.pipeline.clone(), found.token.clone());
-        }
+        let version_id = self.key.metadata.get(VERSION_ID).cloned();
+        let current = self.look_up(None).await;
+        let is_found = match (current, version_id) {
+            (Ok(current), _) if self.move_to(&current) => true,
+            // It may have become a noncurrent version, or have been one all along.
+            (_, Some(id)) => self.look_up(Some(id)).await.is_ok_and(|found| self.move_to(&found)),
+            (current, None) => current.map(|_| false)?,
+        };
+        if is_found { Ok(()) } else { Err(error.into()) }
+    }
+
+    async fn look_up(&self, version_id: Option<String>) -> Result<Key, ClientError> {
+        let KeySummary { volume, bucket, name, .. } = &self.key.summary;
+        self.client
+            .stored_key_info(volume, bucket, name, version_id, true)
+            .await
+            .map(Key::from_wire)
+    }
+
+    /// Goes on with the locations of `found`; false if that has other data than the key that was read so far.
+    fn move_to(&mut self, found: &Key) -> bool {
         if let Some((range, _)) = self.current.take() {
             self.pending.push_front(range);
         }
-        Ok(())
+        let (old, new) = (&self.key.summary, &found.summary);
+        // Only a conversion changes the replication config of a key and keeps its generation.
+        if (self.key.generation, old.data_size) == (found.generation, new.data_size)
+            && old.replication != new.replication
+        {
+            let position = self.pending.front().map_or(0, |range| range.position);
+            let length = self.pending.iter().map(|range| range.length).sum();
+            self.pending = ranges(&found.locations, position, length);
+            self.key = found.clone();
+            return true;
+        }
+        // An open file may have grown, and the Ozone Manager does not know the length of its last block.
+        let id = |at: &BlockLocation| (at.block.container, at.block.local);
+        let found: HashMap<_, _> = found.locations.iter().map(|found| (id(found), found)).collect();
+        self.pending.iter().all(|range| {
+            let known = &mut self.key.locations[range.block];
+            let Some(found) = found.get(&id(known)) else { return false };
+            (known.pipeline, known.token) = (found.pipeline.clone(), found.token.clone());
+            true
+        })
     }
 }
 

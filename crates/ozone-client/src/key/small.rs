@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hdds_client::block::any::exclusions;
 use hdds_client::{BlockLocation, BlockWriter, Chunk, Exclude, ExcludeList};
 use hdds_types::ReplicationConfig;
 use om_proto::abort::Abort;
 use om_proto::{CommitKeyRequest, KeyArgs, OmRequest, Status, Type};
 use parking_lot::Mutex;
 
-use super::block::exclusions;
 use super::committed::Answers;
 use super::open_key::{OpenKey, wire};
 use crate::bucket::pairs;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::acl::{self, AclCommand, GetBucketAclArgs, ModifyAclArgs};
 use super::options::{ClearQuotaOptions, ListOptions, QuotaOptions, ReplicationOptions};
-use super::{Session, model};
+use super::{Session, convert, model};
 
 /// Keys deleted with one request.
 const DELETE_BATCH_MAX: u32 = 1000;
@@ -54,6 +54,8 @@ pub enum BucketCommand {
     Clrquota(ClearQuotaArgs),
     /// Set the default replication config for new keys
     SetReplicationConfig(SetReplicationArgs),
+    /// Convert existing keys to another replication config in the background (default: the bucket's)
+    Convert(convert::ConvertArgs),
     /// Set the KMS key that encrypts new keys of a bucket
     #[command(hide = true)]
     SetEncryptionKey(SetEncryptionKeyArgs),
@@ -191,6 +193,7 @@ pub fn run(session: &Session, command: BucketCommand) -> Result<(), Failure> {
         C::Delete(args) => delete(session, &args),
         C::Clrquota(args) => clear_quota(session, &args),
         C::SetReplicationConfig(args) => set_replication(session, &args),
+        C::Convert(args) => convert::run(session, &args),
         C::SetEncryptionKey(args) => set_encryption_key(session, &args),
         C::Update(args) => update(session, &args),
         C::Addacl(args) => acl::run(session, AclCommand::Add(args), Kind::Bucket),

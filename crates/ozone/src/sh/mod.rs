@@ -8,6 +8,7 @@
 
 pub mod acl;
 pub mod bucket;
+pub mod convert;
 pub mod key;
 pub mod options;
 pub mod token;

@@ -6,6 +6,7 @@ use om_proto::{
 };
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
+use crate::conversion;
 use crate::encryption;
 use crate::error::{Failure, OmError};
 use crate::limits;
@@ -22,6 +23,9 @@ impl Write for SetBucketPropertyRequest {
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
         self.modification_time = Some(caller.now);
+        if let Some(args) = &mut self.bucket_args {
+            conversion::prepare(args, ns, caller.now)?;
+        }
         let args = self.bucket_args.as_ref();
         encryption::check_provider(args.and_then(|args| args.bek_info.as_ref()), caller.rules)?;
         if let Some(default) = args.and_then(|args| args.default_replication_config.as_ref())

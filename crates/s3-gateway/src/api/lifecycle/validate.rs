@@ -131,33 +131,110 @@ fn add_noncurrent_expiration(rule: &mut Rule, given: &NoncurrentVersionExpiratio
         return Err(if is_empty { malformed(text) } else { invalid_argument(text) });
     };
     rule.versions_expire_after_days = Some(days(after, "NoncurrentDays", ACTION)?);
-    if let Some(kept) = given.newer_noncurrent_versions {
-        let valid = usize::try_from(kept).ok().filter(|it| (1..=NEWER_VERSIONS_MAX).contains(it));
-        rule.versions_kept = Some(valid.ok_or_else(|| {
-            invalid_argument(format!(
-                "'NewerNoncurrentVersions' for {ACTION} action must be between 1 and {NEWER_VERSIONS_MAX}, got {kept}"
-            ))
-        })?);
+    rule.versions_kept = newer_versions(given.newer_noncurrent_versions, ACTION)?;
+    Ok(())
+}
+
+fn newer_versions(given: Option<i32>, action: &str) -> S3Result<Option<usize>> {
+    let Some(kept) = given else { return Ok(None) };
+    let valid = usize::try_from(kept).ok().filter(|it| (1..=NEWER_VERSIONS_MAX).contains(it));
+    valid.map(Some).ok_or_else(|| {
+        invalid_argument(format!(
+            "'NewerNoncurrentVersions' for {action} action must be between 1 and {NEWER_VERSIONS_MAX}, got {kept}"
+        ))
+    })
+}
+
+/// The one transition of a list, which must be to `STANDARD_IA`.
+fn only_transition<'a, T>(
+    given: Option<&'a [T]>,
+    class: impl Fn(&T) -> Option<&TransitionStorageClass>,
+    action: &str,
+) -> S3Result<Option<&'a T>> {
+    let given = given.unwrap_or_default();
+    for transition in given {
+        let missing = || malformed(&format!("{action} must have a StorageClass"));
+        let class = class(transition).ok_or_else(missing)?.as_str();
+        if class != TransitionStorageClass::STANDARD_IA {
+            let text = format!("transitions to {class} are not supported; use STANDARD_IA");
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
+        }
+    }
+    if given.len() > 1 {
+        let text =
+            format!("'StorageClass' must be different for '{action}' actions in same 'Rule'");
+        return Err(invalid_request(text));
+    }
+    Ok(given.first())
+}
+
+/// AWS demands 30 days for `STANDARD_IA`, which is a matter of its prices.
+fn transition_days(days: i32, name: &str, action: &str) -> S3Result<u64> {
+    u64::try_from(days).map_err(|_| {
+        invalid_argument(format!("'{name}' in {action} action must be nonnegative, got {days}"))
+    })
+}
+
+fn add_transition(rule: &mut Rule, given: Option<&[Transition]>) -> S3Result<()> {
+    const ACTION: &str = "Transition";
+    for date in given.into_iter().flatten().filter_map(|transition| transition.date.as_ref()) {
+        rule.transitions_from = Some(midnight(date)?);
+    }
+    let Some(given) = only_transition(given, |it| it.storage_class.as_ref(), ACTION)? else {
+        return Ok(());
+    };
+    if given.days.is_some() == given.date.is_some() {
+        return Err(malformed("Transition must have one of Days and Date"));
+    }
+    rule.transitions_after_days =
+        given.days.map(|days| transition_days(days, "Days", ACTION)).transpose()?;
+    Ok(())
+}
+
+fn add_noncurrent_transition(
+    rule: &mut Rule,
+    given: Option<&[NoncurrentVersionTransition]>,
+) -> S3Result<()> {
+    const ACTION: &str = "NoncurrentVersionTransition";
+    let Some(given) = only_transition(given, |it| it.storage_class.as_ref(), ACTION)? else {
+        return Ok(());
+    };
+    let after = given.noncurrent_days;
+    let after = after.ok_or_else(|| malformed(&format!("{ACTION} must have NoncurrentDays")))?;
+    rule.versions_transition_after_days = Some(transition_days(after, "NoncurrentDays", ACTION)?);
+    rule.versions_not_transitioned = newer_versions(given.newer_noncurrent_versions, ACTION)?;
+    Ok(())
+}
+
+/// An object must transition before it expires.
+fn check_order(rule: &Rule) -> S3Result<()> {
+    let has_days = rule.transitions_after_days.or(rule.expires_after_days).is_some();
+    if has_days && rule.transitions_from.or(rule.expires_from).is_some() {
+        let text =
+            "Found mixed 'Date' and 'Days' based Expiration and Transition actions in a rule";
+        return Err(invalid_request(text));
+    }
+    for (name, transition, expiration) in [
+        ("Days", rule.transitions_after_days, rule.expires_after_days),
+        ("Date", rule.transitions_from, rule.expires_from),
+        ("NoncurrentDays", rule.versions_transition_after_days, rule.versions_expire_after_days),
+    ] {
+        if transition
+            .zip(expiration)
+            .is_some_and(|(transition, expiration)| expiration <= transition)
+        {
+            return Err(invalid_argument(format!(
+                "'{name}' in the expiration must be greater than '{name}' in the transition"
+            )));
+        }
     }
     Ok(())
 }
 
-fn reject_transitions(given: &LifecycleRule) -> S3Result<()> {
-    let transitions = given.transitions.as_deref().unwrap_or_default();
-    for date in transitions.iter().filter_map(|transition| transition.date.as_ref()) {
-        midnight(date)?;
-    }
-    let of_versions = given.noncurrent_version_transitions.as_deref().unwrap_or_default();
-    if transitions.is_empty() && of_versions.is_empty() {
-        return Ok(());
-    }
-    let text = "lifecycle transitions between storage classes are not supported";
-    Err(S3Error::with_message(S3ErrorCode::NotImplemented, text))
-}
-
 fn rule(given: &LifecycleRule, id: String) -> S3Result<Rule> {
-    reject_transitions(given)?;
     let mut rule = Rule { id, ..filter(given)? };
+    add_transition(&mut rule, given.transitions.as_deref())?;
+    add_noncurrent_transition(&mut rule, given.noncurrent_version_transitions.as_deref())?;
     if let Some(expiration) = &given.expiration {
         add_expiration(&mut rule, expiration)?;
     }
@@ -172,7 +249,8 @@ fn rule(given: &LifecycleRule, id: String) -> S3Result<Rule> {
         rule.uploads_end_after_days =
             Some(days(after, "DaysAfterInitiation", "AbortIncompleteMultipartUpload")?);
     }
-    if rule.versions_kept.is_some() && given.filter.is_none() {
+    check_order(&rule)?;
+    if rule.versions_kept.or(rule.versions_not_transitioned).is_some() && given.filter.is_none() {
         return Err(invalid_request(
             "NewerNoncurrentVersions requires a Filter in place of Prefix",
         ));
@@ -191,7 +269,7 @@ fn rule(given: &LifecycleRule, id: String) -> S3Result<Rule> {
         )));
     }
     let expires = rule.expires_after_days.or(rule.expires_from).or(rule.versions_expire_after_days);
-    if expires.is_none() && !aborts_uploads && !rule.removes_markers {
+    if expires.is_none() && !aborts_uploads && !rule.removes_markers && !rule.has_transition() {
         return Err(malformed("At least one action needs to be specified in a rule"));
     }
     Ok(rule)
@@ -242,6 +320,28 @@ mod tests {
             BucketLifecycleConfiguration::deserialize(&mut Deserializer::new(xml.as_bytes()))
                 .unwrap();
         read(&mut parsed).map(|rules| rules.rules)
+    }
+
+    #[test]
+    fn a_rule_has_one_transition_to_standard_ia_before_its_expiration() {
+        let to = |class: &str, when: &str| {
+            format!("<Transition>{when}<StorageClass>{class}</StorageClass></Transition>")
+        };
+        let read = |actions: &str| read_rule("Enabled", &format!("<Filter/>{actions}"));
+        let (days, date) = ("<Days>3</Days>", "<Date>2020-01-01T00:00:00Z</Date>");
+        let good = to("STANDARD_IA", days);
+        assert_eq!(read(&good).unwrap()[0].transitions_after_days, Some(3));
+        for (actions, code) in [
+            (to("GLACIER", days), "NotImplemented"),
+            (to("STANDARD_IA", ""), "MalformedXML"),
+            (to("STANDARD_IA", &format!("{days}{date}")), "MalformedXML"),
+            (to("STANDARD_IA", "<Days>-1</Days>"), "InvalidArgument"),
+            (good.repeat(2), "InvalidRequest"),
+            (format!("{good}<Expiration>{days}</Expiration>"), "InvalidArgument"),
+            (format!("{good}<Expiration>{date}</Expiration>"), "InvalidRequest"),
+        ] {
+            assert_eq!(read(&actions).unwrap_err().code().as_str(), code, "{actions}");
+        }
     }
 
     #[test]

@@ -3,20 +3,29 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
-use hdds_client::block::Written;
-use hdds_client::{
-    BlockError, BlockGroup, BlockLocation, BlockReader, BlockWriter, Datanodes, Exclude,
-    StripeReader, StripeWriter, block_chunks,
-};
 use hdds_proto::datanode::ChunkInfo;
 use hdds_types::ReplicationConfig;
 
-pub(super) enum Writer {
+use super::{
+    BlockGroup, BlockLocation, BlockReader, BlockWriter, Exclude, StripeReader, StripeWriter,
+    Written, block_chunks,
+};
+use crate::{BlockError, Datanodes};
+
+/// Writes a block or a block group.
+#[non_exhaustive]
+pub enum Writer {
+    /// Through a Raft pipeline.
     Replicated(Box<BlockWriter>),
+    /// Erasure coded.
     Striped(Box<StripeWriter>),
 }
 
 impl Writer {
+    /// The writer that `replication` calls for.
+    ///
+    /// # Errors
+    /// The location has no such pipeline.
     pub fn new(
         datanodes: &Datanodes,
         location: &BlockLocation,
@@ -30,6 +39,7 @@ impl Writer {
         })
     }
 
+    /// Data bytes that still fit.
     pub fn remaining(&self) -> u64 {
         match self {
             Self::Replicated(writer) => writer.remaining(),
@@ -37,6 +47,10 @@ impl Writer {
         }
     }
 
+    /// Appends at most one chunk, and at most [`Self::remaining`] bytes.
+    ///
+    /// # Errors
+    /// The block failed; see [`Self::abandon`].
     pub async fn write(&mut self, data: Bytes) -> Result<(), BlockError> {
         match self {
             Self::Replicated(writer) => writer.write(data, false).await,
@@ -44,6 +58,10 @@ impl Writer {
         }
     }
 
+    /// Waits until everything is durable.
+    ///
+    /// # Errors
+    /// The block failed; see [`Self::abandon`].
     pub async fn finish(&mut self) -> Result<Written, BlockError> {
         match self {
             Self::Replicated(writer) => writer.finish().await,
@@ -73,22 +91,26 @@ impl Writer {
 }
 
 /// What further blocks of a key must avoid after this one has failed.
-pub(super) fn exclusions(
-    datanodes: &Datanodes,
-    block: &BlockWriter,
-    error: &BlockError,
-) -> Vec<Exclude> {
+pub fn exclusions(datanodes: &Datanodes, block: &BlockWriter, error: &BlockError) -> Vec<Exclude> {
     let absent = block.absent_nodes().into_iter().map(Exclude::Node);
     datanodes.forget_ring(block.pipeline());
     [block.exclusion(error)].into_iter().chain(absent).collect()
 }
 
-pub(super) enum Reader {
+/// Reads a range of a block or a block group.
+#[non_exhaustive]
+pub enum Reader {
+    /// From any replica.
     Replicated(BlockReader),
+    /// Erasure coded.
     Striped(StripeReader),
 }
 
 impl Reader {
+    /// The reader that `replication` calls for, of `length` bytes from `offset`.
+    ///
+    /// # Errors
+    /// The block has no readable replica.
     pub async fn open(
         datanodes: &Datanodes,
         location: &BlockLocation,
@@ -104,6 +126,7 @@ impl Reader {
         }
     }
 
+    /// Reads so many bytes at a time, and nothing ahead.
     pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
         match self {
             Self::Replicated(reader) => reader.narrow(piece_bytes),
@@ -111,6 +134,10 @@ impl Reader {
         }
     }
 
+    /// The next piece; `None` at the end.
+    ///
+    /// # Errors
+    /// Too few replicas are readable.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
         match self {
             Self::Replicated(reader) => reader.next().await,
@@ -120,7 +147,10 @@ impl Reader {
 }
 
 /// The checksums of a block's data, in the order of the bytes.
-pub(super) async fn data_chunks(
+///
+/// # Errors
+/// Too few replicas are readable.
+pub async fn data_chunks(
     datanodes: &Datanodes,
     location: &BlockLocation,
     replication: Option<ReplicationConfig>,

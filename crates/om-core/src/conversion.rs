@@ -1,0 +1,86 @@
+//! Converting a key to another replication config: its blocks are swapped for copies, and nothing else of it changes.
+//!
+//! ```text
+//!  scan ─► Candidate ─► allocate … ─► the leader copies the data ─► swap ─► old blocks: deleted table, after a grace period
+//!                          └─ new blocks wait in the open key of a slot ─┴─► discard, if the key has changed meanwhile
+//! ```
+//! The leader alone logs the steps. The key keeps its generation, so conditional writes and readers do not notice a swap.
+
+mod job;
+mod scan;
+mod steps;
+
+use std::time::Duration;
+
+use hdds_types::ReplicationConfig;
+use om_proto::KeyInfo;
+
+use crate::error::Failure;
+use crate::layout::Bucket;
+use crate::namespace::Namespace;
+use crate::{key, replication, versions};
+
+pub(crate) use job::prepare;
+pub use job::{Work, job_of, work};
+pub use scan::{Cursor, Selection, page};
+pub use steps::Step;
+
+/// A key of at most this size would take three times its size or more as a stripe.
+const SMALL_BYTES_MAX: u64 = 64 << 10;
+/// Of a deleted key: when a conversion replaced its blocks, in milliseconds since 1970.
+const CONVERTED_AT: &str = "Converted-At";
+
+/// A version of a key that a scan has selected.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Candidate {
+    /// Its full name.
+    pub name: String,
+    /// `null` where the bucket keeps no versions.
+    pub version_id: String,
+    /// In bytes.
+    pub size: u64,
+    /// When the scan saw it.
+    pub generation: u64,
+}
+
+impl Candidate {
+    pub(crate) fn new(name: &str, key: &KeyInfo) -> Self {
+        let (name, version_id) = (name.to_owned(), versions::id(key).to_owned());
+        Self { name, version_id, size: key.data_size, generation: key.update_id() }
+    }
+
+    /// The key with its full name, unless it has changed since the scan or cannot be converted.
+    ///
+    /// # Errors
+    /// The bucket is gone, or the store failed.
+    pub fn find(
+        &self,
+        ns: &Namespace<'_>,
+        (volume, bucket): (&str, &str),
+        target: ReplicationConfig,
+    ) -> Result<Option<KeyInfo>, Failure> {
+        let bucket = ns.bucket(volume, bucket)?;
+        let key = versions::find(ns, &bucket, &self.name, &self.version_id)?;
+        Ok(key.filter(|key| {
+            key.update_id() == self.generation && is_convertible(&bucket, key, target)
+        }))
+    }
+}
+
+/// Block versioning is left out: there, a writer carries the blocks of the key that it overwrites into the new one.
+fn is_convertible(bucket: &Bucket, key: &KeyInfo, target: ReplicationConfig) -> bool {
+    let is_small = matches!(target, ReplicationConfig::Ec(_)) && key.data_size <= SMALL_BYTES_MAX;
+    !is_small
+        && !bucket.info.is_version_enabled
+        && key.key_location_list.len() == 1
+        && key::blocks(key).any(|block| block.length > 0)
+        && key::hsync_client(key).is_none()
+        && replication::of_stored(key) != target
+}
+
+/// Whether a deleted key has blocks that a conversion replaced less than `grace` ago: readers may still have it open.
+pub fn is_in_grace_period(deleted: &KeyInfo, now: u64, grace: Duration) -> bool {
+    let converted = key::metadata(deleted, CONVERTED_AT).and_then(|time| time.parse::<u64>().ok());
+    // Clients can set any property: a time in the future must not keep blocks for ever.
+    converted.is_some_and(|converted| Duration::from_millis(converted.abs_diff(now)) < grace)
+}

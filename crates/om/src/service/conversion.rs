@@ -1,0 +1,208 @@
+//! Converts keys to another replication config, for the jobs and the lifecycle transitions of all buckets.
+//!
+//! Each bucket with work has a task, and all share the [`Converter`]. A new leader scans from the start, and so skips
+//! what is converted already.
+
+mod converter;
+mod copy;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+use hdds_types::{Ec, EcCodec, ReplicationConfig};
+use om_core::conversion::{self, Candidate, Selection, Step, Work};
+use om_core::lifecycle::{self, Governed};
+use om_proto::conversion::Count;
+use ozone_daemon::pace::Pace;
+use parking_lot::Mutex;
+use s3_lifecycle::Rules;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Stopped;
+use super::lifecycle::look_interval;
+use crate::ids::now_ms;
+pub(crate) use converter::Converter;
+use converter::{Failed, Order, SLOTS};
+
+/// What `STANDARD_IA` stands for.
+const STANDARD_IA: ReplicationConfig =
+    ReplicationConfig::Ec(Ec { codec: EcCodec::Rs, data: 3, parity: 2, chunk_bytes: 1 << 20 });
+/// How often leadership is checked.
+const ROUND: Duration = Duration::from_secs(1);
+/// The wait for datanodes or SCM.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// A job scans its bucket again for keys that failed, changed or were renamed meanwhile.
+const PASSES_MAX: usize = 3;
+const ERROR_CHARS_MAX: usize = 300;
+
+/// Works until stopped. `changed` says that a job was started or cancelled.
+pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationToken) {
+    let converter = Arc::new(converter);
+    let context = &converter.context;
+    let mut tasks: Vec<(Work, AbortOnDropHandle<()>)> = Vec::new();
+    let mut looked: Option<(u64, Instant)> = None;
+    let next_round = || tokio::time::timeout(ROUND, changed.notified());
+    while let Some(woken) = stop.run_until_cancelled(next_round()).await {
+        if !context.raft.accepts_writes() || !context.tables.look(|ns| ns.has_object_model()) {
+            (tasks, looked) = (Vec::new(), None);
+            continue;
+        }
+        let (term, interval) = (context.raft.term(), look_interval(context.settings.lifecycle_day));
+        if woken.is_ok() || looked.is_none_or(|(then, at)| then != term || at.elapsed() >= interval)
+        {
+            match converter.scan(conversion::work).await {
+                Ok(wanted) => reconcile(&mut tasks, wanted, &converter),
+                Err(error) => tracing::warn!(%error, "failed to list conversion jobs; will retry"),
+            }
+            looked = Some((term, Instant::now()));
+        }
+        if let Err(error) = converter.discard_unfinished().await {
+            tracing::warn!(%error, "failed to free the blocks of an unfinished conversion; will retry");
+        }
+    }
+}
+
+fn reconcile(
+    tasks: &mut Vec<(Work, AbortOnDropHandle<()>)>,
+    wanted: Vec<Work>,
+    converter: &Arc<Converter>,
+) {
+    tasks.retain(|(work, task)| wanted.contains(work) && !task.is_finished());
+    for work in wanted {
+        if tasks.iter().all(|(running, _)| *running != work) {
+            let task = tokio::spawn(perform(converter.clone(), work.clone()));
+            tasks.push((work, AbortOnDropHandle::new(task)));
+        }
+    }
+}
+
+/// After an error the task ends, and is started again.
+async fn perform(converter: Arc<Converter>, work: Work) {
+    let (volume, bucket, target, job, bandwidth) = match &work {
+        Work::Job(job, bandwidth) => (&job.volume, &job.bucket, job.target, Some(job), *bandwidth),
+        Work::Transitions(rules) => (&rules.volume, &rules.bucket, STANDARD_IA, None, 0),
+    };
+    let started = job.map_or(0, |job| job.started);
+    let order =
+        Order { bucket: (volume, bucket), target, job: started, pace: Pace::new(bandwidth) };
+    let task = Task { converter: &converter, order, job, error: Mutex::default() };
+    let outcome = match &work {
+        Work::Job(job, _) => task.run_job(job).await,
+        Work::Transitions(rules) => task.run_transitions(rules).await,
+    };
+    if let Err(error) = outcome {
+        tracing::warn!(volume, bucket, %error, "failed to convert keys; will retry");
+    }
+}
+
+struct Task<'a> {
+    converter: &'a Converter,
+    order: Order<'a>,
+    job: Option<&'a Selection>,
+    /// Why the latest key that failed in this pass did.
+    error: Mutex<Option<String>>,
+}
+
+impl Task<'_> {
+    async fn run_job(&self, job: &Selection) -> Result<(), Stopped> {
+        for pass in 0.. {
+            let remaining = self.count(job).await?;
+            let is_last = remaining.keys == 0 || pass == PASSES_MAX;
+            let error = self.error.lock().take().filter(|_| is_last && remaining.keys > 0);
+            let report = Step::report(job, Some(remaining), is_last.then(now_ms), error);
+            self.converter.context.raft.must_write(report.into_request()).await?;
+            if is_last {
+                let (volume, bucket, not_converted) = (&job.volume, &job.bucket, remaining.keys);
+                tracing::info!(volume, bucket, not_converted, "conversion finished");
+                break;
+            }
+            let mut cursor = None;
+            loop {
+                let candidates = self.page(job, &mut cursor).await?;
+                self.convert_all(candidates).await;
+                if cursor.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn page(
+        &self,
+        job: &Selection,
+        cursor: &mut Option<conversion::Cursor>,
+    ) -> Result<Vec<Candidate>, Stopped> {
+        let (job, from) = (job.clone(), cursor.take());
+        let (page, next) = self.converter.scan(move |ns| conversion::page(ns, &job, from)).await?;
+        *cursor = next;
+        Ok(page)
+    }
+
+    async fn count(&self, job: &Selection) -> Result<Count, Stopped> {
+        let (mut count, mut cursor) = (Count::default(), None);
+        loop {
+            let page = self.page(job, &mut cursor).await?;
+            count = page.iter().fold(count, |count, key| count.plus(Count::new(1, key.size)));
+            if cursor.is_none() {
+                return Ok(count);
+            }
+        }
+    }
+
+    /// One pass now, and one whenever a day has begun.
+    async fn run_transitions(&self, governed: &Governed) -> Result<(), Stopped> {
+        let day = self.converter.context.settings.lifecycle_day;
+        let day_ms = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);
+        let rules = Rules::read(&governed.rules, day_ms);
+        let rules = Arc::new(rules.map_err(|error| Stopped::Refused(error.to_string()))?);
+        loop {
+            let (today, mut next) = (now_ms() / day_ms, None);
+            loop {
+                let (governed, rules) = (governed.clone(), rules.clone());
+                let page = self
+                    .converter
+                    .scan(move |ns| lifecycle::page(ns, &governed, &rules, now_ms(), next));
+                let page = page.await?;
+                self.convert_all(page.transitions).await;
+                next = page.next;
+                if next.is_none() {
+                    break;
+                }
+            }
+            while now_ms() / day_ms == today {
+                tokio::time::sleep(look_interval(day)).await;
+            }
+        }
+    }
+
+    async fn convert_all(&self, candidates: Vec<Candidate>) {
+        stream::iter(candidates).for_each_concurrent(SLOTS, |key| self.convert(key)).await;
+    }
+
+    /// Waits for as long as the cluster takes no blocks: the next key would fail in the same way.
+    async fn convert(&self, key: Candidate) {
+        let (volume, bucket) = self.order.bucket;
+        let mut reported = None;
+        while let Err(failed) = self.converter.convert(&self.order, &key).await {
+            let error: String = failed.to_string().chars().take(ERROR_CHARS_MAX).collect();
+            if let Failed::Key(_) = failed {
+                tracing::warn!(volume, bucket, key = key.name, error, "failed to convert a key");
+                *self.error.lock() = Some(error);
+                return;
+            }
+            if reported.as_ref() != Some(&error) {
+                tracing::warn!(volume, bucket, error, "failed to convert a key; will retry");
+                if let Some(job) = self.job {
+                    let report = Step::report(job, None, None, Some(error.clone()));
+                    let _ = self.converter.context.raft.must_write(report.into_request()).await;
+                }
+                reported = Some(error);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}

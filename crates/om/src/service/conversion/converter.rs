@@ -1,0 +1,142 @@
+//! Converts one key, within the limits that all conversions share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hdds_client::Datanodes;
+use hdds_types::ReplicationConfig;
+use om_core::conversion::{Candidate, Step};
+use om_core::{Failure, Namespace};
+use om_proto::Status;
+use ozone_daemon::pace::Pace;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::copy::Copy;
+use crate::blocks::BlockPool;
+use crate::ids::now_ms;
+use crate::locations::Locations;
+use crate::parts::Service;
+use crate::security::AccessControl;
+use crate::service::{Context, Stopped};
+
+/// Keys that are converted at a time.
+pub(super) const SLOTS: usize = 4;
+
+/// Why a key was not converted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failed {
+    /// Other keys may succeed.
+    #[error("{0}")]
+    Key(String),
+    /// No key can be converted for now.
+    #[error("{0}")]
+    Cluster(String),
+}
+
+impl From<Stopped> for Failed {
+    fn from(error: Stopped) -> Self {
+        Self::Cluster(error.to_string())
+    }
+}
+
+/// What the keys of one job or one bucket's transitions have in common.
+pub(super) struct Order<'a> {
+    /// Volume and bucket.
+    pub bucket: (&'a str, &'a str),
+    pub target: ReplicationConfig,
+    /// When the job started; 0 for transitions.
+    pub job: u64,
+    pub pace: Pace,
+}
+
+/// What it takes to copy the data of keys.
+pub(crate) struct Converter {
+    pub(super) context: Context,
+    pub(super) pool: BlockPool,
+    pub(super) locations: Locations,
+    pub(super) datanodes: Datanodes,
+    pub(super) access: Arc<AccessControl>,
+    pub(super) pace: Pace,
+    free_slots: Mutex<Vec<u32>>,
+    /// One for each free slot.
+    permits: Semaphore,
+    /// All buckets with transitions are due at midnight.
+    scanning: tokio::sync::Mutex<()>,
+}
+
+/// The exclusive use of one open key.
+struct Slot<'a> {
+    number: u32,
+    free: &'a Mutex<Vec<u32>>,
+    _permit: SemaphorePermit<'a>,
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        self.free.lock().push(self.number);
+    }
+}
+
+impl Converter {
+    pub fn new(service: &Service, datanodes: Datanodes) -> Self {
+        Self {
+            context: service.context(),
+            pool: service.blocks.pool.clone(),
+            locations: Locations::new(service.scm.clone(), SLOTS, Duration::ZERO),
+            datanodes,
+            access: service.access.clone(),
+            pace: Pace::new(service.settings.conversion_bandwidth),
+            free_slots: Mutex::new((0..).take(SLOTS).collect()),
+            permits: Semaphore::new(SLOTS),
+            scanning: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Reads many rows, one caller at a time.
+    pub(super) async fn scan<T: Send + 'static>(
+        &self,
+        scan: impl FnOnce(&Namespace<'_>) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let _scanning = self.scanning.lock().await;
+        Ok(self.context.tables.plan(|ns| Ok(scan(ns))).await??)
+    }
+
+    fn slot<'a>(&'a self, permit: SemaphorePermit<'a>) -> Option<Slot<'a>> {
+        let number = self.free_slots.lock().pop()?;
+        Some(Slot { number, free: &self.free_slots, _permit: permit })
+    }
+
+    async fn discard(&self, slot: &Slot<'_>) -> Result<(), Stopped> {
+        match self.context.tables.look(|ns| Step::discard(ns, slot.number))? {
+            Some(step) => self.context.raft.must_write(step.into_request()).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Frees the blocks of conversions that failed, were cancelled, or ended with an earlier leader.
+    pub(super) async fn discard_unfinished(&self) -> Result<(), Stopped> {
+        let next = || self.slot(self.permits.try_acquire().ok()?);
+        for slot in std::iter::from_fn(next).collect::<Vec<_>>() {
+            self.discard(&slot).await?;
+        }
+        Ok(())
+    }
+
+    /// A key that has changed since its scan, or changes meanwhile, is left as it is.
+    pub(super) async fn convert(&self, order: &Order<'_>, key: &Candidate) -> Result<(), Failed> {
+        let slot = self.permits.acquire().await.ok().and_then(|permit| self.slot(permit));
+        let Some(slot) = slot else { return Ok(()) };
+        let key = self.context.tables.look(|ns| key.find(ns, order.bucket, order.target));
+        let Some(key) = key.map_err(|error| Failed::Key(error.to_string()))? else { return Ok(()) };
+        self.discard(&slot).await?;
+        let blocks = Copy::new(self, order, &key, slot.number).run().await?;
+        let swap = Step::swap(&key, (slot.number, now_ms()), blocks, order.job);
+        let reply =
+            self.context.raft.write_own(swap.into_request()).await.map_err(Stopped::from)?;
+        match reply.status() {
+            Status::Ok | Status::AtomicWriteConflict => Ok(()),
+            _ => Err(Failed::Key(reply.message.unwrap_or_default())),
+        }
+    }
+}
