@@ -267,6 +267,11 @@ impl ContainerStore {
         usable.chain(self.unusable.iter().map(failed_report)).collect()
     }
 
+    /// Memory from which the disks read and write without a copy.
+    pub fn buffers(&self) -> &Buffers {
+        &self.buffers
+    }
+
     /// The containers that are OPEN, CLOSING or RECOVERING.
     pub fn writable_containers(&self) -> Vec<Arc<Container>> {
         let containers = self.containers.read();

@@ -6,7 +6,7 @@
 //! ```
 //! tonic's own reader puts a message together in fresh memory, which costs more than the copy; and the
 //! disk could not take the bulk from where it happens to lie. Messages and errors are the same.
-//! PERFORMANCE CRITICAL: all that is written to a pipeline passes here.
+//! PERFORMANCE CRITICAL: all that is written to a datanode passes here.
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -29,7 +29,7 @@ const WHOLE_BYTES_MAX: usize = 64 << 10;
 const BULK_BYTES_MIN: usize = 256 << 10;
 
 /// The requests of a call, or its replies.
-pub(crate) struct Messages<T> {
+pub struct Messages<T> {
     body: Body,
     frames: Frames,
     /// Length of the message that is coming.
@@ -47,6 +47,7 @@ struct Frames {
 }
 
 impl<T> Messages<T> {
+    /// Decodes `body`; bulk fields go into `buffers`.
     pub fn new(body: Body, message_bytes_max: usize, buffers: Buffers) -> Self {
         let frames = Frames { parts: VecDeque::new(), bytes: 0, buffers };
         let message = PhantomData;

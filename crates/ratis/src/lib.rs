@@ -22,7 +22,7 @@ pub mod channel;
 pub mod client;
 pub mod data_stream;
 pub mod exception;
-mod frames;
+pub mod frames;
 mod gather;
 pub mod ids;
 pub mod peer;

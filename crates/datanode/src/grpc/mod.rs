@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
 use hdds_proto::datanode::xceiver_client_protocol_service_server::SERVICE_NAME;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
@@ -23,14 +23,13 @@ use hdds_proto::datanode::{
 use http_body::Frame;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{connections, protect};
+use ratis::frames::Messages;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::Codec;
 use tonic::server::NamedService;
 use tonic::transport::Server;
-use tonic::{Status, Streaming};
-use tonic_prost::ProstCodec;
 use tower::Service;
 
 use crate::dispatch::stream::BlockStream;
@@ -112,8 +111,8 @@ impl Service<http::Request<Body>> for Xceiver {
         if head.uri.path() != SEND_PATH {
             return ready(Ok(Status::unimplemented("no such method").into_http()));
         }
-        let decoder = ProstCodec::<Response, Request>::default().decoder();
-        let requests = Streaming::new_request(decoder, body, None, Some(MESSAGE_BYTES_MAX));
+        let buffers = self.dispatcher.store.buffers().clone();
+        let requests = Messages::new(body, MESSAGE_BYTES_MAX, buffers);
         let (dispatcher, stop) = (self.dispatcher.clone(), self.stop.clone());
         let call = Box::new(Call { stop, dispatcher, requests, reading: None });
         let responses = futures_util::stream::try_unfold(call, Call::next);
@@ -170,7 +169,7 @@ impl http_body::Body for Frames {
 struct Call {
     stop: CancellationToken,
     dispatcher: Arc<Dispatcher>,
-    requests: Streaming<Request>,
+    requests: Messages<Request>,
     reading: Option<Box<BlockStream>>,
 }
 
@@ -183,7 +182,7 @@ impl Call {
                 }
                 self.reading = None;
             }
-            let asked = self.stop.run_until_cancelled(self.requests.message()).await;
+            let asked = self.stop.run_until_cancelled(self.requests.try_next()).await;
             let asked = asked.ok_or_else(|| Status::unavailable("the datanode is stopping"))?;
             let Some(request) = asked? else { return Ok(None) };
             if request.cmd_type != i32::from(Type::ReadBlock) {
