@@ -18,6 +18,7 @@ use prost::Message;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::block_range;
+use crate::chunk::SyncPoint;
 use crate::pack::Place;
 use crate::rows::{Database, Rows, decode};
 use crate::tables::{self, BLOCK_DATA, FINALIZE_BLOCKS, LAST_CHUNK_INFO};
@@ -175,7 +176,7 @@ impl ContainerStore {
         let lost = || StoreError::new(Code::ContainerInternalError, "a PutBlock got no result");
         let is_unlogged = put.index == 0;
         let block = self.put_blocks(vec![(container.clone(), put)]).pop().ok_or_else(lost)??;
-        if is_unlogged && self.settings.sync_chunks {
+        if is_unlogged && self.chunk_sync_point(container) == SyncPoint::Now {
             self.sync_data(container)?;
             self.sync_rows(container)?;
         }

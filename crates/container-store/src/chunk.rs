@@ -146,13 +146,24 @@ impl ContainerStore {
     /// before it are missing; `CHECKSUM_MISMATCH` if checked; the disk's.
     pub fn write_chunk(&self, container: &Container, write: &ChunkWrite) -> Result<(), StoreError> {
         self.write_with(container, write, |data| {
-            self.put_bytes(container, write.local_id, &write.info, data, self.chunk_sync_point())
+            self.put_bytes(
+                container,
+                write.local_id,
+                &write.info,
+                data,
+                self.chunk_sync_point(container),
+            )
         })
     }
 
-    /// When data become durable that are not in a Raft log.
-    pub(crate) fn chunk_sync_point(&self) -> SyncPoint {
-        if self.settings.sync_chunks { SyncPoint::Now } else { SyncPoint::Snapshot }
+    /// When data become durable that are not in a Raft log. An erasure-coded replica has no BCSID by which SCM could notice
+    /// that it has lost blocks, so it syncs whatever the setting says.
+    pub(crate) fn chunk_sync_point(&self, container: &Container) -> SyncPoint {
+        if self.settings.sync_chunks || container.replica_index() > 0 {
+            SyncPoint::Now
+        } else {
+            SyncPoint::Snapshot
+        }
     }
 
     /// Writes a chunk by way of `put`, which says by how much the container grew.

@@ -133,8 +133,7 @@ impl ContainerStore {
     /// A replica is closed for good: chunks that no commit followed belong to no block. SCM may have sent their deletion while
     /// this datanode was away.
     pub(crate) fn delete_uncommitted(&self, container: &Container) -> Result<(), StoreError> {
-        // Parts of an erasure-coded group are closed by force, whatever their writers do.
-        if container.replica_index() > 0 || container.schema() == Schema::One {
+        if container.schema() == Schema::One {
             return Ok(());
         }
         let local_id = container.uncommitted_blocks()?;

@@ -44,7 +44,7 @@ impl ContainerStore {
         container.check_writable()?;
         self.check_not_finalized(container, local_id)?;
         let info = ChunkInfo { offset, len: data.len() as u64, ..ChunkInfo::default() };
-        let when = self.chunk_sync_point();
+        let when = self.chunk_sync_point(container);
         container
             .count_write(info.len, || self.put_bytes(container, local_id, &info, data, when))?;
         if sync { self.sync_data(container) } else { Ok(()) }

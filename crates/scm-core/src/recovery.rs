@@ -73,8 +73,8 @@ impl Ledger {
 }
 
 impl Core {
-    /// Records a container of a lost history, as CLOSING with three replicas: reports carry no replication config. False if
-    /// the unknown container is not of one.
+    /// Records a container of a lost history, as CLOSING. Reports carry no replication config: it gets three replicas, or the
+    /// EC config that the operator names. False if the unknown container is not of one.
     pub(crate) fn adopt(
         &mut self,
         node: DatanodeId,
@@ -84,15 +84,27 @@ impl Core {
     ) -> bool {
         let lost = self.ledger.lost_containers().filter(|(ids, _)| ids.contains(&id.0));
         let Some(owner) = lost.map(|(_, owner)| owner.to_owned()) else { return false };
-        if report.replica_index() != 0 {
-            // An erasure-coded replica cannot be read without its config, but must not be deleted either.
-            return true;
-        }
         self.early.insert(node);
+        // Only a parity index tells a container from those of a narrower config.
+        let index = report.replica_index().cast_unsigned();
+        let replication = match self.rules.adopted_ec {
+            _ if index == 0 => ReplicationConfig::Ratis(ReplicationFactor::Three),
+            Some(ec) if index > ec.data && index <= ec.data + ec.parity => {
+                ReplicationConfig::Ec(ec)
+            }
+            Some(_) => return true,
+            None => {
+                self.note(format!(
+                    "erasure-coded container {id} is newer than scm.db, and unreadable until \
+                     ozonide.scm.adopt.ec.replication names its config"
+                ));
+                return true;
+            }
+        };
         if self.adopting.insert(id) {
-            self.note(format!("adopting container {id}, which is newer than scm.db"));
-            let three = ReplicationConfig::Ratis(ReplicationFactor::Three);
-            let (kind, replication_factor, _) = convert::replication_proto(three);
+            self.note(format!("adopting container {id} as {replication}: it is newer than scm.db"));
+            let (kind, replication_factor, ec_replication_config) =
+                convert::replication_proto(replication);
             self.propose(Call::AddContainer(Box::new(ContainerInfoProto {
                 container_id: id.0.cast_signed(),
                 state: convert::container_state_proto(ContainerState::Closing).into(),
@@ -100,6 +112,7 @@ impl Core {
                 owner,
                 replication_factor,
                 replication_type: kind.into(),
+                ec_replication_config,
                 reported: Some(true),
                 ..ContainerInfoProto::default()
             })));
@@ -161,6 +174,29 @@ mod tests {
         let adopted = ledger.container(ContainerId(known.0 + 500)).unwrap();
         assert_eq!((adopted.state, adopted.sequence), (ContainerState::Closed, 7));
         assert_eq!(adopted.owner, ledger.container(known).unwrap().owner);
+    }
+
+    #[test]
+    fn an_erasure_coded_container_is_adopted_by_a_parity_replica_of_the_named_config() {
+        let (mut world, known) = restored();
+        world.core.rules.unknown_container = UnknownContainer::Delete;
+        let id = ContainerId(known.0 + 500);
+        let config = |text| ReplicationConfig::parse("EC", text).unwrap();
+        let mut adopted_as = |named: Option<&'static str>, index| {
+            world.core.rules.adopted_ec = named.map(|text| match config(text) {
+                ReplicationConfig::Ec(ec) => ec,
+                other => panic!("{other}"),
+            });
+            let replica = ContainerReplicaProto {
+                replica_index: Some(index),
+                ..replica(id.0, State::Closed, 0, 10)
+            };
+            assert!(!kinds(&world.report(1, replica)).contains(&Type::DeleteContainerCommand));
+            world.core.ledger.container(id).map(|container| container.replication)
+        };
+        assert_eq!(adopted_as(None, 4), None);
+        assert_eq!(adopted_as(Some("rs-6-3-1024k"), 4), None);
+        assert_eq!(adopted_as(Some("rs-3-2-1024k"), 4), Some(config("rs-3-2-1024k")));
     }
 
     #[test]

@@ -90,6 +90,8 @@ pub struct Rules {
     pub stuck_other_copies: usize,
     /// Replicas of unknown containers.
     pub unknown_container: UnknownContainer,
+    /// The config of erasure-coded containers that are newer than restored tables (`ozonide.scm.adopt.ec.replication`).
+    pub adopted_ec: Option<hdds_types::Ec>,
     /// Ids taken from the log at a time (`ozone.scm.sequence.id.batch.size`).
     pub id_batch: i64,
     /// Safe mode at start (`hdds.scm.safemode.enabled`).
@@ -157,6 +159,7 @@ impl Default for Rules {
             stuck_best_copies: 3,
             stuck_other_copies: 2,
             unknown_container: UnknownContainer::Warn,
+            adopted_ec: None,
             id_batch: 1000,
             safe_mode: true,
             safe_mode_datanodes_min: 3,

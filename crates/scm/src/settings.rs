@@ -264,6 +264,13 @@ fn node_and_container_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::
     let mut window = rules.pending_container_ms / 2;
     millis(conf, "ozone.scm.pending.container.roll.interval", &mut window)?;
     rules.pending_container_ms = 2 * window;
+    let accepted = "an EC config such as rs-3-2-1024k";
+    rules.adopted_ec = conf.typed("ozonide.scm.adopt.ec.replication", None, accepted, |text| {
+        match hdds_types::ReplicationConfig::parse("EC", text) {
+            Ok(hdds_types::ReplicationConfig::Ec(ec)) => Some(Some(ec)),
+            _ => None,
+        }
+    })?;
     rules.unknown_container = conf.typed(
         "hdds.scm.unknown-container.action",
         rules.unknown_container,

@@ -13,7 +13,7 @@ use hdds_proto::hdds::{
     CommandStatusReportsProto, DeleteBlocksCommandProto, DeletedBlocksTransaction,
     DeletedBlocksTransactionSummary,
 };
-use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth};
+use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth, ReplicationConfig};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
@@ -252,9 +252,8 @@ impl Core {
     /// The datanodes with replicas; `None` when the container is short of replicas, or one is being made (it may come from before
     /// the deletion).
     fn deletion_targets(&self, container: &Container) -> Option<SmallVec<[DatanodeId; 3]>> {
-        if container.replicas.len() < container.replication.required_nodes()
-            || self.is_being_copied(container.id)
-        {
+        let is_short = container.replicas.len() < container.replication.required_nodes();
+        if is_short && !is_beyond_reconstruction(container) || self.is_being_copied(container.id) {
             return None;
         }
         container.replicas.iter().map(|replica| self.nodes.id(replica.node)).collect()
@@ -370,6 +369,17 @@ impl Core {
         let sized = self.ledger.layout_version() >= SIZES_LAYOUT;
         self.propose(Call::RemoveTransactions { ids, summary: sized.then_some(summary) });
     }
+}
+
+/// Whether an erasure-coded container has replicas, but too few to be reconstructed. Its deletions must not wait for that: a write
+/// that fails between its commits leaves such a container, which goes only once it is empty.
+fn is_beyond_reconstruction(container: &Container) -> bool {
+    let ReplicationConfig::Ec(ec) = container.replication else { return false };
+    let closed = container.replicas.iter().filter(|it| it.state == ReplicaState::Closed);
+    let indexes: FxHashSet<u8> = closed.map(|replica| replica.index).collect();
+    container.state == ContainerState::Closed
+        && !container.replicas.is_empty()
+        && indexes.len() < ec.data as usize
 }
 
 /// Whether the container is closed, and enough of its replicas have all that it was closed with.

@@ -221,7 +221,6 @@ impl Core {
             && container.closed_sequence == Some(container.sequence);
         let is_empty = |copy: &Held<'_>| {
             let is_stale = container.state == ContainerState::Closed
-                && !is_coded
                 && copy.replica.is_settled()
                 && copy.replica.sequence <= container.sequence;
             // A tail may still raise the sequence id by which replicas that are away will be judged.

@@ -143,8 +143,10 @@ impl Core {
             plan.obstacle = Some("too few replicas are closed and reachable to reconstruct from");
             return;
         }
+        let deletes_already = plan.steps.iter().any(|it| matches!(it.step, Step::Delete(_)));
         let spare = copies.iter().map(|copy| copy.replica.node).find(|node| {
-            self.check_deletion(container, copies, DeleteReason::MakesRoom(*node)).is_ok()
+            !deletes_already
+                && self.check_deletion(container, copies, DeleteReason::MakesRoom(*node)).is_ok()
         });
         if spare.is_none() && self.free_datanodes(container) == 0 {
             plan.obstacle = Some("every datanode in service has a replica already");
