@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import json
 import pathlib
 import random
 from collections.abc import Iterator
@@ -193,4 +194,48 @@ def s3(options: Options) -> str:
         return reconstruct_and_depend_on_it(daemons, objects, ["dn6", "dn7"])
 
 
-ALL = (power_cut, secure, s3, java_datanodes, java_scm)
+def conversion(options: Options) -> str:
+    """A job goes on after a power cut of all machines. A lifecycle rule converts the objects of S3. No block is left over."""
+    settings = SETTINGS | {
+        "ozonide.om.conversion.grace.period": "1s",
+        "ozonide.s3.lifecycle.day": "2s",
+        "ozone.block.deleting.service.interval": "2s",
+    }
+    with machines(options, settings, DATANODES) as daemons:
+        daemons.begin(DATANODES)
+        daemons.await_registration(*daemons.datanodes)
+        objects = Objects(daemons)
+        objects.start_gateway()
+        objects.put(SIZES)
+        objects.put_s3_multipart()
+        for size in SIZES:
+            objects.put_s3(size)
+        listing = objects.s3("GET", "?list-type=2")
+
+        def status() -> dict:
+            return json.loads(daemons.admin.run("sh", "bucket", "convert", BUCKET, "--status", "--json"))
+
+        daemons.admin.run("sh", "bucket", "convert", BUCKET, *EC, "--bandwidth", "3MB")
+        daemons.until("a key is converted", lambda: status()["converted"]["keys"] > 0)
+        require(status()["state"] == "RUNNING", f"the job has not kept its bandwidth: {status()}")
+        daemons.cut_power(*daemons.processes)
+        daemons.up(*daemons.managers, *daemons.datanodes)
+        objects.start_gateway()
+        daemons.until("the job finishes", lambda: status()["state"] == "FINISHED", status)
+        require(status()["converted"] == {"keys": len(SIZES) - 1, "bytes": sum(SIZES[1:])}, f"the progress is wrong: {status()}")
+
+        rule = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></Filter>"
+        rule += b"<Transition><Days>1</Days><StorageClass>STANDARD_IA</StorageClass></Transition></Rule></LifecycleConfiguration>"
+        objects.s3("PUT", "?lifecycle", rule)
+        daemons.until("the objects transition", lambda: objects.s3("GET", "?list-type=2").count(b"STANDARD_IA") == len(objects.s3_objects) - 1)
+        require(objects.s3("GET", "?list-type=2").replace(b"STANDARD_IA", b"STANDARD") == listing, "a transition has changed more than the class")
+
+        def fsck() -> dict:
+            daemons.admin.close_containers()
+            return json.loads(daemons.admin.attempt("admin", "fsck", "--json").stdout)
+
+        daemons.until("fsck finds nothing", lambda: fsck()["status"] == "HEALTHY", fsck)
+        return reconstruct_and_depend_on_it(daemons, objects, ["dn6", "dn7"])
+
+
+ALL = (power_cut, conversion, secure, s3, java_datanodes, java_scm)

@@ -119,6 +119,9 @@ SETTINGS = {
         lifecycle(DAYS | {"Filter": {"Tag": TAG}}),
         lifecycle(DAYS | {"Filter": {"And": {"Prefix": "p", "Tags": [TAG]}}}),
         lifecycle({"Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 900}}),
+        lifecycle({"Filter": {}, "Transitions": [{"Days": 900, "StorageClass": "STANDARD_IA"}]}),
+        lifecycle({"Filter": {}, "Transitions": [{"Date": FUTURE, "StorageClass": "STANDARD_IA"}]}),
+        lifecycle({"Filter": {}, "NoncurrentVersionTransitions": [{"NoncurrentDays": 900, "StorageClass": "STANDARD_IA"}]}),
     ],
     "PutBucketNotificationConfiguration": [
         {"NotificationConfiguration": {"QueueConfigurations": [QUEUE | {"Filter": {"Key": {"FilterRules": [{"Name": "prefix", "Value": "none"}]}}}]}}

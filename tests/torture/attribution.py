@@ -33,9 +33,10 @@ class Rule:
 RULES = (
     # Safe mode, or no pipeline: with three datanodes, one that is away or without a disk leaves none.
     Rule(r"^SCM_IN_SAFE_MODE", ("dn", "scm"), (UNAVAILABLE, DISK)),
+    Rule(r"\d+ required, \d+ of \d+ available", ("dn", "scm"), (UNAVAILABLE, DISK), WRITES),
     # The client used up its retries on pipelines that failed.
     Rule(r"^pipeline \S+: |is not writable: |^datanode \S+: ", ("dn",), (UNAVAILABLE, DISK), WRITES),
-    Rule(r"failed to read block .* from any replica", ("dn",), (UNAVAILABLE, DISK), READS),
+    Rule(r"failed to read block .* from any replica|insufficient datanodes to read the EC block", ("dn",), (UNAVAILABLE, DISK), READS),
     # A new leader of the SCMs knows no replicas until the datanodes report.
     Rule(r"^block .*: .*(no datanode|no known replica)", ("dn", "scm"), (UNAVAILABLE, DISK), READS),
     Rule(r"operation timed out", ("dn", "scm", "om"), (UNAVAILABLE, DISK)),

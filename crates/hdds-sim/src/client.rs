@@ -15,10 +15,11 @@ use hdds_types::{BlockId, ContainerId, LocalId, ReplicationConfig};
 use multiraft::GroupId;
 use prost::Message;
 use ratis_core::TermIndex;
-use scm_core::block::{Allocation, BlockRequest, DeletedKeyBlock};
+use scm_core::block::{AllocatedBlock, Allocation, BlockRequest, DeletedKeyBlock};
 
-use crate::oracle::BlockKey;
+use crate::oracle::{BlockKey, Content};
 use crate::random::Random;
+use crate::striped::{self, Requests};
 use crate::world::{Event, World, node_number};
 
 /// The largest block, in bytes.
@@ -44,7 +45,11 @@ struct Writing {
 
 /// A client.
 #[derive(Default)]
-pub struct Writer(Option<Writing>);
+pub struct Writer {
+    replicated: Option<Writing>,
+    /// A block group with its length and its datanodes, and the requests that remain.
+    striped: Option<(BlockKey, usize, Vec<usize>, Requests)>,
+}
 
 /// The requests that write `data` as a block.
 fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
@@ -97,13 +102,22 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
 impl World {
     /// The turn of a client.
     pub fn write(&mut self, writer: usize) {
-        let writing = self.writers[writer].0.take();
+        if self.writers[writer].striped.is_some() {
+            self.continue_group(writer);
+            let pause = self.latency();
+            return self.after(pause, Event::Writer(writer));
+        }
+        let writing = self.writers[writer].replicated.take();
         let writing = match writing {
             Some(writing) => self.continue_block(writing),
             None if !self.is_turbulent => return,
             None if self.random.percent(12) => {
                 let block = self.random.choose(self.oracle.finished_blocks());
                 self.delete_blocks(block.as_slice());
+                None
+            }
+            None if self.is_erasure_coded && self.random.percent(80) => {
+                self.begin_group(writer);
                 None
             }
             None => self.begin_block(),
@@ -113,16 +127,16 @@ impl World {
             Some(_) => 20,
             None => 2_500,
         };
-        self.writers[writer].0 = writing;
+        self.writers[writer].replicated = writing;
         let pause = self.random.within(1..=longest);
         self.after(pause, Event::Writer(writer));
     }
 
-    fn begin_block(&mut self) -> Option<Writing> {
+    fn allocate(&mut self, replication: ReplicationConfig) -> Option<AllocatedBlock> {
         let request = BlockRequest {
             size: BLOCK_BYTES_MAX,
             count: 1,
-            replication: ReplicationConfig::DEFAULT,
+            replication,
             owner: "om".to_owned(),
             excluded_nodes: Vec::new(),
             excluded_containers: Vec::new(),
@@ -133,7 +147,51 @@ impl World {
         let (mut blocks, now) = (Vec::new(), self.now);
         let allocation =
             self.scms.lead(now, |core| core.allocate_blocks(&request, &mut blocks, now));
-        let allocated = blocks.pop().filter(|_| matches!(allocation, Allocation::Done))?;
+        blocks.pop().filter(|_| matches!(allocation, Allocation::Done))
+    }
+
+    fn draw_data(&mut self) -> Vec<u8> {
+        let len = self.random.within(1..=BLOCK_BYTES_MAX);
+        let mut data: Vec<u8> =
+            (0..len.div_ceil(8)).flat_map(|_| self.random.number().to_le_bytes()).collect();
+        data.truncate(len as usize);
+        data
+    }
+
+    fn begin_group(&mut self, writer: usize) {
+        let Some(allocated) = self.allocate(ReplicationConfig::Ec(striped::EC)) else { return };
+        let (block, data) = ((allocated.container, allocated.local), self.draw_data());
+        let members = allocated.pipeline.members.iter();
+        let nodes: Vec<usize> = members.map(|member| node_number(member.uuid())).collect();
+        let contents = striped::encode(&data);
+        let units = nodes.iter().copied().zip(1..).zip(contents.iter().map(Vec::as_slice));
+        let requests = self.plan_group(block, data.len() as u64, &units.collect::<Vec<_>>());
+        self.oracle.block_is_allocated(block, Content::Striped(contents));
+        nodes.iter().for_each(|node| self.missed.replica_is_written(block.0, *node));
+        self.writers[writer].striped = Some((block, data.len(), nodes, requests));
+    }
+
+    fn continue_group(&mut self, writer: usize) {
+        let Some((block, len, nodes, mut requests)) = self.writers[writer].striped.take() else {
+            return;
+        };
+        let commit = requests.front().filter(|it| it.1.put_block.is_some()).map(|it| it.0);
+        if !self.send_next(&mut requests, None) {
+            return self.oracle.block_is_finished(block);
+        }
+        if let Some((node, index)) = nodes.iter().zip(1..).find(|(node, _)| commit == Some(**node))
+        {
+            self.oracle.unit_is_committed(block, *node, index);
+        }
+        if requests.is_empty() {
+            self.oracle.group_is_acknowledged(block, len);
+        } else {
+            self.writers[writer].striped = Some((block, len, nodes, requests));
+        }
+    }
+
+    fn begin_block(&mut self) -> Option<Writing> {
+        let allocated = self.allocate(ReplicationConfig::DEFAULT)?;
         let group = convert::pipeline_id(&allocated.pipeline.id)?.0;
         // Any member that takes itself for the leader, also one that is cut off from the others.
         let leaders = allocated.pipeline.members.iter().filter_map(|details| {
@@ -142,13 +200,10 @@ impl World {
             core.check_leader().is_ok().then(|| (node, core.leadership().term))
         });
         let leader = self.random.choose(leaders)?;
-        let len = self.random.within(1..=BLOCK_BYTES_MAX);
-        let mut data: Vec<u8> =
-            (0..len.div_ceil(8)).flat_map(|_| self.random.number().to_le_bytes()).collect();
-        data.truncate(len as usize);
+        let data = self.draw_data();
         let block = (allocated.container, allocated.local);
         let unsent = plan(block, &data, &mut self.random);
-        self.oracle.block_is_allocated(block, data);
+        self.oracle.block_is_allocated(block, Content::Replicated(data));
         for member in &allocated.pipeline.members {
             self.missed.replica_is_written(block.0, node_number(member.uuid()));
         }
@@ -182,7 +237,7 @@ impl World {
 
     /// A leader has applied an entry.
     pub fn answer(&mut self, node: usize, group: GroupId, at: TermIndex, reply: Option<Bytes>) {
-        let mut writings = self.writers.iter_mut().filter_map(|writer| writer.0.as_mut());
+        let mut writings = self.writers.iter_mut().filter_map(|writer| writer.replicated.as_mut());
         let is_waiting = |it: &&mut Writing| {
             (it.group, it.leader.0) == (group, node)
                 && it.sent.first().is_some_and(|sent| sent.0 == at)

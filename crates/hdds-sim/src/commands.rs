@@ -81,6 +81,8 @@ impl World {
             self.delete_container(node, &delete);
         } else if let Some(replicate) = command.replicate_container_command_proto {
             self.replicate(node, &replicate);
+        } else if let Some(command) = command.reconstruct_ec_containers_command_proto {
+            self.reconstruct(node, &command);
         } else if let Some(command) = command.reconcile_container_command_proto {
             self.reconcile(node, &command);
         } else if let Some(delete) = command.delete_blocks_command_proto {
@@ -109,7 +111,7 @@ impl World {
         let now = self.now;
         let process = self.process(node);
         let container = process.store.get(ContainerId(id.cast_unsigned()))?;
-        let group = container.origin_pipeline().parse().expect("containers come from pipelines");
+        let Ok(group) = container.origin_pipeline().parse() else { return Some(container) };
         let had_log = process.dispatcher.may_need_log(&container)
             && !process.members.contains_key(&group)
             && !matches!(process.remove_group(group, now), Err(RaftError::GroupMismatch(_)));

@@ -1,6 +1,8 @@
 //! The end of a run: faults stop, and the cluster has to recover; then everything is deleted.
 
-use hdds_types::{ContainerId, ContainerState, OperationalState};
+use std::collections::BTreeSet;
+
+use hdds_types::{ContainerId, ContainerState, OperationalState, ReplicationConfig};
 use ratis_core::Millis;
 use scm_core::ledger::{Container, ReplicaState};
 use scm_core::replication::Health;
@@ -42,13 +44,17 @@ impl World {
             self.start_node(number);
             self.nodes[number].process.iter().for_each(|process| process.scan());
         }
-        // Three replicas, and a place to move one to.
+        // A place for each replica, and one to move one to.
         let is_in_service = |it: &&crate::world::Node| {
             let at_scm =
                 self.scms.core().nodes.get(it.id).map_or(it.operational, |it| it.operational);
             !it.is_lost && [it.operational, at_scm] == [OperationalState::InService; 2]
         };
-        for _ in self.nodes.iter().filter(is_in_service).count()..4 {
+        for _ in self.nodes.iter().filter(is_in_service).count()..if self.is_erasure_coded {
+            6
+        } else {
+            4
+        } {
             self.add_node(Settings { packs: true, syncs_chunks: true, volumes: 1 });
         }
     }
@@ -61,6 +67,8 @@ impl World {
             if look >= LOOKS_UNTIL_OPERATOR {
                 self.operate();
                 self.reclaim();
+                // As the OM does when their keys expire. Until then, SCM keeps a corrupt replica that has more blocks than its successor.
+                self.delete_blocks(&self.oracle.failed_groups());
             }
             pending = check(self);
             if pending.is_ok() || self.oracle.violation.is_some() {
@@ -143,12 +151,13 @@ impl World {
         });
         let mut replicas: Vec<_> = replicas.map(|it| (it, true)).collect();
         for (key, block) in self.oracle.blocks_of(id).filter(|(_, block)| !block.is_excused) {
-            let mut is_readable = false;
+            let mut indexes = BTreeSet::new();
             for ((_, store, replica), has_all) in &mut replicas {
                 let has_it = block.is_readable((store, replica), key);
-                (is_readable, *has_all) = (is_readable || has_it, *has_all && has_it);
+                indexes.extend(has_it.then(|| replica.replica_index()));
+                *has_all &= has_it;
             }
-            if !is_readable {
+            if indexes.len() < block.replicas_needed() {
                 return Err(format!("block {key:?} is unreadable; {}", self.describe(container)));
             }
         }
@@ -165,9 +174,21 @@ impl World {
                 && (it.tail == 0 || it.log_term == best_term)
                 && it.sequence.max(it.tail) >= best.max(container.sequence)
         });
+        let (is_whole, has_source) = match container.replication {
+            ReplicationConfig::Ec(ec) => {
+                let whole: BTreeSet<_> =
+                    whole.map(|((.., replica), _)| replica.replica_index()).collect();
+                let sources = replicas.iter().map(|((.., replica), _)| replica);
+                let sources =
+                    sources.filter(|it| it.state() != container_store::ReplicaState::Unhealthy);
+                let sources: BTreeSet<_> = sources.map(|it| it.replica_index()).collect();
+                (whole.len() == (ec.data + ec.parity) as usize, sources.len() >= ec.data as usize)
+            }
+            _ => (whole.count() >= 3, has_source),
+        };
         let is_settled = match (container.state, core.replication.health(id)) {
             (ContainerState::Deleted, _) => true,
-            (ContainerState::Closed, Health::Healthy) => whole.count() >= 3,
+            (ContainerState::Closed, Health::Healthy) => is_whole,
             (_, Health::Healthy) => false,
             _ => !has_source,
         };

@@ -9,7 +9,8 @@
 //! ```
 //! A run has three phases: clients write while faults occur; faults end and the cluster must recover; everything is deleted and no
 //! data may remain. What is simulated instead of real: RocksDB (`database`), the threads and sockets of `multiraft` (`member`) and of
-//! the datanode (`process`, `heartbeat`, `commands`), and SCM's own Raft log (`scm`).
+//! the datanode (`process`, `heartbeat`, `commands`), SCM's own Raft log (`scm`), and the coordinator of an EC
+//! reconstruction (`striped`).
 //!
 //! Start reading at [`run`], then `faults`, `oracle` and `ending`.
 
@@ -29,6 +30,7 @@ mod process;
 mod random;
 mod reclaim;
 mod scm;
+mod striped;
 mod trace;
 mod world;
 
@@ -55,8 +57,20 @@ pub struct Summary {
 /// # Errors
 /// The violation that the oracle found.
 pub fn run(seed: u64) -> Result<Summary, String> {
-    let mut world = World::new(seed);
-    for _ in 0..world.random.within(3..=6) {
+    simulate(World::new(seed, false))
+}
+
+/// Runs one seed in which most blocks are erasure coded.
+///
+/// # Errors
+/// The violation that the oracle found.
+pub fn run_erasure_coded(seed: u64) -> Result<Summary, String> {
+    simulate(World::new(seed, true))
+}
+
+fn simulate(mut world: World) -> Result<Summary, String> {
+    let more = if world.is_erasure_coded { 2 } else { 0 };
+    for _ in 0..world.random.within(3..=6) + more {
         let settings = world.draw_settings();
         world.add_node(settings);
     }

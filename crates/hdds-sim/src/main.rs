@@ -25,6 +25,9 @@ struct Options {
     /// Stop after so many violations.
     #[arg(long, default_value_t = 1)]
     violations: u64,
+    /// Write erasure-coded blocks too.
+    #[arg(long)]
+    erasure_coded: bool,
     /// Plant a bug.
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
@@ -37,6 +40,7 @@ fn main() -> ExitCode {
         hdds_sim::print_trace();
     }
     let [started, runs, blocks, reclaims, violations] = [0; 5].map(AtomicU64::new);
+    let run = if options.erasure_coded { hdds_sim::run_erasure_coded } else { hdds_sim::run };
     let work = || {
         #[cfg(feature = "planted-bugs")]
         options.bug.into_iter().for_each(hdds_sim::bugs::Bug::plant);
@@ -45,8 +49,7 @@ fn main() -> ExitCode {
             && number < options.runs
         {
             let seed = options.seed + number;
-            match catch_unwind(|| hdds_sim::run(seed)).unwrap_or_else(|_| Err("a panic".to_owned()))
-            {
+            match catch_unwind(|| run(seed)).unwrap_or_else(|_| Err("a panic".to_owned())) {
                 Ok(summary) => {
                     blocks.fetch_add(summary.acknowledged, Ordering::Relaxed);
                     reclaims.fetch_add(summary.needed_reclaim.into(), Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! What must be true, in blocks: which were acknowledged, and which datanodes have had each on a disk.
 //!
 //! A block may be lost only when a fault takes the last of these disks, or the one that a deletion under way counts on. Everything else that takes it is a violation.
+//! An erasure-coded block is lost when fewer than three of its replica indexes are left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +28,23 @@ enum Holding {
     Stored,
 }
 
+/// What the replicas of a block store.
+pub enum Content {
+    /// The same on each.
+    Replicated(Vec<u8>),
+    /// By replica index.
+    Striped(Vec<Vec<u8>>),
+}
+
 /// A block that is not deleted.
 pub struct Block {
-    data: Vec<u8>,
+    content: Content,
     /// Length and BCSID of its last acknowledged commit.
     acknowledged: Option<(usize, u64)>,
     is_finished: bool,
     holders: BTreeMap<usize, Holding>,
+    /// The replica index that a holder has, if the block is erasure coded.
+    indexes: BTreeMap<usize, u32>,
     /// When a fault last took a disk that had it.
     lost_holder_at: Option<Millis>,
     /// A fault has taken the last disk that had it.
@@ -41,6 +52,19 @@ pub struct Block {
 }
 
 impl Block {
+    /// How many replicas of different indexes a reader needs.
+    pub fn replicas_needed(&self) -> usize {
+        match self.content {
+            Content::Replicated(_) => 1,
+            Content::Striped(_) => crate::striped::EC.data as usize,
+        }
+    }
+
+    fn is_lost(&self) -> bool {
+        let indexes: BTreeSet<_> = self.holders.keys().map(|node| self.indexes.get(node)).collect();
+        indexes.len() < self.replicas_needed()
+    }
+
     /// Whether a replica serves it as it was acknowledged, to the requests of a client.
     pub fn is_readable(
         &self,
@@ -48,16 +72,20 @@ impl Block {
         key: BlockKey,
     ) -> bool {
         let Some((len, bcsid)) = self.acknowledged else { return false };
+        let data = match &self.content {
+            Content::Replicated(data) => &data[..len],
+            Content::Striped(units) => &units[replica.replica_index() as usize - 1],
+        };
         let id = DatanodeBlockId {
             container_id: key.0.0.cast_signed(),
             local_id: key.1,
             block_commit_sequence_id: Some(bcsid),
             replica_index: None,
         };
+        let len = data.len();
         store.get_block(replica, &id).is_ok_and(|block| block.size >= Some(len as i64))
-            && store
-                .read_chunk(replica, key.1, 0, len as u64)
-                .is_ok_and(|it| it == self.data[..len])
+            && (len == 0
+                || store.read_chunk(replica, key.1, 0, len as u64).is_ok_and(|it| it == *data))
     }
 }
 
@@ -89,9 +117,10 @@ impl Oracle {
     }
 
     /// A client begins a block.
-    pub fn block_is_allocated(&mut self, key: BlockKey, data: Vec<u8>) {
+    pub fn block_is_allocated(&mut self, key: BlockKey, content: Content) {
         let block = Block {
-            data,
+            content,
+            indexes: BTreeMap::new(),
             acknowledged: None,
             is_finished: false,
             holders: BTreeMap::new(),
@@ -101,6 +130,23 @@ impl Oracle {
         if self.blocks.insert(key, block).is_some() {
             self.object(format!("block {key:?} was allocated twice"));
         }
+    }
+
+    /// A datanode has committed its cells of a group.
+    pub fn unit_is_committed(&mut self, key: BlockKey, node: usize, index: u32) {
+        if let Some(block) = self.blocks.get_mut(&key) {
+            block.holders.insert(node, Holding::Stored);
+            block.indexes.insert(node, index);
+        }
+    }
+
+    /// All its datanodes have.
+    pub fn group_is_acknowledged(&mut self, key: BlockKey, len: usize) {
+        let Some(block) = self.blocks.get_mut(&key) else { return };
+        tracing::info!(?key, len, holders = ?block.indexes, "acknowledged");
+        self.acknowledged += 1;
+        (block.acknowledged, block.is_excused, block.is_finished) =
+            (Some((len, 0)), block.is_lost(), true);
     }
 
     /// Its client has finished or given up.
@@ -118,6 +164,13 @@ impl Oracle {
         self.blocks.iter().filter(|(_, block)| block.is_finished).map(|(key, _)| *key)
     }
 
+    /// The block groups whose writes have failed.
+    pub fn failed_groups(&self) -> Vec<BlockKey> {
+        let has_failed =
+            |it: &Block| it.is_finished && it.acknowledged.is_none() && it.replicas_needed() > 1;
+        self.blocks.iter().filter(|(_, block)| has_failed(block)).map(|(key, _)| *key).collect()
+    }
+
     /// The acknowledged blocks of a container.
     pub fn blocks_of(&self, id: ContainerId) -> impl Iterator<Item = (BlockKey, &Block)> {
         let blocks = self.blocks.range((id, 0)..=(id, i64::MAX));
@@ -129,7 +182,7 @@ impl Oracle {
         for (key, block) in &mut self.blocks {
             if block.holders.get(&node).is_some_and(|holding| is_lost(*key, *holding)) {
                 block.holders.remove(&node);
-                block.is_excused |= block.holders.is_empty();
+                block.is_excused |= block.is_lost();
                 block.lost_holder_at = Some(self.now);
             }
         }
@@ -143,7 +196,8 @@ impl Oracle {
     /// The Raft logs are gone, or chunks that were not synced.
     pub fn open_replicas_are_lost(&mut self, node: usize) {
         self.lose(node, |_, holding| holding == Holding::Logged);
-        self.corrupt.extend(self.blocks.keys().map(|key| (node, key.0)));
+        let replicated = self.blocks.iter().filter(|(_, block)| block.replicas_needed() == 1);
+        self.corrupt.extend(replicated.map(|(key, _)| (node, key.0)));
     }
 
     /// From now on, chunks on this datanode may be lost before they are synced.
@@ -162,7 +216,10 @@ impl Oracle {
     pub fn replica_is_deleted(&mut self, node: usize, id: ContainerId) {
         let mut last = None;
         for (key, block) in self.blocks.range_mut((id, 0)..=(id, i64::MAX)) {
-            if block.holders.remove(&node).is_some() && block.holders.is_empty() {
+            if block.holders.remove(&node).is_some()
+                && block.acknowledged.is_some()
+                && block.is_lost()
+            {
                 block.is_excused |=
                     block.lost_holder_at.is_some_and(|at| self.now < at + UNNOTICED_MS);
                 last = last.or((!block.is_excused).then_some(*key));
@@ -194,6 +251,9 @@ impl Oracle {
                 } else {
                     Holding::Stored
                 };
+                if replica.replica_index() > 0 {
+                    block.indexes.insert(node, replica.replica_index());
+                }
                 block
                     .holders
                     .entry(node)

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use container_store::{ContainerStore, StorageType, StoreSettings, VolumeSettings};
+use datanode::copy::Scrubber;
 use datanode::dispatch::Dispatcher;
 use datanode::heartbeat::{Leadership, Outbox};
 use datanode::pipeline::Pipelines;
@@ -61,6 +62,8 @@ pub struct Process {
     stopped: BTreeSet<GroupId>,
     pipelines: Pipelines,
     logs: Disk,
+    /// With an arbitrary instant that stands for the start of the run.
+    scrubber: (Scrubber, Instant),
     machine: Machine,
     own: PeerId,
 }
@@ -92,6 +95,7 @@ impl Process {
             changed,
             stopped: logs.groups()?.into_iter().collect(),
             logs,
+            scrubber: (Scrubber::new(Duration::from_secs(10)), Instant::now()),
             machine: machine.clone(),
             own: PeerId::from(id.to_string().as_str()),
         };
@@ -171,6 +175,9 @@ impl Process {
     pub fn maintain(&mut self, now: Millis) {
         let (store, members) = (&self.store, &self.members);
         store.check_suspect_volumes();
+        self.scrubber
+            .0
+            .run(store, self.scrubber.1 + Duration::from_millis(now - crate::world::START));
         if store.drop_lost().is_some() {
             self.outbox.report_node_now();
         }

@@ -1,7 +1,7 @@
 //! The deleted blocks that the block layer cannot know about, and the operator who frees them with `ozone admin fsck --reclaim`.
 //!
 //! SCM retires a delete transaction once the replicas that it sees have accepted it. A replica that was out of its sight then learns
-//! of the deletion from the checksum trees of the others. If all of these are gone, only the namespace knows that the block is
+//! of the deletion from the checksum trees of the others. If all of these are gone, or the container is erasure coded, only the namespace knows that the block is
 //! unwanted. The operator frees a block in that case alone: any other that stays on a disk is a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,6 +77,9 @@ impl World {
                 let key = |local| (replica.id(), local);
                 let blocks = store.list_blocks(&replica, None, usize::MAX).unwrap_or_default();
                 stored.extend(blocks.iter().map(|block| key(block.block_id.local_id)));
+                if replica.replica_index() > 0 {
+                    continue;
+                }
                 let tree = store.tree(&replica).unwrap_or_default().block_merkle_tree;
                 recorded.extend(tree.iter().filter(|it| it.deleted()).map(|it| key(it.block_id())));
             }

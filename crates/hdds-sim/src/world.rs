@@ -42,6 +42,8 @@ pub enum NodeEvent {
     Archive(usize, ContainerId, Vec<u8>),
     /// A target has rejected a replica as corrupt.
     Scan(ContainerId),
+    /// The reconstruction that it coordinates has these requests left.
+    Reconstruct(crate::striped::Requests),
 }
 
 /// Something that happens.
@@ -121,6 +123,8 @@ pub struct World {
     pub missed: MissedDeletions,
     /// Clients write and faults occur.
     pub is_turbulent: bool,
+    /// Most blocks are erasure coded.
+    pub is_erasure_coded: bool,
     /// Events so far.
     pub steps: u64,
     clock: Arc<AtomicU64>,
@@ -139,7 +143,7 @@ pub fn node_number(id: &str) -> usize {
 
 impl World {
     /// SCMs without datanodes.
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, is_erasure_coded: bool) -> Self {
         let mut random = Random::new(seed);
         let (rules, count) = (scm::rules(&mut random), 1 + random.below(2));
         let mut world = Self {
@@ -151,6 +155,7 @@ impl World {
             oracle: Oracle::default(),
             missed: MissedDeletions::default(),
             is_turbulent: true,
+            is_erasure_coded,
             steps: 0,
             clock: Arc::new(AtomicU64::new(START)),
             events: BTreeMap::new(),
@@ -318,6 +323,7 @@ impl World {
             NodeEvent::Archive(source, container, archive) => {
                 self.import(node, source, container, &archive)
             }
+            NodeEvent::Reconstruct(requests) => self.continue_reconstruction(node, requests),
             NodeEvent::Scan(container) => {
                 let store = &self.process(node).store;
                 // What it finds is reported.

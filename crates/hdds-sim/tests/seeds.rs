@@ -22,6 +22,15 @@ fn odd_seeds_lose_nothing_and_leave_nothing() {
 }
 
 #[test]
+fn erasure_coded_seeds_lose_nothing_and_leave_nothing() {
+    let run = |seed| {
+        hdds_sim::run_erasure_coded(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"))
+    };
+    let acknowledged: u64 = (0..SEEDS / 2).map(|seed| run(seed).acknowledged).sum();
+    assert!(acknowledged > 3 * SEEDS, "only {acknowledged} blocks were acknowledged");
+}
+
+#[test]
 fn a_seed_decides_the_whole_run() {
     for seed in 0..SEEDS / 20 {
         assert_eq!(hdds_sim::run(seed), hdds_sim::run(seed), "seed {seed}");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hdds_types::ReplicationConfig;
 use ozone_client::bucket::NewBucket;
-use ozone_client::key::{Combine, Key, KeyWriter, NewKey};
+use ozone_client::key::{Combine, Key, KeySummary, KeyWriter, NewKey};
 use ozone_client::volume::NewVolume;
 use ozone_client::{ClientError, OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
@@ -292,5 +292,65 @@ async fn small_keys_are_replicated_and_what_cannot_be_written_is_rejected_with_i
     ] {
         let error = put("rejected", size, replication).await.unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conversion_keeps_the_key_yields_to_an_overwrite_and_lets_readers_go_on() {
+    let quick = [
+        "ozonide.om.conversion.grace.period=1s",
+        "ozone.block.deleting.service.interval=1s",
+        "hdds.scm.block.deleting.service.interval=1s",
+        "hdds.datanode.block.deleting.service.interval=1s",
+    ];
+    let cluster = Cluster::start(5, &quick).await;
+    cluster.run("sh bucket set-replication-config /vol/coded -t RATIS -r THREE");
+    for size in SIZES {
+        cluster.put(size).await;
+    }
+    let largest = SIZES[9];
+    let before = cluster.key(largest).await;
+    let mut reader = cluster.client.read(before.clone(), 0, u64::MAX).await.unwrap();
+    let mut read = reader.next().await.unwrap().unwrap().to_vec();
+
+    let convert = |options: &str| cluster.run(&format!("sh bucket convert /vol/coded {options}"));
+    convert("-t EC -r rs-6-3-1024k");
+    let waits = || convert("--status").contains("9 required, 5 of 5 available");
+    cluster.until("too few datanodes are reported", waits).await;
+    assert!(convert("-t EC -r rs-3-2-1024k").contains("Another conversion"));
+    assert!(convert("--cancel").contains("after 0 keys"));
+
+    convert(&format!("-t EC -r rs-3-2-1024k --bandwidth 1MB --prefix {GOLDEN}"));
+    cluster.until("the job runs", || !convert("--status").starts_with("COUNTING")).await;
+    let mut writer = cluster.create(&GOLDEN.to_string(), None).await;
+    writer.write(content(5)).await.unwrap();
+    writer.close().await.unwrap();
+    assert!(convert("--status --wait").contains("FINISHED"));
+    assert_eq!(cluster.read(cluster.key(GOLDEN).await, 0, GOLDEN).await.unwrap(), content(5));
+    cluster.put(GOLDEN).await;
+
+    let report = convert("-t EC -r rs-3-2-1024k --wait");
+    assert!(report.lines().last().unwrap().contains("converted 8 keys"), "{report}");
+    let after = cluster.key(largest).await;
+    let summary = KeySummary { replication: ec("rs-3-2-1024k"), ..before.summary.clone() };
+    assert_eq!((after.summary, after.generation), (summary, before.generation));
+    assert_eq!(cluster.key(5).await.summary.replication, Some(ReplicationConfig::DEFAULT));
+
+    for block in before.locations.iter().map(|location| location.block) {
+        cluster.run(&format!("admin container close {}", block.container));
+        let is_deleted = || find(cluster.home.path(), &format!("{}.block", block.local)).is_none();
+        cluster.until("the old blocks are deleted", is_deleted).await;
+    }
+    while let Some(piece) = reader.next().await.unwrap() {
+        read.extend_from_slice(&piece);
+    }
+    assert!(read == content(largest));
+
+    assert!(
+        convert(&format!("--prefix {STRIPE} --wait")).contains("to RATIS/THREE: converted 1 keys")
+    );
+    (1..=2).for_each(|datanode| cluster.switch("stop", datanode));
+    for size in SIZES {
+        cluster.check(size).await;
     }
 }

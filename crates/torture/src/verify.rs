@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hdds_client::{BlockLocation, BlockReader};
+use hdds_client::{BlockLocation, BlockReader, Pipeline, StripeReader};
+use hdds_types::{Ec, ReplicationConfig};
 use ozone_client::OzoneClient;
-use ozone_client::key::NewKey;
+use ozone_client::key::{Key, NewKey};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -187,7 +188,7 @@ impl Run {
         }
     }
 
-    /// Reads every key from each of its datanodes alone. A replica that is not there is counted; one with wrong bytes is a
+    /// Reads every key from each of its datanodes alone, or from the fewest that decode it. A replica that is not there is counted; one with wrong bytes is a
     /// violation, and so is one that lacks the block although its BCSID says otherwise.
     pub async fn verify_replicas(&self) -> Value {
         let (mut good, mut failed) = (0_u64, BTreeMap::<String, (u64, String)>::new());
@@ -202,7 +203,13 @@ impl Run {
                     .filter_map(|at| at.pipeline.as_ref())
                     .map(|p| p.nodes.len());
                 for node in 0..most.max().unwrap_or(0) {
-                    match read_from(client, &key.locations, node).await {
+                    let read = match key.summary.replication {
+                        Some(ReplicationConfig::Ec(ec)) => {
+                            read_without(client, &key, ec, node).await
+                        }
+                        _ => read_from(client, &key.locations, node).await,
+                    };
+                    match read {
                         Ok(pieces) => match judge(&Seen::Bytes(pieces.clone()), &[state]) {
                             Ok(_) => good += 1,
                             Err((_, detail)) => {
@@ -268,6 +275,32 @@ pub async fn compare_replicas(
             );
         }
     }
+}
+
+/// Reads an erasure-coded key without as many datanodes as it has parity cells, from the `first` one on.
+async fn read_without(
+    client: &OzoneClient,
+    key: &Key,
+    ec: Ec,
+    first: usize,
+) -> Result<Vec<Bytes>, String> {
+    let mut pieces = Vec::new();
+    for location in &key.locations {
+        let Some(pipeline) = &location.pipeline else { return Err("no pipeline".to_owned()) };
+        let mut pipeline = Pipeline { order: Vec::new(), ..(**pipeline).clone() };
+        for _ in 0..pipeline.nodes.len().saturating_sub(ec.data as usize) {
+            let at = first % pipeline.nodes.len();
+            pipeline.nodes.remove(at);
+            pipeline.replica_indexes.remove(at);
+        }
+        let location = BlockLocation { pipeline: Some(Arc::new(pipeline)), ..location.clone() };
+        let reader = StripeReader::new(client.datanodes(), &location, ec, 0, location.length);
+        let mut reader = reader.map_err(|error| error.to_string())?;
+        while let Some(piece) = reader.next().await.map_err(|error| error.to_string())? {
+            pieces.push(piece);
+        }
+    }
+    Ok(pieces)
 }
 
 async fn read_from(

@@ -45,7 +45,7 @@ impl Cluster {
         let args = RunArgs {
             data_dir: Some(home.path().join("data")),
             format: Format::IfNeeded,
-            datanodes: 3,
+            datanodes: 5,
             om: None,
             scm: None,
             host: "127.0.0.1".to_owned(),
@@ -57,6 +57,9 @@ impl Cluster {
             trial: false,
         };
         let settings = [
+            ("hdds.scm.safemode.min.datanode", "5"),
+            ("ozone.scm.block.size", "16MB"),
+            ("ozone.scm.container.size", "256MB"),
             ("ozone.fs.hsync.enabled", "true"),
             ("ozone.hbase.enhancements.allowed", "true"),
             ("ozonide.s3.access.control", "true"),

@@ -20,6 +20,7 @@ use crate::step::{
 /// Success, or why the request was rejected. A request that could not be served is an error of its own.
 pub type Outcome = Result<(), String>;
 
+const RS_3_2: &str = "rs-3-2-1024k";
 const RETAIN_UNTIL: &str = "2199-01-01T00:00:00Z";
 /// A rule that no run lives to see, unless it counts from a modification time that was set back.
 const DISTANT_RULE: &str = "<Rule><ID>distant</ID><Filter/><Status>Enabled</Status><Expiration><Days>100000</Days></Expiration>\
@@ -186,6 +187,12 @@ impl Session<'_> {
                 put.query("policy", "").body(self.policy(statements, false))
             }
             Operation::SetVersioning(is_enabled) => return self.set_versioning(is_enabled).await,
+            Operation::Convert { to_replicas } => {
+                let (kind, config) = if to_replicas { ("RATIS", "THREE") } else { ("EC", RS_3_2) };
+                let bucket = self.path(Caller::OWNER, "");
+                let words = ["bucket", "convert", "--wait", "-t", kind, "-r", config, &bucket];
+                return self.shell(User::Alice, &words).await;
+            }
             Operation::Expire { prefix, needs_tag, current, noncurrent } => {
                 let prefix = format!("<Prefix>{prefix}</Prefix>");
                 let filter = if needs_tag { format!("<And>{prefix}{TAG}</And>") } else { prefix };
@@ -362,9 +369,9 @@ impl Session<'_> {
                 let key = self.cluster.admin.key(VOLUME, &self.bucket, name, false).await;
                 let replicas =
                     key.ok().and_then(|key| key.summary.replication).map(|it| it.required_nodes());
-                let factor = if replicas == Some(1) { "THREE" } else { "ONE" };
-                self.shell(user, &["key", "rewrite", "-t", "RATIS", "-r", factor, &path(name)])
-                    .await
+                let (kind, config) =
+                    if replicas == Some(3) { ("EC", RS_3_2) } else { ("RATIS", "THREE") };
+                self.shell(user, &["key", "rewrite", "-t", kind, "-r", config, &path(name)]).await
             }
             Operation::AddKeyAcl(name, grantee, rights) => {
                 let acl = format!("user:{}:{rights}", self.account(grantee).name);

@@ -140,7 +140,8 @@ impl Draw {
     }
 
     fn configuration(&mut self) -> Operation {
-        match self.0.random_range(0..10) {
+        match self.0.random_range(0..12) {
+            10 | 11 => Operation::Convert { to_replicas: self.one_in(3) },
             0 | 1 => self.bucket_rights(),
             2 | 3 => Operation::SetBucketAcl(self.pick(&[
                 BucketAcl::Private,

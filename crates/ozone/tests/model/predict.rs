@@ -132,6 +132,7 @@ impl Request {
             Operation::SetBucketPolicy(ref statements) => {
                 model.bucket_policy.clone_from(statements)
             }
+            Operation::Convert { .. } => {}
             _ if model.is_tree() => return false,
             Operation::SetVersioning(true) => model.versioning = Versioning::Enabled,
             Operation::SetVersioning(false) if model.has_object_lock => return false,

@@ -180,6 +180,10 @@ pub enum Operation {
     SetBucketAcl(BucketAcl),
     SetBucketPolicy(Vec<Statement>),
     SetVersioning(bool),
+    /// Converts all keys to erasure coding, or back to replicas. No client may see a difference.
+    Convert {
+        to_replicas: bool,
+    },
     /// A lifecycle rule is in force until it has expired all that it can.
     Expire {
         prefix: &'static str,
