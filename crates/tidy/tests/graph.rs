@@ -12,7 +12,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("proto-build", &[]),
     ("tidy", &[]),
     ("benches", &[]),
-    ("torture", &["ozone-client", "hdds-client", "om-proto", "ozone-config"]),
+    ("torture", &["hdds-types", "ozone-client", "hdds-client", "om-proto", "ozone-config"]),
     // frame
     ("ozone-config", &[]),
     ("ozone-daemon", &["ozone-config", "ozone-host", "ozone-metrics"]),
@@ -146,7 +146,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     // namespace
-    ("om-proto", &["hdds-proto", "proto-build"]),
+    ("om-proto", &["hdds-types", "hdds-proto", "proto-build"]),
     ("s3-lifecycle", &[]),
     ("s3-policy", &[]),
     ("s3-signature", &[]),
@@ -269,6 +269,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "hdds-sim",
         &[
+            "erasure-code",
             "chunk-checksum",
             "container-store",
             "datanode",
