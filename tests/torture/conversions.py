@@ -1,5 +1,6 @@
 """With `--erasure-coded`: one bucket is erasure coded, and the keys of both are converted back and forth under the faults."""
 
+import json
 import random
 
 from place import Place
@@ -25,10 +26,10 @@ class Conversions:
             self.started += self.admin.attempt("sh", "bucket", "convert", bucket, *self.random.choice((EC, EC, REPLICAS))).returncode == 0
 
     def end(self) -> str | None:
-        """Waits for the jobs; no key may fail once the faults are over."""
+        """Waits for the jobs; no key may fail once the faults are over. The load still runs, so some keys may have been overwritten in every pass."""
         for bucket in BUCKETS:
             self.admin.attempt("sh", "bucket", "convert", bucket, "--cancel")
-            done = self.admin.attempt("sh", "bucket", "convert", bucket, *EC, "--wait", seconds=600)
-            if done.returncode:
+            done = self.admin.attempt("sh", "bucket", "convert", bucket, *EC, "--wait", "--json", seconds=600)
+            if not done.stdout or json.loads(done.stdout)["error"]:
                 return f"failed to convert {bucket}: {done.stdout[-500:]} {done.stderr[-500:]}"
         return None if self.started else "no conversion was started under the faults"
