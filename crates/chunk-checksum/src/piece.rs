@@ -35,7 +35,8 @@ impl AsRef<[u8]> for Sum {
 pub(crate) fn sum(algorithm: Algorithm, piece: &[u8]) -> Sum {
     match algorithm {
         Algorithm::None => Sum::new(&[]),
-        Algorithm::Crc32 => crc(crc_fast::checksum(CrcAlgorithm::Crc32IsoHdlc, piece)),
+        // `crc-fast` uses wide carry-less multiplication only with AVX-512, this crate also with AVX2.
+        Algorithm::Crc32 => crc(crc32fast::hash(piece).into()),
         Algorithm::Crc32c => crc(crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, piece)),
         Algorithm::Sha256 => Sum::new(&Sha256::digest(piece)),
         Algorithm::Md5 => Sum::new(&Md5::digest(piece)),

@@ -35,6 +35,7 @@ pub struct Service {
     pub metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
     pub room: Room,
+    pub md5_lanes: md5_lanes::Lanes,
 }
 
 impl Service {
@@ -49,7 +50,8 @@ impl Service {
     ) -> Self {
         let (buckets, room) = (KnownBuckets::new(&settings.volume), Room::new(settings.data_bytes));
         let (settings, masters, webhooks) = (settings.into(), masters.into(), webhooks.into());
-        Self { client, settings, buckets, masters, audit, metrics, webhooks, room }
+        let md5_lanes = md5_lanes::Lanes::default();
+        Self { client, settings, buckets, masters, audit, metrics, webhooks, room, md5_lanes }
     }
 
     /// Notes a call that begins, where calls are noted.

@@ -32,6 +32,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("chunk-checksum", &["hdds-proto"]),
     ("bulk-buffers", &[]),
+    ("md5-lanes", &[]),
     ("ozone-host", &[]),
     // engines
     ("ozone-db", &[]),
@@ -214,6 +215,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "hadoop-kms",
             "hdds-client",
             "hdds-types",
+            "md5-lanes",
             "ozone-client",
             "om-proto",
             "ozone-config",

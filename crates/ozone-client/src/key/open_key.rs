@@ -208,16 +208,28 @@ impl OpenKey {
             let last = encryptor.finish();
             Box::pin(self.append(last)).await?;
         }
+        self.send_rest().await?;
+        match self.abort.take() {
+            Some(abort) => abort.unless_committed(self.commit()).await,
+            None => self.commit().await,
+        }
+    }
+
+    /// Under GDPR nothing is done: the padding is still to come.
+    pub async fn finish_blocks(&mut self) -> Result<(), ClientError> {
+        match self.secret {
+            Secret::Gdpr(_) => Ok(()),
+            _ => self.send_rest().await,
+        }
+    }
+
+    async fn send_rest(&mut self) -> Result<(), ClientError> {
         let rest = std::mem::take(&mut self.buffer);
         if !rest.is_empty() {
             self.next_chunk_bytes().await?;
             self.send(rest, true).await?;
         }
-        self.finish_block().await?;
-        match self.abort.take() {
-            Some(abort) => abort.unless_committed(self.commit()).await,
-            None => self.commit().await,
-        }
+        self.finish_block().await
     }
 
     /// Makes all data durable. The OM is asked only for a new block: readers get the length of the last from its datanodes.

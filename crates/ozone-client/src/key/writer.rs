@@ -333,6 +333,18 @@ impl KeyWriter {
         }
     }
 
+    /// Does the part of [`Self::close`] that needs no properties: writes what is left and waits for the replicas. Further data
+    /// would begin a new block.
+    ///
+    /// # Errors
+    /// Data could not be written although other blocks were tried.
+    pub fn finish_blocks(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
+        match &mut self.0 {
+            State::Open(key) => Box::pin(key.finish_blocks()),
+            State::Small(_) => Box::pin(std::future::ready(Ok(()))),
+        }
+    }
+
     /// Writes what is left, waits for the replicas and makes the key visible.
     ///
     /// # Errors

@@ -12,7 +12,7 @@ use ozone_client::key::{Condition, Key, KeySummary, NewKey, gdpr};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::api::data::{Object, ObjectWriter, Written};
+use crate::api::data::{Object, Written};
 use crate::api::properties;
 use crate::api::tags::tags_of;
 use crate::api::{storage, uploads, versions};
@@ -275,7 +275,7 @@ impl Service {
         let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
-        let writer = ObjectWriter::new(opened.await.map_err(errors::of)?, sums, secret, 0)?;
+        let writer = self.object_writer(opened.await.map_err(errors::of)?, sums, secret, 0)?;
         self.metrics.copies.metadata.took(start.elapsed());
         let bucket = self.bucket_of_request(&request, &input.bucket).await;
         let is_unversioned = bucket.is_ok_and(|bucket| !bucket.metadata.contains_key(VERSIONING));
@@ -322,7 +322,7 @@ impl Service {
         let headers = source.headers(writer.upload_properties(), customer.as_ref());
         let sums = Wanted::of_upload(writer.upload_properties())
             .map_or_else(|| Sums::new(&HeaderMap::new(), None), |wanted| Sums::of(wanted.name));
-        let writer = ObjectWriter::new(writer, sums, secret, number)?;
+        let writer = self.object_writer(writer, sums, secret, number)?;
         let reader = source.object.read(&source.client, range).await?;
         keep_alive(&request.extensions, length, keep_alive::INTERVAL, &headers);
         let (summed, _) = Box::pin(writer.copy(reader)).await?;

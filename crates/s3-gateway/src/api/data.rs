@@ -144,13 +144,9 @@ impl Object {
 }
 
 impl ObjectReader {
-    /// Reads a small object, or the beginning of an encrypted one, while a failure can still have a status.
+    /// Reads the first piece while a failure can still have a status.
     pub async fn prefetched(mut self) -> S3Result<Self> {
-        if matches!(self.decoder, Decoder::Plain) {
-            self.stored = self.stored.prefetched().await.map_err(errors::of)?;
-        } else {
-            self.fetched = self.next().await?;
-        }
+        self.fetched = self.next().await?;
         Ok(self)
     }
 
@@ -211,6 +207,7 @@ impl CounterMode {
 pub(crate) struct ObjectWriter {
     writer: KeyWriter,
     sums: Sums,
+    md5: md5_lanes::Hasher,
     /// 0 for an object that is written in one piece.
     part: u32,
     encryption: Option<(Secret, Encryptor)>,
@@ -219,12 +216,21 @@ pub(crate) struct ObjectWriter {
 /// The ETag and checksums of what was written, and its version where the bucket has versioning.
 pub(crate) type Written = (Summed, Option<String>);
 
-impl ObjectWriter {
-    pub fn new(writer: KeyWriter, sums: Sums, secret: Option<Secret>, part: u32) -> S3Result<Self> {
+impl Service {
+    pub(crate) fn object_writer(
+        &self,
+        writer: KeyWriter,
+        sums: Sums,
+        secret: Option<Secret>,
+        part: u32,
+    ) -> S3Result<ObjectWriter> {
         let encryptor = secret.as_ref().map(|secret| secret.encryptor(part)).transpose()?;
-        Ok(Self { writer, sums, part, encryption: secret.zip(encryptor) })
+        let (md5, encryption) = (self.md5_lanes.hasher(), secret.zip(encryptor));
+        Ok(ObjectWriter { writer, sums, md5, part, encryption })
     }
+}
 
+impl ObjectWriter {
     /// Writes a request body. The key is committed only if the body has the length and checksums that were sent.
     pub async fn upload(
         mut self,
@@ -264,7 +270,8 @@ impl ObjectWriter {
     }
 
     async fn write(&mut self, piece: Bytes) -> S3Result<()> {
-        self.sums.update(&piece);
+        self.sums.update_except_md5(&piece);
+        self.md5.update(piece.clone()).await;
         let piece = match &mut self.encryption {
             Some((_, encryptor)) => encryptor.update(piece),
             None => piece,
@@ -273,12 +280,18 @@ impl ObjectWriter {
     }
 
     async fn commit(mut self) -> S3Result<Written> {
-        let mut summed = self.sums.finish()?;
+        let (secret, encryptor) = self.encryption.unzip();
+        if let Some(encryptor) = encryptor {
+            self.writer.write(encryptor.finish()).await.map_err(errors::of)?;
+        }
+        if self.md5.is_deferred() {
+            self.writer.finish_blocks().await.map_err(errors::of)?;
+        }
+        let mut summed = self.sums.finish_with(self.md5.finish().await)?;
         let sums = checksums::NAMES.iter().zip(checksums::values(&summed.checksums));
         let mut properties: BTreeMap<String, String> =
             sums.filter_map(|(name, sum)| Some(((*name).to_owned(), sum?.clone()))).collect();
-        if let Some((secret, encryptor)) = self.encryption {
-            self.writer.write(encryptor.finish()).await.map_err(errors::of)?;
+        if let Some(secret) = secret {
             summed.etag = secret.etag(self.part, summed.etag);
             secret.encrypt_checksums(&mut properties)?;
         }

@@ -9,7 +9,6 @@ use ozone_client::key::{Key, NewKey};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::api::data::ObjectWriter;
 use crate::api::properties;
 use crate::api::storage;
 use crate::api::tags::tags_of;
@@ -84,7 +83,7 @@ impl Service {
         let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
-        let writer = ObjectWriter::new(opened.await.map_err(errors::of)?, sums, secret, 0)?;
+        let writer = self.object_writer(opened.await.map_err(errors::of)?, sums, secret, 0)?;
         self.metrics.puts.metadata.took(start.elapsed());
         let (summed, version_id) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;

@@ -11,7 +11,6 @@ use ozone_client::key::upload::PartOf;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::api::data::ObjectWriter;
 use crate::api::properties;
 use crate::api::storage;
 use crate::api::tags::tags_of;
@@ -152,7 +151,7 @@ impl Service {
             sums.want(wanted.name);
         }
         let (server_side_encryption, ssekms_key_id) = encryption::told(writer.upload_properties());
-        let writer = ObjectWriter::new(writer, sums, secret, number)?;
+        let writer = self.object_writer(writer, sums, secret, number)?;
         let (summed, _) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         let sums = summed.checksums;

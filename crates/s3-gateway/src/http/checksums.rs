@@ -5,13 +5,13 @@ use std::hash::Hasher as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue};
-use md5::{Digest, Md5};
+use md5_lanes::Md5State;
 use om_proto::s3::CHECKSUM;
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Sha1, Sha256};
 use s3s::dto::Checksum;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
-use sha2::Sha512;
+use sha2::{Digest, Sha512};
 use twox_hash::XxHash64;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -97,7 +97,7 @@ impl Unstored {
 
 /// Computes what is needed in one pass.
 pub struct Sums {
-    md5: Md5,
+    md5: Md5State,
     more: ChecksumHasher,
     unstored: Vec<Unstored>,
     /// Names and values of the checksums in headers.
@@ -187,12 +187,17 @@ impl Sums {
             sha256: sha256.then(Sha256::new),
         };
         let (unstored, expected, announced) = Default::default();
-        Self { md5: Md5::new(), more, unstored, expected, announced, trailers: None }
+        Self { md5: Md5State::new(), more, unstored, expected, announced, trailers: None }
     }
 
     /// Some more data.
     pub fn update(&mut self, data: &[u8]) {
         self.md5.update(data);
+        self.update_except_md5(data);
+    }
+
+    /// For a caller that computes the MD5 itself, and ends with [`Self::finish_with`].
+    pub fn update_except_md5(&mut self, data: &[u8]) {
         self.more.update(data);
         self.unstored.iter_mut().for_each(|hasher| hasher.update(data));
     }
@@ -201,9 +206,14 @@ impl Sums {
     ///
     /// # Errors
     /// A checksum of the client is wrong, or the trailers are not those that it announced.
-    pub fn finish(mut self) -> S3Result<Summed> {
-        self.expect_trailers()?;
+    pub fn finish(self) -> S3Result<Summed> {
         let md5 = self.md5.finalize();
+        self.finish_with(md5)
+    }
+
+    /// As [`Self::finish`], given the MD5 of the data.
+    pub fn finish_with(mut self, md5: [u8; 16]) -> S3Result<Summed> {
+        self.expect_trailers()?;
         let checksums = self.more.finalize();
         let unstored: Vec<_> = self.unstored.into_iter().map(Unstored::finish).collect();
         for (name, expected) in &self.expected {

@@ -8,7 +8,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt, stream};
 
 use crate::http::signed_body::ChunkGuard;
@@ -30,7 +30,10 @@ impl Trailers {
 
 struct Decoder<S> {
     body: S,
-    buffer: BytesMut,
+    /// What is left of the latest piece of the body.
+    buffer: Bytes,
+    /// The beginning of a line that earlier pieces had.
+    line: Vec<u8>,
     /// Of the chunk that is being read; `None` between chunks.
     left: Option<u64>,
     is_first: bool,
@@ -50,8 +53,8 @@ where
     E: std::error::Error + Send + Sync + 'static,
 {
     let body = body.map(|piece| piece.map_err(io::Error::other)).fuse();
-    let buffer = BytesMut::new();
-    let decoder = Decoder { body, buffer, left: None, is_first: true, trailers, guard };
+    let (buffer, line) = Default::default();
+    let decoder = Decoder { body, buffer, line, left: None, is_first: true, trailers, guard };
     stream::try_unfold(decoder, |mut decoder| async move {
         Ok(decoder.next().await?.map(|data| (data, decoder)))
     })
@@ -87,7 +90,7 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
                     let there = self.buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
                     let rest = left - there as u64;
                     self.left = (rest > 0).then_some(rest);
-                    let data = self.buffer.split_to(there).freeze();
+                    let data = self.buffer.split_to(there);
                     if let Some(guard) = &mut self.guard {
                         guard.update(&data);
                     }
@@ -108,7 +111,7 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
         while let Some(piece) = self.body.next().await {
             let piece = piece?;
             if !piece.is_empty() {
-                self.buffer.extend_from_slice(&piece);
+                self.buffer = piece;
                 return Ok(true);
             }
         }
@@ -117,14 +120,16 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
 
     async fn line(&mut self) -> io::Result<String> {
         loop {
-            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
-                let line = self.buffer.split_to(end);
+            let room = LINE_BYTES_MAX + 1 - self.line.len();
+            let end = self.buffer.iter().take(room).position(|byte| *byte == b'\n');
+            self.line.extend(self.buffer.split_to(end.unwrap_or(self.buffer.len().min(room))));
+            if end.is_some() {
                 self.buffer.advance(1);
-                let text = std::str::from_utf8(&line)
+                let text = String::from_utf8(std::mem::take(&mut self.line))
                     .map_err(|_| malformed("a chunk header or trailer is not valid UTF-8"))?;
                 return Ok(text.trim_end_matches('\r').to_owned());
             }
-            if self.buffer.len() > LINE_BYTES_MAX {
+            if self.line.len() > LINE_BYTES_MAX {
                 return Err(malformed("a chunk header or trailer is not terminated"));
             }
             if !self.fill().await? {
@@ -148,8 +153,8 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
         for _ in 0..TRAILERS_MAX {
             let line = match self.line().await {
                 Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
-                Err(_) if self.buffer.is_empty() => return Ok(()),
-                Err(_) => String::from_utf8_lossy(&self.buffer.split()).into_owned(),
+                Err(_) if self.line.is_empty() => return Ok(()),
+                Err(_) => String::from_utf8_lossy(&std::mem::take(&mut self.line)).into_owned(),
                 Ok(line) => line,
             };
             if line.trim().is_empty() {
@@ -191,6 +196,15 @@ mod tests {
             assert_eq!(trailers.all(), [("x-amz-checksum-crc32".to_owned(), "sum".to_owned())]);
         }
         assert_eq!(decoded("0\r\n", 9).await.unwrap().0, "");
+    }
+
+    #[tokio::test]
+    async fn data_are_passed_on_without_a_copy() {
+        let body = Bytes::from_static(b"5\r\nhello\r\n0\r\n\r\n");
+        let pieces = stream::iter([io::Result::Ok(body.clone())]);
+        let data: Vec<Bytes> =
+            decode(pieces, Trailers::default(), None).try_collect().await.unwrap();
+        assert_eq!(data[0].as_ptr(), body[3..].as_ptr());
     }
 
     #[tokio::test]

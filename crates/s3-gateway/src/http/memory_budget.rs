@@ -17,7 +17,7 @@ pub const KEY: &str = "ozonide.s3.memory.max";
 const UNIT: u64 = 1 << 10;
 /// How long a transfer waits for its share.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// What a narrow reader fetches at a time; it holds three such pieces at most.
+/// What a narrow reader fetches at a time; it holds four such pieces at most.
 const NARROW_BYTES: NonZeroU64 = NonZeroU64::new(256 << 10).unwrap();
 
 /// Given back when it is dropped. Small objects need none: the number of connections bounds them.
@@ -87,7 +87,7 @@ impl Room {
             return self.take(wide).await;
         }
         reader.narrow(NARROW_BYTES);
-        self.take(wide.min(3 * NARROW_BYTES.get())).await
+        self.take(wide.min(4 * NARROW_BYTES.get())).await
     }
 }
 
