@@ -7,12 +7,12 @@
 //! ```
 //! Fresh memory costs a page fault and its clearing for every 4 KiB, more than copying into it; and a
 //! disk reads and writes past the page cache only from aligned memory. Invariant: the stock keeps at
-//! most `kept_bytes_max`, and nothing that is not needed for some seconds; what is in use is bounded by the users.
+//! most `kept_bytes_max`, and nothing that is not needed for some seconds. What is in use is bounded by the users.
 
 use std::fmt;
 use std::io;
 use std::ops::{Deref, DerefMut, Range};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::thread;
 use std::time::Duration;
 
@@ -24,12 +24,17 @@ use parking_lot::Mutex;
 pub const PAGE_BYTES: usize = 4 << 10;
 /// Buffers are made in multiples of this, so that similar lengths share them, in bytes.
 const STEP_BYTES: usize = 1 << 20;
-/// A disk that is read past the page cache pins every page of a buffer, a huge one at once, in bytes.
-#[cfg(target_os = "linux")]
+/// What a buffer has beyond such a multiple, so that a chunk with a header shares it with one without, in bytes.
+const HEADROOM_BYTES: usize = 64 << 10;
+/// A huge page takes one fault instead of 512, and is pinned at once for direct I/O, in bytes.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// The most that the stock of a process keeps: what some large transfers have in flight, in bytes.
+const SHARED_KEPT_BYTES_MAX: usize = 256 << 20;
 
-/// What was not needed for so long goes back to the system.
-const TRIM_INTERVAL: Duration = Duration::from_secs(2);
+/// A stock that nobody has taken from for so long is emptied.
+const IDLE_INTERVAL: Duration = Duration::from_millis(300);
+/// Of a busy stock, what was not needed for so many of these intervals goes back to the system.
+const INTERVALS_PER_TRIM: u32 = 8;
 
 /// A stock of buffers; clones share it.
 #[derive(Clone)]
@@ -45,10 +50,12 @@ struct Stock {
 /// What is not in use, the one used last at the end.
 #[derive(Default)]
 struct Free {
-    maps: Vec<MmapMut>,
+    maps: Vec<Map>,
     bytes: usize,
     /// Least `bytes` since the last trim: that much was not needed.
     spare_bytes: usize,
+    /// A buffer was asked for in this [`IDLE_INTERVAL`].
+    is_busy: bool,
     /// A thread trims the stock until it is empty.
     is_tended: bool,
 }
@@ -59,18 +66,22 @@ impl Buffers {
         Self { stock: Arc::new(Stock { free: Mutex::default(), kept_bytes_max }) }
     }
 
+    /// The stock of this process.
+    pub fn shared() -> &'static Self {
+        static SHARED: LazyLock<Buffers> = LazyLock::new(|| Buffers::new(SHARED_KEPT_BYTES_MAX));
+        &SHARED
+    }
+
     /// A buffer of `len` bytes with any content. Its end is on a page boundary.
     ///
     /// # Errors
     /// The system gives no memory.
     pub fn take(&self, len: usize) -> io::Result<Buffer> {
-        let too_long = || io::Error::from(io::ErrorKind::OutOfMemory);
-        let size = len.max(1).checked_next_multiple_of(STEP_BYTES).ok_or_else(too_long)?;
-        let map = match self.stock.free.lock().take(size) {
-            Some(map) => map,
-            None => fresh(size)?,
-        };
-        let end = len.next_multiple_of(PAGE_BYTES);
+        let size = len.saturating_sub(HEADROOM_BYTES).max(1).checked_next_multiple_of(STEP_BYTES);
+        let size = size.ok_or(io::ErrorKind::OutOfMemory)?;
+        let kept = self.stock.free.lock().take(size);
+        let map = kept.map_or_else(|| Map::new(size), Ok)?;
+        let end = map.start + len.next_multiple_of(PAGE_BYTES).min(size);
         Ok(Buffer { map: Some(map), range: end - len..end, stock: self.stock.clone() })
     }
 
@@ -88,26 +99,42 @@ impl Buffers {
 }
 
 fn tend(stock: &Weak<Stock>) {
-    loop {
-        thread::sleep(TRIM_INTERVAL);
+    for interval in (1..=INTERVALS_PER_TRIM).cycle() {
+        thread::sleep(IDLE_INTERVAL);
         let Some(buffers) = stock.upgrade().map(|stock| Buffers { stock }) else { return };
-        buffers.trim();
         let mut free = buffers.stock.free.lock();
-        if free.maps.is_empty() {
-            free.is_tended = false;
-            return;
+        if !std::mem::take(&mut free.is_busy) {
+            let _unneeded = std::mem::take(&mut *free);
+            // Before they are unmapped.
+            return drop(free);
+        }
+        drop(free);
+        if interval == INTERVALS_PER_TRIM {
+            buffers.trim();
         }
     }
 }
 
-fn fresh(size: usize) -> io::Result<MmapMut> {
-    let map = MmapMut::map_anon(size)?;
-    #[cfg(target_os = "linux")]
-    if size >= HUGE_PAGE_BYTES {
-        // Where the system has none to give, small pages do.
-        let _ = map.advise(memmap2::Advice::HugePage);
+/// `size` bytes from `start`, which is the boundary of a huge page, with [`HEADROOM_BYTES`] before them.
+struct Map {
+    memory: MmapMut,
+    start: usize,
+    size: usize,
+}
+
+impl Map {
+    fn new(size: usize) -> io::Result<Self> {
+        let padded = size.checked_add(HEADROOM_BYTES + HUGE_PAGE_BYTES);
+        let memory = MmapMut::map_anon(padded.ok_or(io::ErrorKind::OutOfMemory)?)?;
+        let base = memory.as_ptr().addr();
+        let start = (base + HEADROOM_BYTES).next_multiple_of(HUGE_PAGE_BYTES) - base;
+        #[cfg(target_os = "linux")]
+        if size >= HUGE_PAGE_BYTES {
+            // Where the system has none to give, small pages do.
+            let _ = memory.advise_range(memmap2::Advice::HugePage, start, size);
+        }
+        Ok(Self { memory, start, size })
     }
-    Ok(map)
 }
 
 impl fmt::Debug for Buffers {
@@ -117,36 +144,37 @@ impl fmt::Debug for Buffers {
 }
 
 impl Free {
-    fn take(&mut self, size: usize) -> Option<MmapMut> {
-        let at = self.maps.iter().rposition(|map| map.len() == size)?;
+    fn take(&mut self, size: usize) -> Option<Map> {
+        self.is_busy = true;
+        let at = self.maps.iter().rposition(|map| map.size == size)?;
         let map = self.maps.remove(at);
         self.bytes -= size;
         self.spare_bytes = self.spare_bytes.min(self.bytes);
         Some(map)
     }
 
-    fn cut_spare(&mut self) -> Vec<MmapMut> {
+    fn cut_spare(&mut self) -> Vec<Map> {
         let mut left = self.spare_bytes;
         let mut count = 0;
         for map in &self.maps {
-            match left.checked_sub(map.len()) {
+            match left.checked_sub(map.size) {
                 Some(rest) => left = rest,
                 None => break,
             }
             count += 1;
         }
         let spare: Vec<_> = self.maps.drain(..count).collect();
-        self.bytes -= spare.iter().map(|map| map.len()).sum::<usize>();
+        self.bytes -= spare.iter().map(|map| map.size).sum::<usize>();
         self.spare_bytes = self.bytes;
         spare
     }
 }
 
 impl Stock {
-    fn put_back(self: &Arc<Self>, map: MmapMut) {
+    fn put_back(self: &Arc<Self>, map: Map) {
         let mut free = self.free.lock();
-        if free.bytes + map.len() <= self.kept_bytes_max {
-            free.bytes += map.len();
+        if free.bytes + map.size <= self.kept_bytes_max {
+            free.bytes += map.size;
             free.maps.push(map);
             if !free.is_tended {
                 let (stock, thread) = (Arc::downgrade(self), thread::Builder::new());
@@ -163,7 +191,7 @@ impl Stock {
 /// A buffer in use.
 pub struct Buffer {
     /// Always there until it is dropped.
-    map: Option<MmapMut>,
+    map: Option<Map>,
     range: Range<usize>,
     stock: Arc<Stock>,
 }
@@ -179,14 +207,14 @@ impl Deref for Buffer {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        self.map.as_deref().and_then(|map| map.get(self.range.clone())).unwrap_or_default()
+        self.map.as_ref().and_then(|map| map.memory.get(self.range.clone())).unwrap_or_default()
     }
 }
 
 impl DerefMut for Buffer {
     fn deref_mut(&mut self) -> &mut [u8] {
         let range = self.range.clone();
-        self.map.as_deref_mut().and_then(|map| map.get_mut(range)).unwrap_or_default()
+        self.map.as_mut().and_then(|map| map.memory.get_mut(range)).unwrap_or_default()
     }
 }
 
@@ -218,7 +246,7 @@ mod tests {
         let buffers = Buffers::new(8 << 20);
         drop(buffers.take(1).unwrap());
         let is_empty = |_| {
-            thread::sleep(TRIM_INTERVAL / 4);
+            thread::sleep(IDLE_INTERVAL);
             buffers.kept_bytes() == 0
         };
         assert!((0..100).any(is_empty));
@@ -252,6 +280,14 @@ mod tests {
         drop(part);
         assert_eq!(buffers.kept_bytes(), 4 << 20);
         assert_eq!(buffers.take((4 << 20) - PAGE_BYTES).unwrap().as_ptr(), place);
+    }
+
+    #[test]
+    fn a_chunk_with_a_header_reuses_the_memory_of_one_without() {
+        let buffers = Buffers::new(8 << 20);
+        let place = buffers.take(4 << 20).unwrap().as_ptr();
+        assert!(place.addr().is_multiple_of(HUGE_PAGE_BYTES));
+        assert_eq!(buffers.take((4 << 20) + 300).unwrap()[300..].as_ptr(), place);
     }
 
     #[test]

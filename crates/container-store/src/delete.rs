@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_types::ContainerId;
@@ -23,8 +24,15 @@ use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, block,
 };
 
-/// Transactions of one container (in schema 1: blocks) that one round takes on.
+/// Transactions of one container (in schema 1: blocks) that one round takes on, unless it has a large tree.
 const TRANSACTIONS_PER_ROUND_MAX: usize = 1000;
+/// A round rewrites the checksum tree of a container. If that is larger than this, in bytes, deletions are gathered...
+const LARGE_TREE_BYTES: u64 = 1 << 20;
+/// ...until there is one for so many bytes of it, which is about every eighth block...
+const TREE_BYTES_PER_DELETION: u64 = 256;
+/// ...or until it is so old, which keeps the rewriting below a hundredth of a core.
+const TREE_AGE_PER_MEGABYTE: Duration = Duration::from_secs(10);
+const TREE_AGE_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// What became of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,6 +85,17 @@ fn takes_deletions(container: &Container) -> bool {
     let state = container.state();
     let is_readable = state == ReplicaState::Unhealthy && container.doubt().is_none();
     (state.is_closed() || is_readable) && !container.accepts_writes()
+}
+
+/// How many transactions a round takes on, given the size and age of the container's tree; `None` while they are gathered.
+fn batch_size(pending: i64, blocks: i64, tree_bytes: u64, tree_age: Duration) -> Option<usize> {
+    if tree_bytes <= LARGE_TREE_BYTES {
+        return Some(TRANSACTIONS_PER_ROUND_MAX);
+    }
+    let (batch, megabytes) = (tree_bytes / TREE_BYTES_PER_DELETION, (tree_bytes >> 20) as u32);
+    let is_due = pending >= blocks.min(batch.cast_signed())
+        || tree_age >= TREE_AGE_PER_MEGABYTE.saturating_mul(megabytes).min(TREE_AGE_MAX);
+    is_due.then_some(batch as usize)
 }
 
 impl ContainerStore {
@@ -216,8 +235,13 @@ impl ContainerStore {
         if !takes_deletions(container) {
             return Ok(round);
         }
+        let pending = container.counters.pending_deletes.load(Ordering::Acquire);
+        let (tree_bytes, tree_age) = tree::size_and_age(container);
+        let Some(count) = batch_size(pending, container.blocks(), tree_bytes, tree_age) else {
+            return Ok(round);
+        };
         let rows = container.rows()?;
-        let deletions = rows.deletions(TRANSACTIONS_PER_ROUND_MAX)?;
+        let deletions = rows.deletions(count)?;
         if deletions.is_empty() {
             // Nothing waits after all: the counters were wrong.
             container.counters.pending_deletes.store(0, Ordering::Release);
@@ -326,5 +350,23 @@ impl ContainerStore {
         counters.pending_delete_bytes.store(pending_bytes, Ordering::Release);
         container.set_bytes_used(used);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_tree_is_rewritten_for_many_deletions_or_after_a_while() {
+        let is_due = |pending, blocks, megabytes: u64, seconds| {
+            batch_size(pending, blocks, megabytes << 20, Duration::from_secs(seconds)).is_some()
+        };
+        assert!(is_due(1, 20_000, 1, 0), "the tree is small");
+        assert!(!is_due(100_000, 1_000_000, 32, 300));
+        assert!(is_due(140_000, 1_000_000, 32, 0));
+        assert!(is_due(1, 1_000_000, 32, 320));
+        assert!(is_due(1, 30_000_000, 1000, 1800));
+        assert!(is_due(50, 50, 32, 0), "these are its last blocks");
     }
 }

@@ -13,6 +13,7 @@ use std::time::SystemTime;
 use anyhow::Context;
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability, Range};
+use ozone_host::Host;
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -42,16 +43,26 @@ pub(crate) fn load(store: &ContainerStore, listed: &Listed) -> Vec<ContainerId> 
             }
         }
     };
-    if store.host().scheduler().is_some() {
-        store.volumes().iter().for_each(load);
-    } else {
-        std::thread::scope(|scope| {
-            for volume in store.volumes() {
-                scope.spawn(|| load(volume));
-            }
-        });
-    }
+    in_parallel(store.host(), store.volumes(), load);
     unusable.into_inner()
+}
+
+/// Works on all volumes at the same time; in a simulation, on one after the other.
+pub(crate) fn in_parallel<V: Sync, T: Send>(
+    host: &Host,
+    volumes: &[V],
+    work: impl Fn(&V) -> T + Sync,
+) -> Vec<T> {
+    if host.scheduler().is_some() {
+        return volumes.iter().map(work).collect();
+    }
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = volumes.iter().map(|volume| scope.spawn(|| work(volume))).collect();
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
 }
 
 fn load_volume(

@@ -19,9 +19,6 @@ use crate::volume::{Database, FormatError, Health, failed_report};
 use crate::witness::Witness;
 use crate::{Code, Container, ContainerLog, StoreError, Volume, scan, tables};
 
-/// Memory for large pieces that is kept while no disk uses it, in bytes.
-const BUFFERS_KEPT_BYTES_MAX: usize = 64 << 20;
-
 /// The newest layout version of a datanode (`HDDSLayoutFeature`).
 const LAYOUT_NEWEST: u32 = 10;
 
@@ -49,7 +46,6 @@ pub struct ContainerStore {
     pub(crate) witness: Witness,
     pub(crate) changes: StateChanges,
     pub(crate) container_log: OnceLock<ContainerLog>,
-    buffers: Buffers,
     pub(crate) databases: Arc<OwnDatabases>,
     pub(crate) open_database: OpenDatabase,
     /// Second replicas of a container, on a volume that was away while the first was imported. Each is served once the first is deleted.
@@ -93,7 +89,6 @@ impl ContainerStore {
             changes,
             container_log: OnceLock::new(),
             settings,
-            buffers: Buffers::new(BUFFERS_KEPT_BYTES_MAX),
             databases: OwnDatabases::new(open_database.clone()),
             open_database: open_database.clone(),
             arriving: Mutex::default(),
@@ -105,9 +100,12 @@ impl ContainerStore {
             interrupted_pipelines: Mutex::default(),
         };
         let mut last_error = None;
-        for volume in &store.settings.volumes {
-            let (settings, buffers) = (&store.settings, &store.buffers);
-            match Volume::open(volume, settings, cluster_id, datanode, open_database, buffers) {
+        let (settings, buffers) = (&store.settings, Buffers::shared());
+        let opened = scan::in_parallel(&settings.host, &settings.volumes, |volume| {
+            Volume::open(volume, settings, cluster_id, datanode, open_database, buffers)
+        });
+        for (volume, opened) in settings.volumes.iter().zip(opened) {
+            match opened {
                 Ok(opened) => store.volumes.push(Arc::new(opened)),
                 Err(error) => {
                     tracing::error!(volume = %volume.root.display(), %error, "failed to open volume; it is not used");
@@ -265,11 +263,6 @@ impl ContainerStore {
     pub fn storage_reports(&self) -> Vec<StorageReportProto> {
         let usable = self.volumes.iter().map(|volume| volume.report());
         usable.chain(self.unusable.iter().map(failed_report)).collect()
-    }
-
-    /// Memory from which the disks read and write without a copy.
-    pub fn buffers(&self) -> &Buffers {
-        &self.buffers
     }
 
     /// The containers that are OPEN, CLOSING or RECOVERING.

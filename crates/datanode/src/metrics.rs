@@ -104,8 +104,9 @@ impl CommandMetrics {
 /// Bytes of a block that a command carries or asks for.
 pub fn bytes_of(request: &Request) -> u64 {
     let write = request.write_chunk.as_ref().and_then(|write| Some(write.chunk_data.as_ref()?.len));
-    // The range of a `GetBlock` selects chunks, and asks for no data.
-    let read = request.read_chunk.as_ref().filter(|_| request.get_block.is_none());
+    // The range of a `GetBlock` asks for data only together with `readBlock`.
+    let has_data = request.get_block.is_none() || request.read_block.is_some();
+    let read = request.read_chunk.as_ref().filter(|_| has_data);
     let read = || read.map(|read| read.chunk_data.len);
     let small = || request.put_small_file.as_ref().map(|put| put.data.len() as u64);
     write.or_else(read).or_else(small).unwrap_or(0)

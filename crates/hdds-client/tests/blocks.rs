@@ -91,6 +91,23 @@ async fn a_range_fetches_only_the_chunks_that_are_not_cached() {
 }
 
 #[tokio::test]
+async fn a_short_range_takes_one_request_to_each_replica_until_an_intact_one() {
+    let cluster = FakeCluster::start(3).await;
+    cluster.nodes.iter().for_each(fake::FakeNode::send_range_data);
+    cluster.nodes[0].corrupt();
+    let data = text(3 * CHUNK);
+    write(&cluster, &data).await.unwrap();
+    for (calls, from) in (1..).zip([5, 2 * CHUNK - 3, 3 * CHUNK - 4]) {
+        let found = read(&cluster.datanodes, &cluster, from as u64, 10).await.unwrap();
+        assert_eq!(found, data[from..data.len().min(from + 10)]);
+        assert_eq!(
+            cluster.nodes.iter().map(|node| node.calls()).collect::<Vec<_>>(),
+            [calls, calls, 0]
+        );
+    }
+}
+
+#[tokio::test]
 async fn an_empty_read_past_the_end_is_empty() {
     let cluster = FakeCluster::start(1).await;
     write(&cluster, &text(10)).await.unwrap();

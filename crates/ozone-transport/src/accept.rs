@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use futures_util::stream::{self, FuturesUnordered, Stream, StreamExt};
 use rustls::ServerConfig;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use crate::pieces::InPieces;
+use crate::pieces::{InPieces, buffered};
+use crate::yielding::Yielding;
 
 /// Pause after a failed accept: out of descriptors, mostly, which others have to give back first.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -50,9 +51,9 @@ pub fn connections(listener: TcpListener) -> impl Stream<Item = io::Result<TcpSt
 #[derive(Debug)]
 pub enum Connection<S> {
     /// Bytes travel as they are.
-    Plain(S),
+    Plain(Yielding<S>),
     /// Nobody else reads or changes them.
-    Tls(Box<InPieces<TlsStream<S>>>),
+    Tls(Box<Yielding<InPieces<TlsStream<BufReader<S>>>>>),
 }
 
 /// A connection that has just been accepted, once its client has agreed on keys.
@@ -63,9 +64,10 @@ pub async fn secured<S>(stream: S, tls: Arc<ServerConfig>) -> io::Result<Connect
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let agreed = tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream));
+    let agreed =
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(buffered(stream)));
     let stream = agreed.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-    Ok(Connection::Tls(Box::new(InPieces(stream))))
+    Ok(Connection::Tls(Box::new(Yielding::new(InPieces(stream)))))
 }
 
 /// Wraps connections in TLS if there is a configuration for it. Slow or wrong handshakes hold up nobody else.
@@ -79,7 +81,7 @@ where
     let state = (incoming, tls, FuturesUnordered::new());
     stream::unfold(state, |(mut incoming, tls, mut handshakes)| async move {
         let Some(tls) = tls else {
-            let next = incoming.next().await?.map(Connection::Plain);
+            let next = incoming.next().await?.map(Yielding::new).map(Connection::Plain);
             return Some((next, (incoming, None, handshakes)));
         };
         loop {
@@ -157,13 +159,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     }
 }
 
-impl<S: Connected> Connected for Connection<S> {
+impl<S: Connected + AsyncRead> Connected for Connection<S> {
     type ConnectInfo = S::ConnectInfo;
 
     fn connect_info(&self) -> Self::ConnectInfo {
         match self {
-            Self::Plain(stream) => stream.connect_info(),
-            Self::Tls(stream) => stream.0.get_ref().0.connect_info(),
+            Self::Plain(plain) => plain.stream.connect_info(),
+            Self::Tls(tls) => tls.stream.0.get_ref().0.get_ref().connect_info(),
         }
     }
 }

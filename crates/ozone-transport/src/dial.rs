@@ -11,14 +11,15 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Endpoint, Error};
 use tower::Service;
 
-use crate::pieces::InPieces;
+use crate::pieces::{InPieces, buffered};
+use crate::yielding::Yielding;
 use crate::{Channel, Credentials, Peers};
 
 /// The kernel asks a silent other side: after this time, this often, and so many times.
@@ -74,6 +75,14 @@ impl Dialer {
         })
     }
 
+    /// As [`Self::channel`], for responses with bulk data. The TCP options of `endpoint` are ignored.
+    pub fn bulk_channel(&self, endpoint: &Endpoint) -> Channel {
+        match self.tls {
+            None => Channel(endpoint.connect_with_connector_lazy(Plain)),
+            Some(_) => self.channel(endpoint),
+        }
+    }
+
     /// A connection to `host:port`, for another protocol than gRPC.
     ///
     /// # Errors
@@ -107,7 +116,7 @@ struct Secure {
 }
 
 impl Secure {
-    async fn connect(self, uri: Uri) -> io::Result<TlsStream<TcpStream>> {
+    async fn connect(self, uri: Uri) -> io::Result<TlsStream<BufReader<TcpStream>>> {
         let Some((credentials, trust)) = &self.trust else { return dial(&self.tls, &uri).await };
         if !credentials.has_roots() {
             credentials.set_roots(trust.roots().await?);
@@ -123,9 +132,12 @@ impl Secure {
     }
 }
 
-async fn dial(tls: &Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(443))).await?;
+fn host(uri: &Uri) -> &str {
+    uri.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+async fn socket(uri: &Uri) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect((host(uri), uri.port_u16().unwrap_or(443))).await?;
     stream.set_nodelay(true)?;
     let probes = TcpKeepalive::new()
         .with_time(PROBE_AFTER)
@@ -133,12 +145,34 @@ async fn dial(tls: &Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<TcpStr
         .with_retries(PROBES_MAX);
     // Without them a dead machine is noticed later.
     let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
-    let name = ServerName::try_from(host).map_err(io::Error::other)?;
+    Ok(stream)
+}
+
+async fn dial(tls: &Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<BufReader<TcpStream>>> {
+    let stream = buffered(socket(uri).await?);
+    let name = ServerName::try_from(host(uri).to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(tls.clone()).connect(name, stream).await
 }
 
+/// Connects without TLS.
+struct Plain;
+
+impl Service<Uri> for Plain {
+    type Response = TokioIo<Yielding<TcpStream>>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        Box::pin(async move { Ok(TokioIo::new(Yielding::new(socket(&uri).await?))) })
+    }
+}
+
 impl Service<Uri> for Secure {
-    type Response = TokioIo<InPieces<TlsStream<TcpStream>>>;
+    type Response = TokioIo<Yielding<InPieces<TlsStream<BufReader<TcpStream>>>>>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
 
@@ -148,6 +182,6 @@ impl Service<Uri> for Secure {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let this = self.clone();
-        Box::pin(async move { Ok(TokioIo::new(InPieces(this.connect(uri).await?))) })
+        Box::pin(async move { Ok(TokioIo::new(Yielding::new(InPieces(this.connect(uri).await?)))) })
     }
 }

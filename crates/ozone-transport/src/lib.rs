@@ -14,9 +14,11 @@ mod channel;
 mod credentials;
 mod dial;
 mod pieces;
+mod yielding;
 
 pub use accept::{Connection, connections, protect, secured};
 pub use channel::{Channel, forget_details};
 pub use credentials::{Credentials, Peers, certificates};
 pub use dial::{Dialer, Duplex, Trust};
 pub use rustls;
+pub use yielding::FRAME_BYTES_MAX;

@@ -7,12 +7,20 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 
 /// Bytes that are copied at once.
 const PIECE: usize = 2048;
 /// Pieces of a write: about as much as rustls takes at once.
 const PIECES_MAX: usize = 40;
+
+/// Bytes that are read from the socket at once.
+const READ_BYTES: usize = 64 << 10;
+
+/// The socket below TLS. rustls alone reads 4 KB at a time, which is five system calls for a record.
+pub(crate) fn buffered<S: AsyncRead>(socket: S) -> BufReader<S> {
+    BufReader::with_capacity(READ_BYTES, socket)
+}
 
 /// A TLS connection.
 #[derive(Debug)]

@@ -1,13 +1,12 @@
 //! A gRPC call that answers each request with one reply, and stays open for the next.
 
-use bulk_buffers::Buffers;
 use futures_util::StreamExt;
 use ozone_transport::Channel;
 use prost::Message;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::frames::Messages;
+use crate::frames::{BulkPath, Messages};
 use crate::gather;
 
 /// An open call; dropping it ends the call.
@@ -17,7 +16,7 @@ pub struct Call<T, R> {
 }
 
 impl<T: Message + 'static, R: Message + Default> Call<T, R> {
-    /// Opens a call with its first request: Java's servers say nothing before they have one. Bulk bytes of replies go into `buffers`.
+    /// Opens a call with its first request: Java's servers say nothing before they have one.
     ///
     /// # Errors
     /// The server cannot be reached or refuses the call.
@@ -26,7 +25,7 @@ impl<T: Message + 'static, R: Message + Default> Call<T, R> {
         path: &'static str,
         first: T,
         reply_bytes_max: usize,
-        buffers: Buffers,
+        reply_bulk_path: BulkPath,
     ) -> Result<Self, Status> {
         let (requests, queue) = mpsc::unbounded_channel();
         // The queue is in our hands.
@@ -37,7 +36,7 @@ impl<T: Message + 'static, R: Message + Default> Call<T, R> {
         }
         Ok(Self {
             requests,
-            replies: Messages::new(response.into_body(), reply_bytes_max, buffers),
+            replies: Messages::new(response.into_body(), reply_bytes_max, reply_bulk_path),
         })
     }
 

@@ -1,12 +1,14 @@
 //! Streams of messages whose bulk bytes go straight from the frames into page-aligned memory.
 //!
 //! ```text
-//!  frames: │…header…bulk│bulk│bulk…header…│  ─► whole message? ─► decode over the frames as they are
-//!                                                bulk field ─► copied once, into memory of the stock
+//!  frames: │…header…bulk│bulk│bulk…header…│  ─► bulk field: copied into a pooled buffer as it arrives
+//!                                             ─► whole message: decoded over the other bytes and that buffer
 //! ```
 //! tonic's own reader puts a message together in fresh memory, which costs more than the copy; and the
 //! disk could not take the bulk from where it happens to lie. Messages and errors are the same.
 //! PERFORMANCE CRITICAL: all that is written to a datanode passes here.
+
+mod assembly;
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -21,6 +23,8 @@ use prost::Message;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use assembly::Assembly;
+
 /// What precedes every gRPC message: no compression, length.
 const PREFIX_BYTES: usize = 5;
 /// Messages below this are put together in one piece, of which fields are slices, in bytes.
@@ -28,30 +32,43 @@ const WHOLE_BYTES_MAX: usize = 64 << 10;
 /// Fields from this size on go into memory of the stock, in bytes.
 const BULK_BYTES_MIN: usize = 256 << 10;
 
+/// The field numbers that lead from a message to its bulk field. A wrong path costs time, and changes no result.
+pub type BulkPath = &'static [u32];
+
 /// The requests of a call, or its replies.
 pub struct Messages<T> {
     body: Body,
     frames: Frames,
     /// Length of the message that is coming.
     length: Option<usize>,
+    /// What has arrived of it, if it is large.
+    assembly: Option<Box<Assembly>>,
+    bulk_path: BulkPath,
     message_bytes_max: usize,
     ended: bool,
     message: PhantomData<fn() -> T>,
 }
 
 /// Bytes that came and are not decoded yet.
+#[derive(Default)]
 struct Frames {
     parts: VecDeque<Bytes>,
     bytes: usize,
-    buffers: Buffers,
 }
 
 impl<T> Messages<T> {
-    /// Decodes `body`; bulk fields go into `buffers`.
-    pub fn new(body: Body, message_bytes_max: usize, buffers: Buffers) -> Self {
-        let frames = Frames { parts: VecDeque::new(), bytes: 0, buffers };
-        let message = PhantomData;
-        Self { body, frames, length: None, message_bytes_max, ended: false, message }
+    /// Decodes `body`.
+    pub fn new(body: Body, message_bytes_max: usize, bulk_path: BulkPath) -> Self {
+        Self {
+            body,
+            frames: Frames::default(),
+            length: None,
+            assembly: None,
+            bulk_path,
+            message_bytes_max,
+            ended: false,
+            message: PhantomData,
+        }
     }
 }
 
@@ -64,11 +81,28 @@ impl<T: Message + Default> Messages<T> {
             None => self.prefix()?,
         };
         self.length = Some(length);
+        if length >= BULK_BYTES_MIN {
+            return self.assemble(length);
+        }
         if self.frames.bytes < length {
             return Ok(None);
         }
         self.length = None;
         self.frames.decode(length).map(Some)
+    }
+
+    fn assemble(&mut self, length: usize) -> Result<Option<T>, Status> {
+        let new = || Box::new(Assembly::new(length, self.bulk_path));
+        let mut assembly = self.assembly.take().unwrap_or_else(new);
+        while assembly.missing() > 0 {
+            let Some(part) = self.frames.pop(assembly.missing()) else {
+                self.assembly = Some(assembly);
+                return Ok(None);
+            };
+            assembly.push(part);
+        }
+        self.length = None;
+        assembly.finish().decode(length).map(Some)
     }
 
     fn prefix(&mut self) -> Result<usize, Status> {
@@ -144,6 +178,17 @@ impl Frames {
         }
     }
 
+    /// The next bytes that lie together, but at most so many.
+    fn pop(&mut self, bytes_max: usize) -> Option<Bytes> {
+        let front = self.parts.front_mut()?;
+        let part = match front.len() > bytes_max {
+            true => front.split_to(bytes_max),
+            false => self.parts.pop_front()?,
+        };
+        self.bytes -= part.len();
+        Some(part)
+    }
+
     /// A copy of the next `count` bytes, which are there: a slice would keep all of their frame.
     fn first(&mut self, count: usize) -> Bytes {
         Section { left: count, frames: self }.copied(count)
@@ -213,7 +258,11 @@ impl Buf for Section<'_> {
         if count < BULK_BYTES_MIN {
             return self.copied(count);
         }
-        match self.frames.buffers.take(count) {
+        if self.chunk().len() == count {
+            self.left -= count;
+            return self.frames.pop(count).unwrap_or_default();
+        }
+        match Buffers::shared().take(count) {
             Ok(mut buffer) => {
                 self.copy_to_slice(&mut buffer);
                 buffer.freeze()
@@ -272,7 +321,7 @@ mod tests {
 
     fn read(bytes: &Bytes, frame: usize, max: usize) -> Vec<Result<RaftClientRequestProto, Code>> {
         let parts = bytes.chunks(frame).map(Bytes::copy_from_slice).collect();
-        let requests = Messages::new(Body::new(Parts(parts)), max, Buffers::new(0));
+        let requests = Messages::new(Body::new(Parts(parts)), max, &[2, 1]);
         let read = requests.map(|item| item.map_err(|status| status.code())).collect::<Vec<_>>();
         futures_util::FutureExt::now_or_never(read).expect("the body never waits")
     }
@@ -307,7 +356,7 @@ mod tests {
                 Poll::Ready(Some(Ok(Frame::trailers(fields.into_iter().collect()))))
             }
         }
-        let mut messages = Messages::<()>::new(Body::new(Trailers), 0, Buffers::new(0));
+        let mut messages = Messages::<()>::new(Body::new(Trailers), 0, &[]);
         let first = futures_util::FutureExt::now_or_never(messages.next()).flatten();
         assert_eq!(first.unwrap().unwrap_err().code(), Code::Unavailable);
     }

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use chunk_checksum::Algorithm;
@@ -129,6 +130,14 @@ fn path(container: &Container) -> PathBuf {
 pub(crate) fn read(container: &Container) -> Option<ContainerMerkleTree> {
     let file = container.host().read(&path(container)).ok()?;
     ContainerChecksumInfo::decode(&file[..]).ok()?.container_merkle_tree
+}
+
+/// The bytes of its file, and how long ago that was written: very long if this is unknown or in the future.
+pub(crate) fn size_and_age(container: &Container) -> (u64, Duration) {
+    let host = container.host();
+    let Ok(file) = host.metadata(&path(container)) else { return (0, Duration::MAX) };
+    let now = UNIX_EPOCH + Duration::from_millis(host.wall_millis() + 1);
+    (file.len, file.modified.and_then(|at| now.duration_since(at).ok()).unwrap_or(Duration::MAX))
 }
 
 /// The file as other datanodes get it.

@@ -11,6 +11,7 @@
 mod audit;
 mod examine;
 mod inventory;
+mod range;
 pub mod read;
 pub mod replicas;
 pub mod reply;

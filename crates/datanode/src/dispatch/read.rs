@@ -33,14 +33,8 @@ pub fn run(
         }
         Type::GetBlock => {
             let id = need(&request.get_block, "GetBlock")?.block_id;
-            // Ozonide's clients add the range that they will read. Other datanodes ignore it.
-            let block_data = match request.read_chunk.as_ref().map(|read| &read.chunk_data) {
-                Some(range) => {
-                    let range = range.offset..range.offset.saturating_add(range.len);
-                    store.get_block_range(container, &id, &range)?
-                }
-                None => store.get_block(container, &id)?,
-            };
+            let (block_data, data) = super::range::get_block(store, container, &id, request)?;
+            response.read_chunk = data;
             response.get_block = Some(Box::new(GetBlockResponseProto { block_data }));
         }
         Type::ListBlock => {

@@ -21,10 +21,10 @@ const PIECE_BYTES_MAX: u64 = 16 << 20;
 
 /// A part of one chunk.
 #[derive(Clone, PartialEq, Debug)]
-struct Piece {
-    offset: u64,
-    len: u64,
-    checksums: ChecksumData,
+pub(super) struct Piece {
+    pub offset: u64,
+    pub len: u64,
+    pub checksums: ChecksumData,
 }
 
 /// A block being read.
@@ -101,7 +101,7 @@ fn plan(
     Ok(pieces)
 }
 
-fn plan_chunk(
+pub(super) fn plan_chunk(
     chunk: &ChunkInfo,
     offset: u64,
     end: u64,

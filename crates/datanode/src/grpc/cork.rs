@@ -14,8 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// Writes of at least this many bytes belong to a bulk reply.
-const BULK_BYTES_MIN: usize = 8 << 10;
+/// Writes of at least this many bytes, a full frame of that client, belong to a bulk reply.
+const BULK_BYTES_MIN: usize = 16 << 10;
 
 /// A connection whose bulk writes are gathered.
 pub struct Corked {

@@ -22,8 +22,8 @@ use hdds_proto::datanode::{
 };
 use http_body::Frame;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{connections, protect};
-use ratis::frames::Messages;
+use ozone_transport::{FRAME_BYTES_MAX, connections, protect};
+use ratis::frames::{BulkPath, Messages};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -40,8 +40,8 @@ use crate::grpc::cork::Corked;
 const SEND_PATH: &str = "/hadoop.hdds.datanode.XceiverClientProtocolService/send";
 /// Largest message either way: a chunk of 32 MiB and what is around it.
 const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
-/// HTTP/2 frames, in bytes.
-const FRAME_BYTES_MAX: u32 = 1 << 20;
+/// `ContainerCommandRequestProto.writeChunk.data`.
+const BULK_PATH: BulkPath = &[17, 3];
 /// What may be on its way in one call before we have read it, in bytes.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// What may be on its way on one connection, in bytes.
@@ -111,8 +111,7 @@ impl Service<http::Request<Body>> for Xceiver {
         if head.uri.path() != SEND_PATH {
             return ready(Ok(Status::unimplemented("no such method").into_http()));
         }
-        let buffers = self.dispatcher.store.buffers().clone();
-        let requests = Messages::new(body, MESSAGE_BYTES_MAX, buffers);
+        let requests = Messages::new(body, MESSAGE_BYTES_MAX, BULK_PATH);
         let (dispatcher, stop) = (self.dispatcher.clone(), self.stop.clone());
         let call = Box::new(Call { stop, dispatcher, requests, reading: None });
         let responses = futures_util::stream::try_unfold(call, Call::next);

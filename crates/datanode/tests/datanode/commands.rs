@@ -104,6 +104,38 @@ async fn a_small_file_is_one_command_each_way() {
 }
 
 #[tokio::test]
+async fn a_range_comes_with_its_checksums_and_only_from_the_block_that_was_asked_for() {
+    let disks = Disks::new();
+    let dn = disks.start();
+    let data: Vec<u8> = (0..5_500).map(|at| (at % 251) as u8).collect();
+    for (offset, part) in [(0, &data[..3_000]), (3_000, &data[3_000..])] {
+        ok(&dn.serve(write_chunk(1, offset, part)).await);
+    }
+    let chunks = vec![chunk(1, 0, &data[..3_000]), chunk(1, 3_000, &data[3_000..])];
+    ok(&dn.serve(put_block(1, chunks)).await);
+    ok(&dn.serve(put_small_file(2, b"no token covers this block")).await);
+    let get = async |offset, len| {
+        let range = hdds_proto::datanode::ChunkInfo { offset, len, ..Default::default() };
+        let read_chunk = read_chunk(2, range, None).read_chunk;
+        let response =
+            dn.serve(Request { read_chunk, read_block: Some(Box::default()), ..get_block(1, 0) });
+        let response = response.await;
+        let parts = response.get_block.unwrap().block_data.chunks;
+        for part in &parts {
+            let bytes = &data[part.offset as usize..][..part.len as usize];
+            assert_eq!(part.checksum_data, chunk(1, 0, bytes).checksum_data);
+        }
+        response.read_chunk.and_then(|read| read.response_data)
+    };
+    for (offset, len, widened) in
+        [(1_030, 10, 1_024..2_048), (2_999, 2, 2_048..4_024), (5_499, u64::MAX, 5_048..5_500)]
+    {
+        assert_eq!(get(offset, len).await, Some(ResponseData::Data(data[widened].to_vec().into())));
+    }
+    assert_eq!(get(5_500, 1).await, None);
+}
+
+#[tokio::test]
 async fn an_empty_small_file_leaves_its_container_healthy() {
     let disks = Disks::new();
     let dn = disks.start();

@@ -4,16 +4,12 @@
 //!  │ …room… │ length, command │ data │     the command has the checksums of the data, so it is written last
 //! ```
 
-use std::sync::LazyLock;
-
 use bulk_buffers::{Buffer, Buffers};
 use bytes::Bytes;
 use hdds_proto::datanode::ContainerCommandRequestProto;
 
 use crate::command::ratis_message;
 
-/// Memory for chunks, both ways: what a few writers and readers have in flight is kept for the next.
-pub(crate) static BUFFERS: LazyLock<Buffers> = LazyLock::new(|| Buffers::new(192 << 20));
 /// Fewer bytes stay in ordinary memory: a slow writer holds little more than what it has sent.
 const BULK_BYTES_MIN: usize = 256 << 10;
 /// Room for the command, in bytes.
@@ -34,7 +30,7 @@ impl Chunk {
         let fits = self.bulk.as_ref().is_some_and(|(buffer, _)| ROOM_BYTES + after <= buffer.len());
         if !fits && after >= BULK_BYTES_MIN {
             let capacity = if after <= expected { expected } else { 2 * after };
-            *self = match BUFFERS.take(ROOM_BYTES + capacity) {
+            *self = match Buffers::shared().take(ROOM_BYTES + capacity) {
                 Ok(mut buffer) => {
                     buffer[ROOM_BYTES..][..before].copy_from_slice(self);
                     Self { few: Vec::new(), bulk: Some((buffer, before)) }

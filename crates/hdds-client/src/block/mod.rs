@@ -13,7 +13,6 @@ mod striped;
 pub mod token;
 mod writer;
 
-pub(crate) use chunk::BUFFERS;
 pub use chunk::Chunk;
 pub(crate) use chunk_lists::ChunkLists;
 pub use exclude::{Exclude, ExcludeList};

@@ -4,6 +4,7 @@
 //!  open: GetBlock ─► list of chunks          next: ReadChunk, ReadChunk, … (several ahead)
 //!                                                  └─► checksums verified ─► the range asked for
 //!  a small block: GetSmallFile ─► its one chunk with the data
+//!  a short range: GetBlock ─► its data with their checksums, from an Ozonide datanode
 //! ```
 //! A failure of any kind goes on with the next replica, from the chunk that failed.
 
@@ -22,13 +23,15 @@ use crate::{BlockError, Datanodes};
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
+/// Ranges of at most so many bytes are asked for together with their checksums.
+const SHORT_BYTES_MAX: u64 = 1 << 20;
 /// For a range of a block of more bytes, only its chunks are asked for, and cached.
 const CACHED_BYTES_MIN: u64 = 1 << 20;
 
 /// Reads a range of one block, in order.
 pub struct BlockReader {
     /// The range, where it came with the first answer.
-    at_hand: Option<Bytes>,
+    at_hand: Bytes,
     source: Arc<Source>,
     chunks: Vec<ChunkInfo>,
     /// Next chunk to ask for.
@@ -58,15 +61,15 @@ impl BlockReader {
         let is_small =
             location.length <= SMALL_BYTES_MAX && (offset, until) == (0, location.length);
         let wanted = |chunk: &ChunkInfo| chunk.offset < until && chunk.offset + chunk.len > offset;
-        let (at_hand, chunks) = if length < location.length && location.length > CACHED_BYTES_MIN {
-            let mut chunks = source.chunks_of(offset..until).await?;
-            chunks.retain(wanted);
-            (None, chunks)
-        } else {
-            match source.open(is_small && length > 0).await? {
-                Opened::Whole(data) => (Some(data), Vec::new()),
-                Opened::Chunks(chunks) => (None, chunks.into_iter().filter(wanted).collect()),
-            }
+        let caches = length < location.length && location.length > CACHED_BYTES_MIN;
+        let opened = match length {
+            1..=SHORT_BYTES_MAX if !is_small => source.open_range(offset..until, caches).await?,
+            _ if caches => Opened::Chunks(source.chunks_of(offset..until).await?),
+            _ => source.open(is_small && length > 0).await?,
+        };
+        let (at_hand, chunks) = match opened {
+            Opened::Whole(data) => (data, Vec::new()),
+            Opened::Chunks(chunks) => (Bytes::new(), chunks.into_iter().filter(wanted).collect()),
         };
         Ok(Self {
             at_hand,
@@ -90,8 +93,10 @@ impl BlockReader {
     /// # Errors
     /// No replica has the next chunk unharmed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
-        if let Some(data) = self.at_hand.take() {
-            return Ok(Some(data));
+        if !self.at_hand.is_empty() {
+            let length =
+                self.piece_bytes.map_or(u64::MAX, u64::from).min(self.at_hand.len() as u64);
+            return Ok(Some(self.at_hand.split_to(length as usize)));
         }
         let limit = self.source.datanodes.settings().read_ahead_chunks.max(1);
         while self.ahead.len() < self.piece_bytes.map_or(limit, |_| 1) {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::{Bytes, BytesMut};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
 use hdds_proto::datanode::{
-    BlockData, ChunkInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
+    BlockData, ChecksumData, ChunkInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
 };
 
 use super::chunk_lists::ReplicaId;
@@ -20,7 +20,7 @@ pub(super) const NO_REPLICA: &str =
 
 /// What a replica answers first.
 pub(super) enum Opened {
-    /// All data, verified.
+    /// The data that were asked for, verified.
     Whole(Bytes),
     Chunks(Vec<ChunkInfo>),
 }
@@ -132,6 +132,42 @@ impl Source {
         Ok(chunks)
     }
 
+    /// A short range with one request, where the datanode can do that. Else its chunks, which are cached if `caches`.
+    pub async fn open_range(&self, range: Range<u64>, caches: bool) -> Result<Opened, BlockError> {
+        let (lists, block) = (self.datanodes.chunk_lists(), self.cache_key());
+        if caches && let Some(chunks) = lists.get(block, &range) {
+            return Ok(Opened::Chunks(chunks));
+        }
+        let opened = self.ask_any(|node| self.range_from(node, &range)).await?;
+        if caches && let Opened::Chunks(chunks) = &opened {
+            lists.insert(block, chunks);
+        }
+        Ok(opened)
+    }
+
+    async fn range_from(&self, node: &Node, range: &Range<u64>) -> Result<Opened, BlockError> {
+        let request = self.commands(node).get_block_with_data(range);
+        let mut answer = self.datanodes.send(node, request).await?;
+        let chunks = self.block_of(node, &mut answer)?.chunks;
+        let (Some(data), Some(first)) = (data_of(answer), chunks.first()) else {
+            return Ok(Opened::Chunks(chunks));
+        };
+        let (start, length) = (first.offset, chunks.iter().map(|chunk| chunk.len).sum::<u64>());
+        let found: usize = data.iter().map(Bytes::len).sum();
+        if found as u64 != length || !(start..start + length).contains(&range.start) {
+            let message =
+                format!("requested {range:?}, received {found} bytes for {start}+{length}");
+            return Err(BlockError::Malformed { node: self.datanodes.address(node), message });
+        }
+        let data = cut(data, 0, found);
+        for info in chunks {
+            let own = data.slice((info.offset - start) as usize..).slice(..info.len as usize);
+            self.check(node, &Part { info, first_piece: 0 }, &[own])?;
+        }
+        let end = length.min(range.end - start);
+        Ok(Opened::Whole(data.slice((range.start - start) as usize..end as usize)))
+    }
+
     /// `None` where the replica refuses, or the block has several chunks: only the checksums of the last come along.
     async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
         let answer = self.datanodes.exchange(node, self.commands(node).get_small_file()).await?;
@@ -154,11 +190,19 @@ impl Source {
         node: &Node,
         request: ContainerCommandRequestProto,
     ) -> Result<BlockData, BlockError> {
-        let answer = self.datanodes.send(node, request).await?;
+        self.block_of(node, &mut self.datanodes.send(node, request).await?)
+    }
+
+    fn block_of(
+        &self,
+        node: &Node,
+        answer: &mut ContainerCommandResponseProto,
+    ) -> Result<BlockData, BlockError> {
         let malformed =
             |message: String| BlockError::Malformed { node: self.datanodes.address(node), message };
         let block = answer
             .get_block
+            .take()
             .map(|found| found.block_data)
             .ok_or_else(|| malformed("the GetBlock response has no block".to_owned()))?;
         check_chunks(&block.chunks).map_err(malformed)?;
@@ -180,7 +224,7 @@ impl Source {
     }
 
     async fn part_from(&self, node: &Node, part: &Part) -> Result<Vec<Bytes>, BlockError> {
-        let request = self.commands(node).read_chunk(part.info.clone());
+        let request = self.commands(node).read_chunk(part.without_checksums());
         let answer = self.datanodes.send(node, request).await?;
         let data = data_of(answer).ok_or_else(|| BlockError::Malformed {
             node: self.datanodes.address(node),
@@ -234,7 +278,12 @@ impl<'a> Tries<'a> {
         if error.is_token_refused() {
             return Err(error);
         }
-        tracing::debug!(block = %self.source.location.block, %error, "failed to read a replica; trying the next one");
+        let block = self.source.location.block;
+        if matches!(error, BlockError::Corrupt { .. }) {
+            tracing::warn!(%block, %error, "corrupt replica; reading from the others");
+        } else {
+            tracing::debug!(%block, %error, "failed to read a replica; trying the next one");
+        }
         self.last = Some(error);
         Ok(())
     }
@@ -266,6 +315,21 @@ impl Part {
         };
         let info = ChunkInfo { offset: chunk.offset + begin, len: end - begin, ..chunk.clone() };
         Self { info, first_piece: first_piece as usize }
+    }
+
+    /// As a request names it: a datanode would only send the checksums back.
+    fn without_checksums(&self) -> ChunkInfo {
+        let ChunkInfo { chunk_name, offset, len, metadata, checksum_data: sums, .. } = &self.info;
+        let checksum_data = ChecksumData { checksums: Vec::new(), ..*sums };
+        let (chunk_name, metadata) = (chunk_name.clone(), metadata.clone());
+        ChunkInfo {
+            chunk_name,
+            offset: *offset,
+            len: *len,
+            metadata,
+            checksum_data,
+            stripe_checksum: None,
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
     ChecksumData, ChunkInfo, ContainerCommandResponseProto, GetCommittedBlockLengthResponseProto,
@@ -259,6 +260,8 @@ impl BlockWriter {
     /// Waits until `more` bytes may be written.
     async fn make_room(&mut self, more: u64) -> Result<(), BlockError> {
         self.check()?;
+        // What is acknowledged by now frees its memory for the next chunks.
+        while self.take_answer().now_or_never().transpose()? == Some(true) {}
         while self.length + more - self.acknowledged > self.settings.unacknowledged_bytes_max {
             if !self.take_answer().await? {
                 break;

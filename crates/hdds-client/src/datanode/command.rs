@@ -7,7 +7,7 @@ use hadoop_rpc::trace;
 use hdds_proto::datanode::{
     BlockData, ChunkInfo, ContainerCommandRequestProto, DatanodeBlockId, FinalizeBlockRequestProto,
     GetBlockRequestProto, GetSmallFileRequestProto, KeyValue, PutBlockRequestProto,
-    ReadChunkRequestProto, ReadChunkVersion, Type, WriteChunkRequestProto,
+    ReadBlockRequestProto, ReadChunkRequestProto, ReadChunkVersion, Type, WriteChunkRequestProto,
 };
 use hdds_types::BlockId;
 use prost::Message;
@@ -68,6 +68,20 @@ impl BlockCommands {
         ContainerCommandRequestProto {
             read_chunk: self.read_chunk(range).read_chunk,
             ..self.get_block()
+        }
+    }
+
+    /// As [`Self::get_block_range`]. Ozonide's datanodes also return the data, and only their checksums.
+    pub(crate) fn get_block_with_data(&self, range: &Range<u64>) -> ContainerCommandRequestProto {
+        let read = ReadBlockRequestProto {
+            block_id: self.wire_id(),
+            offset: range.start,
+            length: Some(range.end - range.start),
+            response_data_size: None,
+        };
+        ContainerCommandRequestProto {
+            read_block: Some(Box::new(read)),
+            ..self.get_block_range(range)
         }
     }
 

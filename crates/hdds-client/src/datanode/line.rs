@@ -10,15 +10,16 @@ use hdds_proto::datanode::{
 };
 use ozone_transport::Channel;
 use parking_lot::Mutex;
+use ratis::frames::BulkPath;
 use tokio::sync::Semaphore;
 use tonic::Status;
-
-use crate::block::BUFFERS;
 
 /// The one method.
 const SEND_PATH: &str = "/hadoop.hdds.datanode.XceiverClientProtocolService/send";
 /// Largest message either side takes: a chunk of 32 MB and what surrounds it.
 const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
+/// `ContainerCommandResponseProto.readChunk.dataBuffers.buffers`.
+const BULK_PATH: BulkPath = &[16, 4, 1];
 /// A call waits no longer for its next read: a Java datanode that stops waits for all calls.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
@@ -61,7 +62,7 @@ impl Line {
     /// Opens a call with its first command.
     pub async fn open(&self, first: Request) -> Result<Call, Status> {
         let channel = self.channel.clone();
-        Box::pin(Call::open(channel, SEND_PATH, first, MESSAGE_BYTES_MAX, BUFFERS.clone())).await
+        Box::pin(Call::open(channel, SEND_PATH, first, MESSAGE_BYTES_MAX, BULK_PATH)).await
     }
 
     fn keep(self: &Arc<Self>, call: Call) {

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto, ContainerCommandResponseProto, Result as Code,
 };
-use ozone_transport::Dialer;
+use ozone_transport::{Dialer, FRAME_BYTES_MAX};
 use parking_lot::Mutex;
 use tonic::transport::Endpoint;
 
@@ -21,8 +21,6 @@ use crate::block::ChunkLists;
 use crate::ring::Ring;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
 
-/// Largest HTTP/2 frame we take: fewer, larger reads of bulk data.
-const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// Window of one stream: a whole default chunk without waiting for the reader.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// Window of a connection.
@@ -176,9 +174,8 @@ impl Datanodes {
             .connect_timeout(settings.connect_timeout)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(FRAME_BYTES_MAX)
-            .tcp_nodelay(true);
-        let channel = self.inner.dialer.channel(&endpoint);
+            .max_frame_size(FRAME_BYTES_MAX);
+        let channel = self.inner.dialer.bulk_channel(&endpoint);
         let line = Arc::new(Line::new(channel, settings.requests_per_node_max));
         channels.insert(address.to_owned(), line.clone());
         Ok(line)

@@ -75,6 +75,7 @@ struct NodeState {
 #[derive(Clone, Copy, Default)]
 struct Mood {
     knows_ranges: bool,
+    sends_range_data: bool,
     corrupt: bool,
     refuse: Option<Code>,
 }
@@ -104,6 +105,13 @@ impl FakeNode {
     /// From now on `GetBlock` returns only the chunks of the range that it names.
     pub fn know_ranges(&self) {
         self.shared.mood.lock().knows_ranges = true;
+    }
+
+    /// From now on it also returns the data of these chunks, where that is asked for.
+    #[allow(dead_code)] // the key tests of ozone-client do not use it
+    pub fn send_range_data(&self) {
+        self.know_ranges();
+        self.shared.mood.lock().sends_range_data = true;
     }
 
     pub fn corrupt(&self) {
@@ -169,6 +177,14 @@ impl NodeState {
                         block_data
                             .chunks
                             .retain(|it| it.offset < from + len && it.offset + it.len > from);
+                    }
+                    if mood.sends_range_data && request.read_block.is_some() {
+                        let mut chunk_data = block_data.chunks[0].clone();
+                        chunk_data.len = block_data.chunks.iter().map(|it| it.len).sum();
+                        let block_id = get.block_id;
+                        let read =
+                            ReadChunkRequestProto { block_id, chunk_data, ..Default::default() };
+                        answer.read_chunk = Some(Box::new(self.read(&read)));
                     }
                     answer.get_block = Some(Box::new(GetBlockResponseProto { block_data }));
                 }

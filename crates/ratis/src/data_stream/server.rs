@@ -35,8 +35,6 @@ const STREAMS_MAX: usize = 4096;
 const ANSWERS_MAX: usize = 256;
 /// Smaller packets count as this many bytes, and need no memory that disks can write from.
 const SMALL_BYTES: u32 = 64 << 10;
-/// Memory for packets that is kept between a burst and the next, in bytes.
-const BUFFERS_KEPT_BYTES_MAX: usize = 64 << 20;
 /// How long the data of a packet may take behind its header.
 const DATA_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -70,7 +68,7 @@ pub async fn serve(
     handler: Arc<dyn StreamHandler>,
     stop: CancellationToken,
 ) {
-    let buffers = Buffers::new(BUFFERS_KEPT_BYTES_MAX);
+    let buffers = Buffers::shared().clone();
     let server = Arc::new(Server { handler, dialer, buffers, open: Mutex::default() });
     let mut incoming = pin!(protect(Box::pin(connections(listener)), tls));
     let mut served = JoinSet::new();

@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bulk_buffers::Buffers;
 use bytes::Bytes;
 use futures_util::future::{self, BoxFuture, Either, Ready};
 use futures_util::stream::{self, Stream, StreamExt};
@@ -64,7 +63,6 @@ pub(crate) struct ClientService<H> {
     pub handler: Arc<H>,
     pub stop: CancellationToken,
     pub message_bytes_max: usize,
-    pub buffers: Buffers,
 }
 
 impl<H> Clone for ClientService<H> {
@@ -73,7 +71,6 @@ impl<H> Clone for ClientService<H> {
             handler: self.handler.clone(),
             stop: self.stop.clone(),
             message_bytes_max: self.message_bytes_max,
-            buffers: self.buffers.clone(),
         }
     }
 }
@@ -95,7 +92,7 @@ impl<H: ClientHandler> Service<http::Request<Body>> for ClientService<H> {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let (head, body) = request.into_parts();
-        let requests = Messages::new(body, self.message_bytes_max, self.buffers.clone());
+        let requests = Messages::new(body, self.message_bytes_max, super::REQUEST_BULK_PATH);
         let (handler, stop) = (self.handler.clone(), self.stop.clone().cancelled_owned());
         future::ready(Ok(match head.uri.path() {
             ORDERED_PATH => respond(ordered(handler, requests).take_until(stop)),

@@ -4,9 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bulk_buffers::Buffers;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Credentials, Peers, connections, protect};
+use ozone_transport::{Credentials, FRAME_BYTES_MAX, Peers, connections, protect};
 use ratis_proto::grpc::admin_protocol_service_server::AdminProtocolServiceServer;
 use ratis_proto::grpc::raft_server_protocol_service_server::RaftServerProtocolServiceServer;
 use tokio::net::TcpListener;
@@ -22,18 +21,11 @@ use crate::server::admin_service::{AdminHandler, AdminService};
 use crate::server::client_service::{ClientHandler, ClientService};
 use crate::server::peer_service::{PeerDoor, PeerHandler, PeerService};
 
-/// Largest HTTP/2 frame we take, in bytes: fewer, larger reads of bulk data.
-const FRAME_BYTES_MAX: u32 = 1 << 20;
-
 /// Streams of a connection. Every group keeps two open to each of its peers.
 const STREAMS_MAX: u32 = 100_000;
 
 /// How long connections may take to end when the services stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Memory for bulk bytes that is kept between a burst and the next, in bytes: what a few clients with
-/// large keys have in flight.
-const BUFFERS_KEPT_BYTES_MAX: usize = 192 << 20;
 
 /// Where the services listen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,12 +93,10 @@ impl Services {
 
         let stop = CancellationToken::new();
         let largest = limits.message_bytes_max;
-        let buffers = Buffers::new(BUFFERS_KEPT_BYTES_MAX);
         let client_service = ClientService {
             handler: handler.clone(),
             stop: stop.clone(),
             message_bytes_max: largest,
-            buffers: buffers.clone(),
         };
         let rest = PeerService { handler: handler.clone(), stop: stop.clone() };
         let peer_service = PeerDoor {
@@ -116,7 +106,6 @@ impl Services {
             handler: handler.clone(),
             stop: stop.clone(),
             message_bytes_max: largest,
-            buffers: buffers.clone(),
         };
         let admin_service = AdminProtocolServiceServer::new(AdminService { handler });
 

@@ -11,3 +11,8 @@ pub use admin_service::AdminHandler;
 pub use client_service::{Answer, ClientHandler, Submitted};
 pub use listen::{Addresses, Limits, Services};
 pub use peer_service::PeerHandler;
+
+/// `RaftClientRequestProto.message.content`.
+const REQUEST_BULK_PATH: crate::frames::BulkPath = &[2, 1];
+/// `AppendEntriesRequestProto.entries.stateMachineLogEntry.stateMachineEntry.stateMachineData`.
+pub(crate) const APPEND_BULK_PATH: crate::frames::BulkPath = &[4, 3, 2, 1];

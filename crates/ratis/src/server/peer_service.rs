@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bulk_buffers::Buffers;
 use bytes::Bytes;
 use futures_util::future::{self, BoxFuture, Either};
 use futures_util::stream::{Stream, StreamExt};
@@ -156,7 +155,6 @@ pub(crate) struct PeerDoor<H: PeerHandler> {
     pub handler: Arc<H>,
     pub stop: CancellationToken,
     pub message_bytes_max: usize,
-    pub buffers: Buffers,
 }
 
 impl<H: PeerHandler> Clone for PeerDoor<H> {
@@ -166,7 +164,6 @@ impl<H: PeerHandler> Clone for PeerDoor<H> {
             handler: self.handler.clone(),
             stop: self.stop.clone(),
             message_bytes_max: self.message_bytes_max,
-            buffers: self.buffers.clone(),
         }
     }
 }
@@ -189,7 +186,7 @@ impl<H: PeerHandler> Service<http::Request<Body>> for PeerDoor<H> {
             return self.rest.call(request);
         }
         let body = request.into_body();
-        let requests = Messages::new(body, self.message_bytes_max, self.buffers.clone());
+        let requests = Messages::new(body, self.message_bytes_max, super::APPEND_BULK_PATH);
         let stop = self.stop.clone().cancelled_owned();
         let replies = append_entries(self.handler.clone(), requests).take_until(stop);
         Box::pin(future::ready(Ok(respond(replies))))

@@ -10,11 +10,10 @@ mod writer;
 
 use std::fmt::Display;
 
-use bulk_buffers::Buffer;
+use bulk_buffers::{Buffer, Buffers};
 use hdds_proto::datanode::BlockData;
 use hdds_types::BlockId;
 
-use super::BUFFERS;
 use crate::BlockError;
 use crate::command::GROUP_LENGTH;
 pub use group::BlockGroup;
@@ -32,7 +31,7 @@ fn failure(block: BlockId, cause: impl Display) -> BlockError {
 }
 
 fn buffer(block: BlockId, bytes: usize) -> Result<Buffer, BlockError> {
-    BUFFERS
+    Buffers::shared()
         .take(bytes)
         .map_err(|error| failure(block, format!("failed to allocate memory: {error}")))
 }

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use bulk_buffers::Buffer;
 use bytes::{Buf, Bytes};
 use erasure_code::{Coder, Layout};
+use futures_util::FutureExt;
 use hdds_proto::datanode::ChunkInfo;
 use hdds_types::{BlockId, Ec, PipelineId};
 
@@ -159,6 +160,8 @@ impl StripeWriter {
             return Err(error.clone());
         }
         while self.fill_stripe()? {
+            // What is acknowledged by now frees its memory for the next stripes.
+            while self.take_response().now_or_never().transpose()? == Some(true) {}
             while self.is_window_full() && self.take_response().await? {}
             self.send_stripe()?;
             if self.sent - self.flushed >= self.settings.flush_bytes {
