@@ -44,7 +44,10 @@ impl BlockAllocator {
         wanted: &BlocksWanted,
     ) -> Result<Vec<KeyLocation>, OmError> {
         let session = session_that_writes(request).unwrap_or(0);
-        self.pool.take(wanted, session).await.map_err(allocation_error)
+        let key = request.create_key_request.as_ref().map(|create| &create.key_args);
+        let file = request.create_file_request.as_ref().map(|create| &create.key_args);
+        let key_bytes = key.or(file).map_or(0, |args| args.data_size());
+        self.pool.take_next(wanted, session, key_bytes).await.map_err(allocation_error)
     }
 }
 

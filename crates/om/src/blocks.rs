@@ -7,7 +7,8 @@
 //! Among the pipelines at hand a key gets the one with the fewest blocks that were handed out and not
 //! committed since. So a pipeline that stands still, because a datanode died or hangs, keeps its share
 //! of the clients busy and no more, and this before anybody has noticed; where only such pipelines are
-//! at hand, SCM is asked for others ([`LATE`]). Among equals, blocks go out in the order in which SCM chose them.
+//! at hand, SCM is asked for others ([`LATE`]). Within a pipeline a key gets the container with the fewest such blocks,
+//! so that disks have equal numbers of writers. Among equals, blocks go out in the order in which SCM chose them.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -32,6 +33,8 @@ const FRESH: Duration = Duration::from_secs(5);
 const AHEAD_MIN: usize = 4;
 /// Blocks asked of SCM beyond what is needed now, at most; also the most that a pipeline has waiting.
 const AHEAD_MAX: usize = 256;
+/// Blocks of a pipeline whose containers are compared: SCM deals them in turn.
+const COMPARED_MAX: usize = 16;
 /// A pipeline with a block that was handed out this long ago, and is not committed, is left alone
 /// where SCM has another.
 const LATE: Duration = Duration::from_millis(500);
@@ -70,6 +73,8 @@ struct Shelf {
     blocks: BTreeMap<Option<PipelineId>, VecDeque<(Instant, Allocated)>>,
     taken: VecDeque<(Instant, usize)>,
     no_other_since: Option<Instant>,
+    /// Open blocks at the latest take.
+    open: usize,
 }
 
 /// How much a taker wants blocks.
@@ -114,6 +119,24 @@ impl BlockPool {
             Some(KeyLocation { pipeline, ..self.location(block)? })
         });
         Ok(located.collect())
+    }
+
+    /// As [`Self::take`], for a client. One that asks again without a failure has filled its block.
+    pub(crate) async fn take_next(
+        &self,
+        wanted: &BlocksWanted,
+        session: Session,
+        key_bytes: u64,
+    ) -> Result<Vec<KeyLocation>, ScmError> {
+        let has_filled = is_empty(&wanted.exclude) && self.outstanding.lock().is_writing(session);
+        if has_filled {
+            self.ended(session);
+        }
+        let blocks = self.take(wanted, session).await?;
+        if has_filled || key_bytes > self.block_bytes {
+            self.outstanding.lock().expect_slow(session);
+        }
+        Ok(blocks)
     }
 
     /// A block for a key that is yet to come, with its pipeline apart.
@@ -288,6 +311,7 @@ impl Pool {
         outstanding.expire(now);
         let mut shelf = self.shelf.lock();
         shelf.drop_stale(now);
+        shelf.open = outstanding.count();
         if demand == Demand::New {
             shelf.taken.push_back((now, count));
         }
@@ -305,7 +329,7 @@ impl Pool {
             if is_late && may_have_other && demand != Demand::Whatever {
                 break;
             }
-            let Some((_, block)) = shelf.pop(best) else { break };
+            let Some((_, block)) = shelf.pop(best, outstanding) else { break };
             outstanding.handed_out(&block, session, now);
             blocks.push(block);
         }
@@ -327,7 +351,7 @@ impl Pool {
         }
     }
 
-    /// How many blocks to keep: as many as were taken lately.
+    /// How many blocks to keep: as many as were taken lately, and enough for a choice of containers.
     fn ahead(&self) -> usize {
         let now = Instant::now();
         let mut shelf = self.shelf.lock();
@@ -338,7 +362,7 @@ impl Pool {
             return AHEAD_MAX;
         }
         let taken: usize = shelf.taken.iter().map(|(_, count)| count).sum();
-        taken.clamp(AHEAD_MIN, AHEAD_MAX)
+        taken.max(2 * shelf.open).clamp(AHEAD_MIN, AHEAD_MAX)
     }
 
     fn may_have_other(&self, now: Instant) -> bool {
@@ -364,9 +388,15 @@ impl Shelf {
         self.blocks.retain(|_, queue| !queue.is_empty());
     }
 
-    fn pop(&mut self, pipeline: Option<PipelineId>) -> Option<(Instant, Allocated)> {
+    fn pop(
+        &mut self,
+        pipeline: Option<PipelineId>,
+        outstanding: &Outstanding,
+    ) -> Option<(Instant, Allocated)> {
         let queue = self.blocks.get_mut(&pipeline)?;
-        let block = queue.pop_front();
+        let compared = 0..queue.len().min(COMPARED_MAX);
+        let block =
+            queue.remove(compared.min_by_key(|at| outstanding.container_load(&queue[*at].1))?);
         if queue.is_empty() {
             self.blocks.remove(&pipeline);
         }
@@ -452,6 +482,32 @@ mod tests {
             }
         }
         assert_eq!(stuck_writers, 2);
+    }
+
+    #[test]
+    fn writers_are_spread_over_the_containers_of_a_pipeline() {
+        let (pool, mut outstanding) = (Pool::default(), Outstanding::default());
+        let (pipeline, now) = (PipelineId::random(), Instant::now());
+        let block = |local_id| Allocated {
+            container_block_id: Some(ContainerBlockId { container_id: local_id % 3, local_id }),
+            ..block_of(pipeline, 0)
+        };
+        pool.add((0..12).map(block).collect(), now);
+        assert_eq!(pool.take(3, Demand::New, 1, &mut outstanding, now).0, [0, 1, 2].map(block));
+        outstanding.committed(2);
+        assert_eq!(pool.take(1, Demand::New, 2, &mut outstanding, now).0, [block(5)]);
+    }
+
+    #[test]
+    fn the_block_of_a_large_key_does_not_make_its_pipeline_late() {
+        let (mut outstanding, then) = (Outstanding::default(), Instant::now());
+        let pipeline = PipelineId::random();
+        outstanding.handed_out(&block_of(pipeline, 1), 7, then);
+        outstanding.expect_slow(7);
+        assert_eq!(outstanding.load(Some(pipeline)), 1);
+        assert_eq!(outstanding.late(then + LATE, LATE), []);
+        outstanding.handed_out(&block_of(pipeline, 2), 8, then);
+        assert_eq!(outstanding.late(then + LATE, LATE), [pipeline]);
     }
 
     #[test]

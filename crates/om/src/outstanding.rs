@@ -1,4 +1,4 @@
-//! Blocks that were handed out to clients and not committed since, by pipeline.
+//! Blocks that were handed out to clients and not committed since, by pipeline and by container.
 //!
 //! A client may end its key without having used a block that was handed out with it, or not get its key
 //! at all: all blocks of a session end with it.
@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use hdds_proto::hdds::ContainerBlockId;
 use hdds_types::PipelineId;
 use smallvec::SmallVec;
 
@@ -23,8 +24,10 @@ pub(crate) type Session = u64;
 /// What is on its way.
 #[derive(Default)]
 pub(crate) struct Outstanding {
-    /// By local id: the pipeline, and who got the block.
-    blocks: HashMap<i64, (PipelineId, Session)>,
+    /// By local id: the pipeline, the container, and who got the block.
+    blocks: HashMap<i64, (PipelineId, i64, Session)>,
+    /// The number of open blocks.
+    containers: HashMap<i64, usize>,
     /// Local ids of the open blocks.
     sessions: HashMap<Session, SmallVec<[i64; 2]>>,
     /// Oldest first; also those that are committed.
@@ -42,14 +45,17 @@ struct Load {
 impl Outstanding {
     /// A client gets this block.
     pub fn handed_out(&mut self, block: &Allocated, session: Session, now: Instant) {
-        let Some(id) = block.container_block_id.as_ref().map(|id| id.local_id) else { return };
+        let Some(ContainerBlockId { container_id, local_id: id }) = block.container_block_id else {
+            return;
+        };
         let Some(pipeline) = pipeline_of(block) else { return };
         if self.order.len() >= BLOCKS_MAX
             && let Some((_, oldest)) = self.order.pop_front()
         {
             self.committed(oldest);
         }
-        self.blocks.insert(id, (pipeline, session));
+        self.blocks.insert(id, (pipeline, container_id, session));
+        *self.containers.entry(container_id).or_default() += 1;
         self.sessions.entry(session).or_default().push(id);
         self.order.push_back((now, id));
         let load = self.pipelines.entry(pipeline).or_default();
@@ -59,7 +65,10 @@ impl Outstanding {
 
     /// The block with this local id is written, or counts no more.
     pub fn committed(&mut self, id: i64) {
-        let Some((pipeline, session)) = self.blocks.remove(&id) else { return };
+        let Some((pipeline, container, session)) = self.blocks.remove(&id) else { return };
+        if let Some(count @ 2..) = self.containers.remove(&container) {
+            self.containers.insert(container, count - 1);
+        }
         if let Some(blocks) = self.sessions.get_mut(&session) {
             blocks.retain(|other| *other != id);
             if blocks.is_empty() {
@@ -79,6 +88,32 @@ impl Outstanding {
         for id in self.sessions.remove(&session).unwrap_or_default() {
             self.committed(id);
         }
+    }
+
+    /// Whether the session has an open block.
+    pub fn is_writing(&self, session: Session) -> bool {
+        self.sessions.contains_key(&session)
+    }
+
+    /// The blocks of this session take long to write, so they do not make their pipelines late.
+    pub fn expect_slow(&mut self, session: Session) {
+        for id in self.sessions.get(&session).into_iter().flatten() {
+            let pipeline = self.blocks.get(id).map(|(pipeline, ..)| pipeline);
+            if let Some(load) = pipeline.and_then(|pipeline| self.pipelines.get_mut(pipeline)) {
+                load.order.retain(|(_, other)| other != id && load.open.contains(other));
+            }
+        }
+    }
+
+    /// All open blocks.
+    pub fn count(&self) -> usize {
+        self.blocks.len()
+    }
+
+    /// Open blocks in the container of this one, which are on the same disks.
+    pub fn container_load(&self, block: &Allocated) -> usize {
+        let id = block.container_block_id.map(|id| id.container_id);
+        id.and_then(|id| self.containers.get(&id)).copied().unwrap_or(0)
     }
 
     /// Forgets what takes too long.
@@ -118,7 +153,7 @@ impl Load {
 #[cfg(test)]
 mod tests {
     use hdds_proto::convert;
-    use hdds_proto::hdds::{ContainerBlockId, Pipeline};
+    use hdds_proto::hdds::Pipeline;
 
     use super::*;
 

@@ -339,8 +339,8 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
     };
     let rules = Rules {
         agreed,
-        preallocated_blocks_max: conf
-            .integer("ozone.key.preallocation.max.blocks", default.preallocated_blocks_max)?,
+        // A block that is chosen when its writer needs it goes to disks that are free then.
+        preallocated_blocks_max: conf.integer("ozone.key.preallocation.max.blocks", 1)?,
         strict_s3_names: conf.boolean("ozone.om.namespace.s3.strict", default.strict_s3_names)?,
         key_characters_checked: conf
             .boolean("ozone.om.keyname.character.check.enabled", default.key_characters_checked)?,
