@@ -51,10 +51,13 @@ fn diagnosis(service: &Service) -> Router {
     let scms = scms.map(|scm| Check::Connection(scm.to_string()));
     let checks: Vec<Check> = scms.chain(disks(service).map(Check::Directory)).collect();
     let (readiness, raft) = (readiness(service), service.raft.server.clone());
+    let metrics = service.metrics.clone();
     diagnosis::routes(move || {
+        let conversions = metrics.conversions.findings();
         let (readiness, raft, checks) = (readiness(), raft.clone(), checks.clone());
         async move {
             let mut seen = Observation::new(&readiness.await, checks);
+            seen.findings.extend(conversions);
             for follower in raft.silent_followers().await {
                 seen.unreachable(follower.id, follower.silence);
             }

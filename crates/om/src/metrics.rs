@@ -10,6 +10,7 @@ use ozone_daemon::audit::AuditLog;
 use ozone_metrics::{CallTable, Counter, Gauge, Rate, Record, Records, Registry};
 
 use crate::service::Context;
+use crate::service::conversion::ConversionMetrics;
 use crate::service::deleting_metrics::DeletingMetrics;
 use crate::write_metrics::WriteMetrics;
 
@@ -26,6 +27,7 @@ pub(crate) struct OmMetrics {
     pub open_keys: OpenKeyMetrics,
     pub uploads: UploadMetrics,
     pub trash: TrashMetrics,
+    pub conversions: ConversionMetrics,
 }
 
 /// Clean-up of keys that stayed open (`numOpenKey…` of `OMMetrics`), as the leader sees it.
@@ -117,6 +119,7 @@ impl Default for OmMetrics {
             open_keys: OpenKeyMetrics::default(),
             uploads: UploadMetrics::default(),
             trash: TrashMetrics::default(),
+            conversions: ConversionMetrics::default(),
         }
     }
 }
@@ -279,6 +282,7 @@ impl Context {
         self.metrics.open_keys.collect(om);
         self.metrics.uploads.collect(om);
         self.metrics.trash.collect(om);
+        self.metrics.conversions.collect(om);
         // Estimates of the database; what is applied but not flushed yet is not in them.
         let current = self.tables.current.get();
         let rows = |table| current.store().estimated_rows(table).unwrap_or(0);

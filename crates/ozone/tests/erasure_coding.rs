@@ -145,7 +145,7 @@ impl Cluster {
             let index = text.lines().find_map(|line| line.strip_prefix("replicaIndex: "))?;
             (!text.contains("state: RECOVERING")).then_some((index.parse().ok()?, datanode, file))
         };
-        let mut files: Vec<_> = (1..=7).filter_map(of).collect();
+        let mut files: Vec<_> = (1..=14).filter_map(of).collect();
         files.sort();
         files
     }
@@ -208,6 +208,32 @@ async fn keys_are_stored_as_java_ozone_stores_them_and_survive_any_two_datanodes
     (1..=3).for_each(|datanode| cluster.switch("stop", datanode));
     let error = cluster.read(golden, 0, GOLDEN).await.unwrap_err().to_string();
     assert!(error.contains("rs-3-2-1024k requires 3 replicas, 2 are readable"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wide_configs_survive_as_many_lost_datanodes_as_they_have_parity_and_no_more() {
+    for (data, parity) in [(6, 3), (10, 4)] {
+        let cluster = Cluster::start(data + parity, &[]).await;
+        let config = format!("rs-{data}-{parity}-1024k");
+        cluster.run(&format!("sh bucket set-replication-config /vol/coded -t EC -r {config}"));
+        let stripe = usize::from(data) * CELL;
+        let sizes = [CELL - 1, stripe - 1, stripe, 2 * stripe + CELL + 1];
+        for size in sizes {
+            cluster.put(size).await;
+        }
+        let largest = cluster.key(sizes[3]).await;
+        assert_eq!(largest.summary.replication, ec(&config));
+        let files = cluster.files(&largest);
+        for (_, datanode, _) in &files[..parity.into()] {
+            cluster.switch("stop", *datanode);
+            for size in sizes {
+                cluster.check(size).await;
+            }
+        }
+        cluster.switch("stop", files[usize::from(parity)].1);
+        let error = cluster.read(largest, 0, stripe).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("requires {data} replicas")), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -317,8 +343,14 @@ async fn a_conversion_keeps_the_key_yields_to_an_overwrite_and_lets_readers_go_o
     convert("-t EC -r rs-6-3-1024k");
     let waits = || convert("--status").contains("9 required, 5 of 5 available");
     cluster.until("too few datanodes are reported", waits).await;
+    let is_a_problem =
+        || cluster.run("admin status").contains("conversion of /vol/coded is waiting");
+    cluster.until("the status names the job", is_a_problem).await;
     assert!(convert("-t EC -r rs-3-2-1024k").contains("Another conversion"));
     assert!(convert("--cancel").contains("after 0 keys"));
+    cluster.until("the status drops the job", || !is_a_problem()).await;
+    let nothing = convert("-t RATIS -r ONE --prefix /5 --wait");
+    assert!(nothing.contains("no leading slash") && nothing.contains("one replica"), "{nothing}");
 
     convert(&format!("-t EC -r rs-3-2-1024k --bandwidth 1MB --prefix {GOLDEN}"));
     cluster.until("the job runs", || !convert("--status").starts_with("COUNTING")).await;

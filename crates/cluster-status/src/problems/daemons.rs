@@ -1,4 +1,4 @@
-//! Problems that any kind of daemon can have: with its disks, its network and its clock.
+//! Problems that daemons report themselves: with their disks, their network, their clock and their background work.
 
 use std::path::Path;
 
@@ -49,7 +49,8 @@ impl<'a> Daemons<'a> {
     pub fn problems(&self) -> Vec<Problem> {
         let disks = self.0.iter().flat_map(of_disks);
         let network = self.0.iter().filter_map(|daemon| self.of_network(daemon));
-        disks.chain(network).chain(self.of_clocks()).collect()
+        let conversions = self.0.iter().flat_map(of_conversions);
+        disks.chain(network).chain(self.of_clocks()).chain(conversions).collect()
     }
 
     pub fn not_diagnosed(&self) -> Vec<String> {
@@ -132,4 +133,19 @@ fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
     let full =
         full.map(|it| super::disk_full(&daemon.subject, &it.object).lasting(Some(it.for_seconds)));
     errors.chain(full).collect()
+}
+
+fn of_conversions(daemon: &Daemon<'_>) -> Vec<Problem> {
+    let problem = |it: &Finding| {
+        let found = daemon.warning(
+            &format!("the conversion of {} is waiting: {}", it.object, it.error),
+            "it is retried, and the keys keep their replication meanwhile",
+            &format!(
+                "add or start datanodes; `ozone sh bucket convert {} --cancel` stops a job",
+                it.object
+            ),
+        );
+        found.lasting(Some(it.for_seconds))
+    };
+    daemon.findings.of(Kind::ConversionWaiting).map(problem).collect()
 }

@@ -5,6 +5,7 @@
 
 mod converter;
 mod copy;
+mod metrics;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use super::lifecycle::look_interval;
 use crate::ids::now_ms;
 pub(crate) use converter::Converter;
 use converter::{Failed, Order, SLOTS};
+pub(crate) use metrics::ConversionMetrics;
 
 /// What `STANDARD_IA` stands for.
 const STANDARD_IA: ReplicationConfig =
@@ -186,21 +188,23 @@ impl Task<'_> {
     /// Waits for as long as the cluster takes no blocks: the next key would fail in the same way.
     async fn convert(&self, key: Candidate) {
         let (volume, bucket) = self.order.bucket;
-        let mut reported = None;
+        let (metrics, mut reported) = (&self.converter.context.metrics.conversions, None);
         while let Err(failed) = self.converter.convert(&self.order, &key).await {
             let error: String = failed.to_string().chars().take(ERROR_CHARS_MAX).collect();
             if let Failed::Key(_) = failed {
                 tracing::warn!(volume, bucket, key = key.name, error, "failed to convert a key");
+                metrics.failures.inc();
                 *self.error.lock() = Some(error);
                 return;
             }
-            if reported.as_ref() != Some(&error) {
+            if reported.as_ref().is_none_or(|(known, _)| *known != error) {
                 tracing::warn!(volume, bucket, error, "failed to convert a key; will retry");
                 if let Some(job) = self.job {
                     let report = Step::report(job, None, None, Some(error.clone()));
                     let _ = self.converter.context.raft.must_write(report.into_request()).await;
                 }
-                reported = Some(error);
+                reported =
+                    Some((error.clone(), metrics.wait(format!("/{volume}/{bucket}"), error)));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }

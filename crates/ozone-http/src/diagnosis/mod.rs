@@ -50,6 +50,8 @@ pub enum Kind {
     ReplicationStopped,
     /// There are containers in a health state.
     Containers,
+    /// The keys of a bucket cannot be converted for now.
+    ConversionWaiting,
     /// Of a later release.
     #[serde(other)]
     Unknown,

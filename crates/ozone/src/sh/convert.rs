@@ -109,6 +109,9 @@ async fn start(
             "Bucket {path} has no replication config; name the target, e.g. --type EC --replication rs-3-2-1024k"
         ))
     })?;
+    if target.required_nodes() == 1 {
+        eprintln!("Warning: {target} keeps one replica; the loss of one disk loses converted keys");
+    }
     let prefix = args.prefix.clone().unwrap_or_default();
     let job = Job::new(target, prefix, args.bandwidth.unwrap_or(0));
     if let Some(running) = job_of(bucket).filter(|job| job.started > 0 && job.finished.is_none()) {
@@ -154,7 +157,7 @@ async fn follow(
     match left_out(&job) {
         0 => Ok(()),
         keys => Err(Failure::new(format!(
-            "{keys} keys were not converted; the Ozone Manager's log names those that failed. Run the command again to retry them"
+            "{keys} keys were not converted; the Ozone Manager's log names those that failed. Remove the cause, then run the command again"
         ))),
     }
 }
@@ -182,6 +185,9 @@ fn progress(bucket: &Bucket, job: &Job) -> String {
     let mut line = format!("{} {}/{} to {}", state(job), path(bucket), job.prefix, job.replication);
     if let Some(total) = job.total {
         line += &format!(": converted {} of {}", text(job.converted), text(total));
+    }
+    if job.prefix.starts_with('/') && job.total.is_some_and(|total| total.keys == 0) {
+        line += "; key names usually have no leading slash";
     }
     if let Some(error) = &job.error {
         line += &format!("; {error}");

@@ -8,10 +8,11 @@ use hdds_types::{ContainerId, ContainerState, OperationalState, PipelineState, R
 
 use super::Health;
 use super::tests::{cluster, copies, deletions, host, kill, task_of, turn};
+use crate::balancer::Balancing;
 use crate::block::{AllocatedBlock, Allocation, BlockRequest};
 use crate::node::Task;
 use crate::rng::Rng;
-use crate::test_world::{World, block_request, node_id, replica};
+use crate::test_world::{World, block_request, node_id, node_report, replica};
 use crate::{Call, ScmError, convert};
 
 const ID: ContainerId = ContainerId(900);
@@ -305,4 +306,31 @@ fn no_command_destroys_an_index_and_the_container_ends_complete_and_scattered() 
         assert!(["/a", "/b", "/c"].map(in_rack).iter().all(|n| *n <= 2), "seed {seed}: {disks:?}");
         assert_eq!(world.core.replication.health(ID), Health::Healthy, "seed {seed}");
     }
+}
+
+#[test]
+fn the_balancer_copies_an_index_before_it_deletes_it_and_crowds_no_rack() {
+    const GB: u64 = 1 << 30;
+    // Datanode 6 is the emptiest, but its rack has two replicas already.
+    let mut world = with_container(&["/a", "/a", "/b", "/b", "/c", "/a", "/c"]);
+    for (number, percent) in (1..).zip([50, 50, 95, 50, 50, 5, 10]) {
+        let (mut heartbeat, mut report) = (world.heartbeat(number), node_report(100 * GB));
+        report.storage_report[0].remaining = Some((100 - percent) * GB);
+        heartbeat.node_report = Some(report);
+        world.beat(&heartbeat);
+    }
+    turn(&mut world);
+    let rules = Balancing { nodes_percent_max: 100, iterations: Some(1), ..Balancing::default() };
+    world.core.start_balancer(rules, world.now).unwrap();
+    let balance = |world: &mut World| {
+        while world.core.balance(world.now) {}
+        let commands = turn(world);
+        world.pass(1_000);
+        commands
+    };
+    let commands: Vec<_> = (0..3).flat_map(|_| balance(&mut world)).collect();
+    assert_eq!((copies(&commands), deletions(&commands)), (vec![(3, 7)], vec![]));
+    world.report(7, unit(3, State::Closed));
+    let commands: Vec<_> = (0..3).flat_map(|_| balance(&mut world)).collect();
+    assert_eq!((copies(&commands), deletions(&commands)), (vec![], vec![3]));
 }

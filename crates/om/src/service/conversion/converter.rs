@@ -127,6 +127,7 @@ impl Converter {
     pub(super) async fn convert(&self, order: &Order<'_>, key: &Candidate) -> Result<(), Failed> {
         let slot = self.permits.acquire().await.ok().and_then(|permit| self.slot(permit));
         let Some(slot) = slot else { return Ok(()) };
+        let (bytes, metrics) = (key.size, &self.context.metrics.conversions);
         let key = self.context.tables.look(|ns| key.find(ns, order.bucket, order.target));
         let Some(key) = key.map_err(|error| Failed::Key(error.to_string()))? else { return Ok(()) };
         self.discard(&slot).await?;
@@ -135,7 +136,12 @@ impl Converter {
         let reply =
             self.context.raft.write_own(swap.into_request()).await.map_err(Stopped::from)?;
         match reply.status() {
-            Status::Ok | Status::AtomicWriteConflict => Ok(()),
+            Status::Ok => {
+                metrics.keys.inc();
+                metrics.bytes.add(bytes);
+                Ok(())
+            }
+            Status::AtomicWriteConflict => Ok(()),
             _ => Err(Failed::Key(reply.message.unwrap_or_default())),
         }
     }
