@@ -1,6 +1,7 @@
 """Clusters made of the binary under test: all in one process (`ozone local run`), or a process for each daemon."""
 
 import collections
+import errno
 import os
 import pathlib
 import random
@@ -36,24 +37,26 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-# The ports that were returned last. Their daemons may not listen yet.
-RESERVED_PORTS: collections.deque[int] = collections.deque(maxlen=1000)
+# Keeps other suites and `ozone local run` off the ports that were returned last, whose daemons may not listen yet. An abstract
+# socket name belongs to the network namespace, as a port does, and ends with its process.
+RESERVATIONS: collections.deque[socket.socket] = collections.deque(maxlen=500)
 
 
 def free_ports(count):
     """Consecutive ports below the range that systems give to outgoing connections, so that a restart finds them free again."""
     while True:
         first = random.randrange(20000, 32000 - count)
-        if any(first <= port < first + count for port in RESERVED_PORTS.copy()):
-            continue
+        names = [socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in range(count)]
         try:
-            for port in range(first, first + count):
+            for port, name in enumerate(names, first):
+                name.bind(f"\0ozone-local/{HOST}:{port}")
                 with socket.socket() as probe:
                     probe.bind((HOST, port))
-            RESERVED_PORTS.extend(range(first, first + count))
+            RESERVATIONS.extend(names)
             return first
-        except OSError:
-            continue
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
 
 
 def read_site(conf):

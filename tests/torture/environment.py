@@ -8,6 +8,7 @@ import os
 import pathlib
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -140,11 +141,20 @@ class Network:
     def __init__(self, names):
         tag = os.getpid() % 10000
         # Of 198.18.0.0/15, which is kept free for tests.
-        third = os.getpid() % 250
+        third = next(number % 250 for number in range(os.getpid(), os.getpid() + 250) if self.reserve(number % 250))
         self.bridge = f"ozt{tag}"
         self.gateway = f"198.18.{third}.1"
         self.spaces = {name: f"ozt{tag}-{name}" for name in names}
         self.addresses = {name: f"198.18.{third}.{10 + i}" for i, name in enumerate(names)}
+
+    def reserve(self, subnet):
+        """False if another run on this machine has the subnet."""
+        self.reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        try:
+            self.reservation.bind(f"\0ozonide-torture/{subnet}")
+        except OSError:
+            return False
+        return True
 
     def create(self):
         run("ip", "link", "add", self.bridge, "type", "bridge")

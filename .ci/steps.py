@@ -1,0 +1,142 @@
+"""The steps of `.ci/run`, which starts this program after it has installed the tools."""
+
+import argparse
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from scheduler import UNAVAILABLE, Host, Result, Scheduler, Step, by_importance
+
+# No suite is started that is expected to end after BUDGET. Whatever still runs at DEADLINE is stopped, and fails the run.
+BUDGET_SECONDS = 70 * 60
+DEADLINE_SECONDS = 87 * 60
+# Holds the commit of the last run that passed on this machine.
+LAST_PASSED = Path(os.environ["CARGO_TARGET_DIR"]) / "last-passed"
+
+OZONE = '"$CARGO_TARGET_DIR/release/ozone"'
+PYTHON_PROGRAMS = "git grep -lE '^#!.*python' --"
+PYTHON_FILES = f"$(git ls-files '*.py'; {PYTHON_PROGRAMS} ':!*.py')"
+TYPED_PYTHON = "tools/package tools/check .ci/steps.py .ci/scheduler.py"
+
+
+def needs(condition: str, what: str) -> str:
+    return f'{condition} || {{ echo "{what} is not available"; exit {UNAVAILABLE}; }}\n'
+
+
+# These always run, one after the other, and the first failure ends the run.
+REQUIRED = [
+    Step("formatting", "cargo fmt --all --check"),
+    Step(
+        "python",
+        f"""python3 -B -m unittest discover --quiet --start-directory .ci
+        for program in $({PYTHON_PROGRAMS} tests ':!*.py'); do "$program" --help >/dev/null; done
+        {needs("command -v ruff >/dev/null", "ruff")}
+        ruff format --no-cache --check {PYTHON_FILES}
+        ruff check --no-cache {PYTHON_FILES}
+        mypy --cache-dir "$CARGO_TARGET_DIR/mypy" --strict --scripts-are-modules {TYPED_PYTHON}""",
+    ),
+    Step("licenses", needs("command -v cargo-deny >/dev/null", "cargo-deny") + "cargo-deny --locked check licenses sources"),
+    Step("advisories", needs("timeout 60 cargo-deny fetch db 2>/dev/null", "the advisory database") + "cargo-deny --locked check advisories"),
+    Step("clippy", "cargo clippy --release --locked --workspace --all-targets -- -D warnings"),
+    Step("build", "cargo build --release --locked"),
+    Step("build-tests", "cargo test --release --locked --no-run"),
+    Step("tests", "cargo test --release --locked"),
+    Step("released-data", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/check {OZONE}"),
+    Step("released-programs", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/program/run {OZONE} ."),
+]
+
+BLOCK_LAYER = ("crates/container-store", "crates/datanode", "crates/scm", "crates/hdds-", "crates/erasure-code", "crates/ozone-db")
+RAFT = ("crates/ratis", "crates/multiraft")
+NAMESPACE = ("crates/om", "crates/ozone-client")
+WIRE = (*NAMESPACE, "crates/hadoop-rpc", "crates/datanode", "crates/ratis/", "proto/", "golden/transcripts", "tests/interop")
+COMMANDS = ("crates/ozone/", "crates/ozone-fs", "crates/ozone-admin", "crates/ozone-cli", "crates/ozone-client", "golden/transcripts")
+SECURITY = ("crates/hadoop-", "crates/hdds-security", "crates/ozone-transport", "crates/s3-authz", "tests/interop/secure")
+TORTURE = (*BLOCK_LAYER, *RAFT, "crates/torture", "tests/torture")
+
+# In the order of their importance.
+SUITES = [
+    Step("java-clients", "tests/interop/run", 600, 1.5, WIRE),
+    Step("torture", "tests/torture/run --seconds 50 --seed 1 --first 'pipeline without power'", 240, 1, TORTURE),
+    Step("s3", "tests/s3/run", 600, 1, ("crates/s3-", *NAMESPACE, "tests/s3")),
+    Step(
+        "torture-ha",
+        "tests/torture/run --seconds 70 --seed 2 --om 3 --scm 3 --first 'power cut of all' 'packing changed at a restart'",
+        300,
+        1,
+        TORTURE,
+    ),
+    Step("secure", "tests/interop/secure", 300, 1, SECURITY),
+    Step("contract", "tests/contract/run", 240, 1.5, (*NAMESPACE, "tests/contract")),
+    Step("our-client", "tests/interop/run --client ours", 180, 0.5, COMMANDS),
+    Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 40, 1, (*NAMESPACE, *RAFT)),
+    Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 50, 1, (*NAMESPACE, *RAFT)),
+    Step("recovery", "tests/faults/recovery two-oms-lost all-scms-lost", 180, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
+    Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
+    Step("deploy", "tests/deploy/run", 300, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
+    Step("package", f"tools/package archive --binary {OZONE}", 30, 0.5, ("deploy/", "tools/package")),
+]
+
+
+def git(*words: str) -> str:
+    return subprocess.run(["git", *words], capture_output=True, text=True, check=False).stdout.strip()
+
+
+def changed_paths() -> list[str]:
+    """Since the last run that passed here. On a new machine, in the day before the newest commit."""
+    base = LAST_PASSED.read_text() if LAST_PASSED.exists() else ""
+    if not base or not git("rev-parse", "--quiet", "--verify", f"{base}^{{commit}}"):
+        base = git("rev-list", "-1", f"--before={int(git('log', '-1', '--format=%ct')) - 24 * 3600}", "HEAD")
+    return git("diff", "--name-only", base, "HEAD").splitlines() if base else []
+
+
+def report(results: list[Result], seconds: float) -> None:
+    print("\n=== summary")
+    for result in results:
+        print(f"{result.step.name:20}{result.seconds:6.0f} s  {result.verdict}")
+    print(f"{'total':20}{seconds:6.0f} s")
+    for result in results:
+        if result.verdict == "left out":
+            print(f"ci: LEFT OUT for lack of time: {result.step.name}; run `.ci/run {result.step.name}`")
+        elif result.verdict == "incomplete":
+            print(f"ci: LEFT OUT wholly or in part: {result.step.name}; a tool or a download is not available, see its output")
+        elif result.is_failure:
+            print(f"ci: {result.verdict.upper()}: {result.step.name}")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog=".ci/run")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="only these steps; suites imply `build`")
+    parser.add_argument("--all", action="store_true", help="leave out nothing, however long it takes")
+    parser.add_argument("--list", action="store_true", help="print the names of the steps")
+    options = parser.parse_args()
+    names = [step.name for step in REQUIRED + SUITES]
+    if options.list:
+        print("\n".join(names))
+        return 0
+    if unknown := set(options.names) - set(names):
+        parser.error(f"no such step: {', '.join(sorted(unknown))}; see --list")
+    suites = [step for step in by_importance(SUITES, changed_paths()) if step.name in (options.names or names)]
+    required = [step for step in REQUIRED if step.name in (options.names or names) or step.name == "build" and suites]
+    budget, deadline = (float("inf"), float("inf")) if options.all or options.names else (BUDGET_SECONDS, DEADLINE_SECONDS)
+
+    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
+    host, cores = Host(float(os.environ["OZONIDE_CI_STARTED"])), len(os.sched_getaffinity(0))
+    results = [Result(Step("tools", ""), "passed", host.now())]
+    for step in required:
+        results += Scheduler(host, cores, deadline=deadline).run([step])
+        if results[-1].is_failure:
+            break
+    else:
+        results += Scheduler(host, cores, budget, deadline).run(suites)
+    report(results, host.now())
+    if any(result.is_failure for result in results):
+        return 1
+    if not options.names:
+        LAST_PASSED.write_text(git("rev-parse", "HEAD"))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
