@@ -12,6 +12,7 @@ import re
 import threading
 import time
 import traceback
+from collections.abc import Callable
 
 import checksums as content_checksums
 import clients
@@ -142,6 +143,13 @@ def own_step(step, work):
     return ""
 
 
+def await_diffs(client: Callable[[list[str]], transcript.Answer], bucket: str) -> None:
+    """Waits until no snapshot diff job of a bucket is in progress."""
+    end = time.monotonic() + READY_SECONDS_MAX
+    while "IN_PROGRESS" in client(["sh", "snapshot", "listDiff", bucket]).out and time.monotonic() < end:
+        time.sleep(0.1)
+
+
 def replay(*transcripts, settings=None):
     """The case of some transcripts, one after the other on one cluster."""
 
@@ -159,6 +167,8 @@ def replay_one(setting, cluster, name):
     steps = transcript.parse(path.read_text())
     names = (getpass.getuser(), grp.getgrgid(os.getgid()).gr_name)
     recorded, known = [], {"om": cluster.om}
+    differences = REPOSITORY / "tests" / "interop" / "differences" / path.name
+    stated = transcript.parse(differences.read_text()) if differences.exists() else []
     with setting.client(cluster, name) as client:
         if not setting.options.conf:
             await_ready(setting, cluster, client)
@@ -167,6 +177,9 @@ def replay_one(setting, cluster, name):
             words, typed = step.command(known)
             if step.own and words[0] == "let":
                 known = {words[1]: " ".join(words[2:])} | known
+                continue
+            if step.own and words[0] == "diffs":
+                await_diffs(client, words[1])
                 continue
             if step.own:
                 wrong = own_step(step, client.work)
@@ -177,6 +190,8 @@ def replay_one(setting, cluster, name):
                 recorded += transcript.render(answer, names)
                 continue
             wrong = transcript.difference(step, answer, names, client.name == "ours")
+            if any(not transcript.difference(other, answer, names, False) for other in stated if other.line == step.line):
+                wrong = ""
             setting.report.check(f"{path.name}:{step.number}: {step.line}", not wrong, wrong)
     if setting.options.record:
         path.write_text("\n".join(recorded) + "\n")
@@ -590,6 +605,7 @@ CASES = (
         "law": law,
         "beyond": beyond,
         "tenant": replay("tenant", settings={"ozone.om.multitenancy.enabled": "true", "ozone.om.tenant.dev.skip.ranger": "true"}),
+        "snapshot": replay("snapshot", settings={"ozone.om.snapshot.rename.allowed": "true"}),
         "streams": streams,
     }
 )

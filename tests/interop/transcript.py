@@ -28,7 +28,7 @@ TRACE_LINE = re.compile(r"^trace [0-9a-f]{32}$")
 MASKS = [
     (re.compile(r"\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z?"), "<time>"),
     (re.compile(r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b"), "<uuid>"),
-    (re.compile(r'("(?:containerID|localID|generation|objectID|updateID)" : )-?\d+'), r"\1<n>"),
+    (re.compile(r'("(?:containerID|localID|generation|objectID|updateID|creationTime)" : )-?\d+'), r"\1<n>"),
     (re.compile(r"\b127\.0\.0\.1:\d+"), "<address>"),
     (re.compile(r"\b\d{4}-\d\d-\d\d \d\d:\d\d(:\d\d)?\b"), "<time>"),
     (re.compile(r"file:/\S*/work\b"), "file:<work>"),

@@ -48,6 +48,7 @@ class Load:
             "--evidence",
             str(root / "evidence"),
             "--replicas",
+            "--snapshots",
         ]
         with self.log.open("ab") as log:
             self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)

@@ -61,6 +61,8 @@ def show(whole):
             f"at the end {verified['keys_verified']} keys and {verified['absent_verified']} deleted or renamed names verified in "
             f"{verified['verify_seconds']} s; {verified['unclear_operations']} names whose last operation had no clear answer"
         )
+        if load.get("snapshots"):
+            print(f"{load['snapshots']['names']} names verified in {load['snapshots']['snapshots']} snapshots")
         if load.get("replicas"):
             print(
                 f"replicas read one by one: {load['replicas']['replicas_verified']} right, "

@@ -31,7 +31,7 @@ const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// The most that the stock of a process keeps: what some large transfers have in flight, in bytes.
 const SHARED_KEPT_BYTES_MAX: usize = 256 << 20;
 
-/// A stock that nobody has taken from for so long is emptied.
+/// A stock that was not used for so long is emptied.
 const IDLE_INTERVAL: Duration = Duration::from_millis(300);
 /// Of a busy stock, what was not needed for so many of these intervals goes back to the system.
 const INTERVALS_PER_TRIM: u32 = 8;

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use bulk_buffers::Buffers;
 use hdds_proto::hdds::{ContainerReplicaProto, StorageReportProto};
 use hdds_types::ContainerId;
 use ozone_db::{DbError, Durability};
@@ -100,9 +99,9 @@ impl ContainerStore {
             interrupted_pipelines: Mutex::default(),
         };
         let mut last_error = None;
-        let (settings, buffers) = (&store.settings, Buffers::shared());
+        let settings = &store.settings;
         let opened = scan::in_parallel(&settings.host, &settings.volumes, |volume| {
-            Volume::open(volume, settings, cluster_id, datanode, open_database, buffers)
+            Volume::open(volume, settings, cluster_id, datanode, open_database)
         });
         for (volume, opened) in settings.volumes.iter().zip(opened) {
             match opened {

@@ -22,8 +22,9 @@ use ozone_db::{Batch, DbError, Range, Store};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 
-use crate::reserved::Tracking;
+use crate::snapshots::catalog::SharedCatalog;
 use crate::tables;
+use crate::tracking::Tracking;
 
 mod compared;
 mod resident;
@@ -194,9 +195,9 @@ pub struct TableCache {
     pub(crate) version_floors: VersionFloors,
     /// Whether any prefix may have ACLs: most clusters have none, and no key pays for looking.
     prefixes: AtomicBool,
-    /// Whether there may be Ozone snapshots, which nobody makes here.
-    snapshots: bool,
-    pub(crate) tracking: Tracking,
+    pub(crate) snapshots: SharedCatalog,
+    pub(crate) reservations_tracked: Tracking,
+    pub(crate) snapshots_tracked: Tracking,
 }
 
 impl TableCache {
@@ -214,11 +215,13 @@ impl TableCache {
         // Rows that cannot be read are met again, by whoever needs them.
         let flushed = Applied::in_store(&*store).ok().flatten().unwrap_or_default();
         let counted = store.get(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY).ok().flatten();
+        let tracked = |table| Tracking::restore(&*store, table, flushed.index);
         Self {
             digests: Mutex::new(Digests::restore(counted.as_deref(), flushed.index)),
             prefixes: AtomicBool::new(has_rows(tables::PREFIX.slot)),
-            snapshots: has_rows(tables::SNAPSHOT.slot),
-            tracking: Tracking::restore(&*store, flushed.index),
+            snapshots: SharedCatalog::load(&*store),
+            reservations_tracked: tracked(tables::RESERVED_BLOCK.def.name),
+            snapshots_tracked: tracked(tables::SNAPSHOT_BUCKET.def.name),
             store,
             generations: RwLock::default(),
             volumes: Resident::default(),
@@ -236,7 +239,7 @@ impl TableCache {
 
     /// Whether there may be Ozone snapshots.
     pub fn has_snapshots(&self) -> bool {
-        self.snapshots
+        self.snapshots.is_used()
     }
 
     /// The database below.
@@ -341,6 +344,8 @@ impl TableCache {
 
     /// Makes the changes of one transaction visible, all at once: whoever has seen one sees all from then on.
     pub fn apply(&self, at: Applied, changes: Vec<Change>) {
+        // Locked until the rows are visible, so that a reader of the catalog finds the rows that go with it.
+        let _catalog = self.snapshots.update(&changes);
         let generations = self.generations.read();
         let current = &generations.current;
         {
@@ -452,7 +457,11 @@ impl TableCache {
         if let Some(digests) = generation.digests.get() {
             batch.put(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY, digests.clone());
         }
-        self.tracking.store(applied.index, &mut batch);
+        self.reservations_tracked.store(tables::RESERVED_BLOCK.def.name, applied.index, &mut batch);
+        if self.has_snapshots() {
+            let table = tables::SNAPSHOT_BUCKET.def.name;
+            self.snapshots_tracked.store(table, applied.index, &mut batch);
+        }
         batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, applied.to_row());
         Some(Flush { batch, applied })
     }

@@ -28,6 +28,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::ReplicationConfig;
+use om_proto::snapshot::Restore;
 use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, OzoneAclInfo, Status, Type};
 use ozone_db::{CodecError, DbError};
 use prost::Message;
@@ -41,6 +42,8 @@ use crate::request_type::{self, Route, writes};
 use crate::reserved::ReservationChange;
 use crate::rights;
 use crate::rules::Rules;
+use crate::snapshots::checkpoints::{self, CheckpointEffect};
+use crate::snapshots::{Notes, capture};
 
 pub use adopt::adopt;
 pub use unserved::unserved;
@@ -157,7 +160,7 @@ impl Transaction<'_, '_> {
 }
 
 /// What an entry asks of the process that applied it, once its rows are there.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub enum Effect {
     /// Everything up to the entry is to be written out, and no other write taken.
     Prepare,
@@ -165,6 +168,8 @@ pub enum Effect {
     CancelPrepare,
     /// The layout of this version is in use from now on; the client of this id follows how far that is.
     Finalize(String),
+    /// Snapshots in Java Ozone's format change.
+    Checkpoints(CheckpointEffect),
 }
 
 /// What became of an applied entry.
@@ -219,7 +224,10 @@ pub fn is_read(request: &OmRequest) -> bool {
         Ok(Type::EchoRpc) => {
             request.echo_rpc_request.as_ref().is_none_or(|echo| echo.read_only.unwrap_or(true))
         }
-        Ok(kind) => matches!(request_type::of(kind).route, Route::Read | Route::Administration),
+        Ok(kind) => matches!(
+            request_type::of(kind).route,
+            Route::Read | Route::Administration | Route::SnapshotDiff
+        ),
         Err(_) => false,
     }
 }
@@ -253,6 +261,10 @@ pub fn prepare(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Option<BlocksWanted>, Failure> {
+    if let Some(restore) = Restore::from_request(request) {
+        request.agreed = Some(snapshot::restore::prepare(restore, ns, caller)?.encoded());
+        return Ok(None);
+    }
     if old_clients::is_old(request) {
         old_clients::check_write(request, ns)?;
     }
@@ -326,6 +338,7 @@ pub fn apply(
     let mut reply = reply_to(&request);
     let user = request.user_info.take().and_then(|info| info.user_name).unwrap_or_default();
     let agreed = request.agreed.take().unwrap_or_default();
+    ns.notes = ns.has_snapshots().then(Notes::default);
     let mut tx = Transaction {
         at,
         user: &user,
@@ -340,6 +353,7 @@ pub fn apply(
     match applied {
         Ok(()) => {
             ReservationChange::of(&agreed).apply(&mut ns, at);
+            capture::finish(&mut ns)?;
             Ok(Outcome { reply, changes: ns.into_edits(), effect })
         }
         Err(Failure::Refused(error)) => {
@@ -359,10 +373,25 @@ fn apply_to(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(),
     if request.cmd_type == i32::from(Type::SetSnapshotProperty) {
         return server::snapshot_property::apply(request, tx.ns);
     }
-    if request.cmd_type == i32::from(Type::SetKeyProperties)
-        && let Some(step) = tx.extension().conversion
-    {
-        return step.apply(tx);
+    if request.cmd_type == i32::from(Type::SnapshotMoveTableKeys) {
+        let moved = body(request.snapshot_move_table_keys_request.take(), "SnapshotMoveTableKeys")?;
+        return checkpoints::move_rows(*moved, tx);
+    }
+    if request.cmd_type == i32::from(Type::SnapshotPurge) {
+        return checkpoints::purge(
+            body(request.snapshot_purge_request.as_deref(), "SnapshotPurge")?,
+            tx,
+        );
+    }
+    if request.cmd_type == i32::from(Type::SetKeyProperties) {
+        match tx.extension() {
+            Extension { conversion: Some(step), .. } => return step.apply(tx),
+            Extension { snapshot: Some(step), .. } => return step.apply(tx),
+            Extension { restore: Some(restore), .. } => {
+                return snapshot::restore::apply(&restore, tx);
+            }
+            _ => {}
+        }
     }
     if let Some(applied) = server::delegation_token::apply(request, tx) {
         return applied;

@@ -18,7 +18,7 @@ use crate::lease;
 use crate::lifecycle;
 use crate::namespace::Namespace;
 use crate::parts;
-use crate::snapshots::Needed;
+use crate::snapshots::{self, checkpoints::Needed};
 use crate::tables::{self, Table};
 
 /// Where in the tables the work on deleted trees stands.
@@ -34,8 +34,6 @@ pub struct TreeWalk {
     folder: String,
     /// Up to here its folders were taken, and its files; their keys, or empty.
     after: [Vec<u8>; 2],
-    /// Folders that stay.
-    needed: Needed,
 }
 
 impl TreeWalk {
@@ -51,8 +49,9 @@ impl TreeWalk {
     ) -> Result<Option<PurgeDirectoriesRequest>, DbError> {
         let mut request = PurgeDirectoriesRequest::default();
         let (mut left, mut finished, mut may_begin_anew) = (limit, true, true);
+        let mut needed = Needed::default();
         while left > 0 && finished {
-            let Some((row, folder)) = self.next_folder(ns)? else {
+            let Some((row, folder)) = self.next_folder(ns, &mut needed)? else {
                 // Folders that came meanwhile may lie before those that were taken.
                 may_begin_anew &= !self.after_folder.is_empty() && request.deleted_path.is_empty();
                 if !may_begin_anew {
@@ -68,6 +67,12 @@ impl TreeWalk {
             };
             let mut path = PurgePathRequest { volume_id, bucket_id, ..PurgePathRequest::default() };
             finished = self.take_children(ns, &folder, &mut path, &mut left)?;
+            if snapshots::is_recorded(ns, (volume_id, bucket_id))? {
+                // Snapshots since the deletion must not retain what is below it.
+                let children =
+                    path.mark_deleted_sub_dirs.iter_mut().chain(&mut path.deleted_sub_files);
+                children.for_each(|child| child.update_id = folder.update_id);
+            }
             if finished {
                 left = left.saturating_sub(1);
                 self.folder.clear();
@@ -93,7 +98,11 @@ impl TreeWalk {
     }
 
     /// The folder under way, else the first one behind those that were taken.
-    fn next_folder(&mut self, ns: &Namespace<'_>) -> Result<Option<(String, KeyInfo)>, DbError> {
+    fn next_folder(
+        &mut self,
+        ns: &Namespace<'_>,
+        needed: &mut Needed,
+    ) -> Result<Option<(String, KeyInfo)>, DbError> {
         if !self.folder.is_empty() {
             if let Some(folder) = ns.get(&tables::DELETED_DIRECTORY, self.folder.as_bytes())? {
                 return Ok(Some((self.folder.clone(), folder)));
@@ -102,7 +111,7 @@ impl TreeWalk {
             self.after = Default::default();
         }
         let (mut found, mut failed) = (None, Ok(()));
-        let (after, needed) = (self.after_folder.as_bytes(), &mut self.needed);
+        let after = self.after_folder.as_bytes();
         each_row(ns, &tables::DELETED_DIRECTORY, b"/", after, |row, folder| {
             match needed.has(ns, &folder) {
                 Ok(true) => return ControlFlow::Continue(()),

@@ -12,7 +12,7 @@ pub struct FeatureLevel(u32);
 impl FeatureLevel {
     /// Members that report no level: Java Ozone, and Ozonide up to data format 2.
     pub const BASE: Self = Self(1);
-    /// The rules of the object model, retention in calendar years, parts in rows of their own, and conversions.
+    /// The rules of the object model, retention in calendar years, parts in rows of their own, conversions and snapshots.
     pub const OBJECT_MODEL: Self = Self(2);
     /// The highest level that this release applies.
     pub const CURRENT: Self = Self::OBJECT_MODEL;

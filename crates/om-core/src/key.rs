@@ -109,6 +109,14 @@ pub fn is_dead(open: &KeyInfo) -> bool {
     [mark::DELETED, mark::OVERWRITTEN].iter().any(|mark| metadata(open, mark).is_some())
 }
 
+/// Removes from a key the blocks that another one has.
+pub(crate) fn remove_shared_blocks(key: &mut KeyInfo, other: &KeyInfo) {
+    let shared: std::collections::HashSet<_> = blocks(other).map(block_of).collect();
+    for list in &mut key.key_location_list {
+        list.key_locations.retain(|block| !shared.contains(&block_of(block)));
+    }
+}
+
 /// Marks the open key of a writer whose visible half goes away.
 ///
 /// # Errors
@@ -126,6 +134,10 @@ pub fn mark_writer(
     if let Some(mut open) = ns.get(bucket.layout.open_keys(), &row)? {
         set_metadata(&mut open, mark, "true");
         open.update_id = Some(at.index);
+        if crate::snapshots::state_of(ns, bucket)?.is_some() {
+            // A restore may give them to a key again, which the expiry of this open key would not see.
+            remove_shared_blocks(&mut open, visible);
+        }
         ns.put(bucket.layout.open_keys(), row, &open);
     }
     Ok(())

@@ -20,7 +20,7 @@ use crate::object_model::Operation;
 use crate::quota::{self, Amount};
 use crate::reclaim::{self, DeletedRow, Unwanted};
 use crate::versions::{self, Removal, Versioning};
-use crate::{names, replication, tables, trash};
+use crate::{names, replication, snapshots, tables, trash};
 
 /// The suffix under which Hadoop's shell writes a file before it renames it.
 const COPYING: &str = "._COPYING_";
@@ -44,6 +44,8 @@ pub(crate) struct NewKey<'a> {
 pub(crate) enum Origin<'a> {
     /// An open key: nothing.
     Write,
+    /// A snapshot: nothing.
+    Restore,
     /// The open key whose hsync made the existing key visible: its name, and the bytes up to there.
     Append,
     /// The multipart upload of this id: its bytes. The caller has checked the quota for its name.
@@ -76,7 +78,7 @@ pub(crate) fn put_key(
         }
         versioning => versioning,
     };
-    if origin != Origin::Rename {
+    if !matches!(origin, Origin::Rename | Origin::Restore) {
         key.metadata.retain(|pair| pair.key != COMMIT_TIME);
     }
     if origin != Origin::Rename || is_versioned {
@@ -89,7 +91,7 @@ pub(crate) fn put_key(
     let mut deleted_row = None;
     let superseded = match origin {
         Origin::Append => charge_growth(ns, bucket, &key, existing.as_ref()).map(|()| None)?,
-        Origin::Write => {
+        Origin::Write | Origin::Restore => {
             let replaced = versions::displace(ns, bucket, name, existing)?;
             charge_write(ns, bucket, &key, replaced)?
         }
@@ -295,7 +297,7 @@ pub(crate) fn move_key(
     if bucket.versioning != Versioning::Off {
         versions::check_unlocked(&key, false, now)?;
     }
-    ns.note_old_row(&key, &from_row)?;
+    snapshots::checkpoints::note_rename(ns, bucket, &key, &from_row)?;
     ns.remove(&tables::KEY, from_row);
     to.clone_into(&mut key.key_name);
     key.update_id = Some(at.index);

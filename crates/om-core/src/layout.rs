@@ -25,7 +25,7 @@ use crate::tables::{self, Table};
 use crate::versions::Versioning;
 
 /// Objects that one transaction may create: the object id has eight bits for their number.
-const CREATED_MAX: usize = 255;
+pub(crate) const CREATED_MAX: usize = 255;
 
 /// Layout of a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -165,6 +165,15 @@ impl Bucket {
         } else {
             let (volume, bucket) = self.names();
             tables::flat_key(volume, bucket, "")
+        }
+    }
+
+    /// What the rows of all its keys and directories begin with.
+    pub fn rows(&self) -> Vec<u8> {
+        if self.layout.is_tree() {
+            tables::bucket_tree(self.volume_id, self.id())
+        } else {
+            self.flat_row("")
         }
     }
 

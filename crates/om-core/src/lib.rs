@@ -43,6 +43,7 @@ pub mod rules;
 pub mod snapshots;
 pub mod tables;
 pub mod tenants;
+mod tracking;
 pub mod trash;
 pub mod versions;
 

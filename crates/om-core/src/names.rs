@@ -29,6 +29,20 @@ pub fn check_bucket(name: &str, strict: bool) -> Result<(), OmError> {
         .map_err(|message| OmError::new(Status::InvalidBucketName, message))
 }
 
+/// Checks a snapshot's name.
+///
+/// # Errors
+/// INVALID_SNAPSHOT_ERROR.
+pub fn check_snapshot(name: &str) -> Result<(), OmError> {
+    check_resource(name, "snapshot", true).map_err(|fault| {
+        let name: String = name.chars().take(REPORTED_CHARS_MAX).collect();
+        OmError::new(
+            Status::InvalidSnapshotError,
+            format!("Invalid snapshot name: {name}\n{fault}"),
+        )
+    })
+}
+
 fn check_resource(name: &str, kind: &str, strict: bool) -> Result<(), String> {
     let mut previous = '\0';
     for c in name.chars() {

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use om_proto::{BucketInfo, DirectoryInfo, KeyInfo, OzoneAclInfo, Status, VolumeInfo};
+use om_proto::{BucketInfo, DirectoryInfo, OzoneAclInfo, Status, VolumeInfo};
 use ozone_db::{DbError, Range, prefix_end};
 use prost::Message;
 use rustc_hash::FxHashMap;
@@ -14,6 +14,7 @@ use crate::error::Failure;
 use crate::feature_level::FeatureLevel;
 use crate::layout::{Bucket, Layout};
 use crate::rules::Agreed;
+use crate::snapshots::{Notes, View};
 use crate::tables::{self, Table};
 use crate::versions::Versioning;
 
@@ -58,17 +59,33 @@ pub struct Namespace<'a> {
     last_edits: Vec<FxHashMap<Bytes, usize>>,
     /// Rows that are read will be read again soon.
     ahead: bool,
+    /// The key tables are those of a snapshot.
+    view: Option<View>,
+    /// Only while an entry is applied and there are snapshots.
+    pub(crate) notes: Option<Notes>,
 }
 
 impl<'a> Namespace<'a> {
     /// A view without edits.
     pub fn new(cache: &'a TableCache, agreed: &'a Agreed) -> Self {
-        Self { cache, agreed, edits: Vec::new(), last_edits: Vec::new(), ahead: false }
+        let (edits, last_edits) = (Vec::new(), Vec::new());
+        Self { cache, agreed, edits, last_edits, ahead: false, view: None, notes: None }
+    }
+
+    /// Without edits, and with the keys and directories of a snapshot. Volumes, buckets and permissions are the current ones.
+    #[must_use]
+    pub fn with_view(&self, view: View) -> Self {
+        Self { view: Some(view), ..Self::new(self.cache, self.agreed) }
+    }
+
+    /// The snapshot that has this table, if one is read.
+    fn view_of(&self, slot: usize) -> Option<&View> {
+        self.view.as_ref().filter(|_| View::covers(slot))
     }
 
     /// The view of a leader who reads what apply will read, so that apply need not wait for the disk.
     pub(crate) fn ahead(&self) -> Self {
-        Self { ahead: true, ..Self::new(self.cache, self.agreed) }
+        Self { ahead: true, view: self.view.clone(), ..Self::new(self.cache, self.agreed) }
     }
 
     /// Whether all members apply [`FeatureLevel::OBJECT_MODEL`].
@@ -76,9 +93,20 @@ impl<'a> Namespace<'a> {
         self.agreed.level >= FeatureLevel::OBJECT_MODEL
     }
 
-    /// Since when this member tracks reserved blocks.
-    pub(crate) fn tracking(&self) -> crate::reserved::Tracking {
-        self.cache.tracking
+    /// The rows before this transaction.
+    pub(crate) fn cache(&self) -> &'a TableCache {
+        self.cache
+    }
+
+    /// The edits so far, in order.
+    pub(crate) fn edits(&self) -> &[Change] {
+        &self.edits
+    }
+
+    /// Takes back the edits of some tables, and returns them.
+    pub(crate) fn take_edits(&mut self, slots: &[usize]) -> Vec<Change> {
+        self.last_edits.clear();
+        self.edits.extract_if(.., |edit| slots.contains(&edit.slot)).collect()
     }
 
     /// The edits, for [`TableCache::apply`].
@@ -106,6 +134,9 @@ impl<'a> Namespace<'a> {
     /// # Errors
     /// The store failed.
     pub fn get_bytes(&self, slot: usize, key: &[u8]) -> Result<Option<Bytes>, DbError> {
+        if let Some(view) = self.view_of(slot) {
+            return view.get(self.cache, slot, key);
+        }
         match self.edit_of(slot, key) {
             Some(edit) => Ok(edit.value.clone()),
             None if self.ahead => self.cache.get_ahead(slot, key),
@@ -192,6 +223,9 @@ impl<'a> Namespace<'a> {
     ) -> Result<(), DbError> {
         let from = start.filter(|start| *start > prefix).unwrap_or(prefix);
         let end = prefix_end(prefix);
+        if let Some(view) = self.view_of(slot) {
+            return view.scan(self.cache, slot, (from, end.as_deref()), visit);
+        }
         let mut range = Range::from(from);
         if let Some(end) = &end {
             range.to = std::ops::Bound::Excluded(end);
@@ -209,7 +243,7 @@ impl<'a> Namespace<'a> {
     /// # Errors
     /// The store failed.
     pub fn has_prefix(&self, slot: usize, prefix: &[u8]) -> Result<bool, DbError> {
-        if self.cache.vacancies.take(slot, prefix) {
+        if self.view.is_none() && self.cache.vacancies.take(slot, prefix) {
             return Ok(false);
         }
         let mut found = false;
@@ -269,33 +303,6 @@ impl<'a> Namespace<'a> {
     /// Whether there may be Ozone snapshots.
     pub fn has_snapshots(&self) -> bool {
         self.cache.has_snapshots()
-    }
-
-    /// Notes under which row the snapshots of its bucket know a key or folder that is about to be renamed,
-    /// if there are any; an older note stays (`OMKeyRenameResponse`).
-    ///
-    /// # Errors
-    /// The store failed.
-    pub fn note_old_row(&mut self, renamed: &KeyInfo, row: &[u8]) -> Result<(), DbError> {
-        if !self.has_snapshots() {
-            return Ok(());
-        }
-        let below = tables::flat_key(&renamed.volume_name, &renamed.bucket_name, "");
-        if !self.has_prefix(tables::SNAPSHOT.slot, &below)? {
-            return Ok(());
-        }
-        let id = renamed.object_id.unwrap_or(0).cast_signed().to_string();
-        let note = tables::flat_key(&renamed.volume_name, &renamed.bucket_name, &id);
-        let slot = tables::SNAPSHOT_RENAMED_SLOT;
-        if self.get_bytes(slot, &note)?.is_none() {
-            self.edit(Change::new(slot, note, Some(Bytes::copy_from_slice(row))));
-        }
-        Ok(())
-    }
-
-    /// Removes a note of [`Self::note_old_row`].
-    pub(crate) fn forget_old_row(&mut self, note: String) {
-        self.edit(Change::new(tables::SNAPSHOT_RENAMED_SLOT, note.into_bytes(), None));
     }
 
     /// About how many rows a table holds.
@@ -383,7 +390,7 @@ impl<'a> Namespace<'a> {
         rows: &Resident<V>,
         key: &[u8],
     ) -> Result<Option<Arc<V>>, DbError> {
-        if self.edit_of(table.slot, key).is_some() {
+        if self.view_of(table.slot).is_some() || self.edit_of(table.slot, key).is_some() {
             return Ok(self.get(table, key)?.map(Arc::new));
         }
         if let Some(row) = rows.get(key) {
@@ -402,7 +409,11 @@ impl<'a> Namespace<'a> {
     /// # Errors
     /// The store failed.
     pub(crate) fn directory(&self, key: &[u8]) -> Result<Option<Arc<DirectoryInfo>>, DbError> {
-        self.resident(&tables::DIRECTORY, &self.cache.directories, key)
+        let found = self.resident(&tables::DIRECTORY, &self.cache.directories, key)?;
+        if let (Some(notes), Some(found)) = (&self.notes, &found) {
+            notes.visited(found.object_id, key);
+        }
+        Ok(found)
     }
 
     /// Object id of a volume.

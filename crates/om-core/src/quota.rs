@@ -95,7 +95,7 @@ pub fn used(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<Amount, Failure> 
 
 fn has_snapshots(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<bool, Failure> {
     let below = tables::flat_key(&bucket.volume_name, &bucket.bucket_name, "");
-    Ok(ns.has_prefix(tables::SNAPSHOT_INFO_SLOT, &below)?)
+    Ok(ns.has_snapshots() && ns.cache().snapshots.read()?.chain(&below).next().is_some())
 }
 
 /// Adds to what is used; `bytes` may be negative.

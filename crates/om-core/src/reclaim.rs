@@ -1,7 +1,8 @@
 //! The one way into the deleted table, from which the key deleting service hands blocks to SCM.
 //!
 //! Every caller states why the blocks are [`Unwanted`]. A request that would delete a block of a key that stays is
-//! rejected and changes nothing.
+//! rejected and changes nothing. Before the transaction ends, [`crate::snapshots`] takes out the blocks that a snapshot or a
+//! restored key refers to.
 
 use std::collections::HashSet;
 
@@ -28,13 +29,15 @@ pub(crate) enum Unwanted<'a> {
     Uncommitted { visible: &'a [KeyInfo] },
     /// This transaction removes their part from its multipart upload.
     PartDiscarded,
+    /// This transaction removes the last row of a snapshot that refers to them, and no key does.
+    Unreferenced,
 }
 
 impl Unwanted<'_> {
     /// Rejects the deletion of a block that a remaining key refers to.
     fn check(self, keys: &[KeyInfo]) -> Result<(), Failure> {
         let remaining = match self {
-            Self::Deleted | Self::PartDiscarded => return Ok(()),
+            Self::Deleted | Self::PartDiscarded | Self::Unreferenced => return Ok(()),
             Self::SupersededBy(key) => std::slice::from_ref(key),
             Self::Uncommitted { visible } => visible,
         };
@@ -112,7 +115,7 @@ pub(crate) fn retire(
 
 /// Says in the row of a deleted key whether the bucket's account has it until it is purged: Java Ozone
 /// releases nothing else.
-fn mark_for_deletion(key: &mut KeyInfo) {
+pub(crate) fn mark_for_deletion(key: &mut KeyInfo) {
     if key.object_id == Some(RECLAIM_BLOCKS) {
         key.metadata.retain(|pair| pair.key != mark::COUNTED);
     } else {

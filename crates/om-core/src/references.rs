@@ -5,6 +5,7 @@
 //!  retained           open keys, older block lists of a key, what a deleted snapshot has
 //!  deleted            the deleted tables, and files that no bucket's root leads to
 //! ```
+//! A key that snapshots share is reported once, under the bucket or the newest of them, unless the scope names a snapshot or a key.
 //! The tables must not change during a scan: a rename could move a key behind it. A scan of a volume or less
 //! reports the readable references completely, and the others not.
 
@@ -14,22 +15,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use om_proto::fsck::{BlockReference, Referrer, ReferrerKind, Scope};
-use om_proto::{
-    KeyInfo, KeyLocation, MultipartPartInfo, SnapshotInfo, SnapshotStatusProto, Status,
-};
+use om_proto::snapshot::DIRECTORY as SNAPSHOT_DIRECTORY;
+use om_proto::{KeyInfo, KeyLocation, MultipartPartInfo, SnapshotInfo, Status};
 use ozone_db::DbError;
 use prost::Message;
 
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::snapshots::paths::{Candidates, Directories, leaf_of, parent_of};
+use crate::snapshots::{View, blocks, history};
 use crate::tables::{self, Table};
 use crate::{TableCache, key, parts, snapshots, versions};
 
 /// Subdirectories of one directory that wait in memory at most.
 const DIRECTORIES_PER_STEP_MAX: usize = 256;
-/// The directory of a bucket's snapshots.
-const SNAPSHOT_DIRECTORY: &str = ".snapshot";
 
 /// Receives what a scan finds.
 pub trait Sink {
@@ -124,8 +124,9 @@ impl Scan<'_> {
         self.versions_and_parts(ns, b"", Names::ALL)?;
         self.separate_parts(ns)?;
         let mut reached = Reached::new();
-        for (volume, name) in self.buckets(ns, b"")? {
-            match ns.bucket(&volume, &name) {
+        let buckets = self.buckets(ns, b"")?;
+        for (volume, name) in &buckets {
+            match ns.bucket(volume, name) {
                 Ok(bucket) if bucket.layout.is_tree() => {
                     let root = format!("/{volume}/{name}/");
                     self.tree(ns, &bucket, &root, Names::ALL, ReferrerKind::Key, &mut reached)?;
@@ -138,9 +139,12 @@ impl Scan<'_> {
         for table in [&tables::OPEN_KEY, &tables::OPEN_FILE] {
             self.rows(ns, table, b"", |scan, _, open| scan.unnamed(ReferrerKind::Retained, &open))?;
         }
-        Ok(self.rows(ns, &tables::SNAPSHOT, b"", |scan, _, info| {
-            scan.snapshot(ns, &info, Names::ALL);
-        })?)
+        for (volume, name) in buckets {
+            if let Ok(bucket) = ns.bucket(&volume, &name) {
+                self.snapshots_of(ns, &bucket, "", Names::ALL)?;
+            }
+        }
+        Ok(())
     }
 
     fn volume(&mut self, ns: &Namespace<'_>, volume: &str) -> Result<(), Failure> {
@@ -344,26 +348,87 @@ impl Scan<'_> {
         name: &str,
         names: Names,
     ) -> Result<(), DbError> {
-        self.rows(ns, &tables::SNAPSHOT, &bucket.flat_row(""), |scan, _, info| {
-            if name.is_empty() || info.name() == name {
-                scan.matches += u64::from(names.name.is_empty());
-                scan.snapshot(ns, &info, names);
+        if !ns.has_snapshots() {
+            return Ok(());
+        }
+        let (state, mut all) = (snapshots::state_of(ns, bucket)?, Vec::new());
+        self.rows(ns, &tables::SNAPSHOT, &bucket.flat_row(""), |_, _, info| all.push(info))?;
+        let is_whole = name.is_empty() && names.name.is_empty();
+        for info in all.iter().filter(|info| name.is_empty() || info.name() == name) {
+            self.matches += u64::from(names.name.is_empty());
+            let epoch = snapshots::epoch_of(info);
+            if state.as_ref().is_none_or(|state| state.is_migrating && epoch < state.since) {
+                self.checkpoint(ns, info, names);
+            } else if !is_whole && snapshots::is_active(info) {
+                let view = ns.with_view(View::History(epoch));
+                self.keys(
+                    &view,
+                    bucket,
+                    &root_of(info),
+                    names,
+                    ReferrerKind::SnapshotKey,
+                    &mut Reached::new(),
+                )?;
             }
-        })
+        }
+        if is_whole { self.old_rows(ns, bucket, &all) } else { Ok(()) }
     }
 
-    fn snapshot(&mut self, live: &Namespace<'_>, info: &SnapshotInfo, names: Names) {
-        let (volume, bucket) = (info.volume_name(), info.bucket_name());
-        let root = format!("/{volume}/{bucket}/{SNAPSHOT_DIRECTORY}/{}/", info.name());
-        let kind = match info.snapshot_status() {
-            SnapshotStatusProto::SnapshotActive => ReferrerKind::SnapshotKey,
-            _ => ReferrerKind::Retained,
+    /// The keys that snapshots have and the bucket does not.
+    fn old_rows(
+        &mut self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        all: &[SnapshotInfo],
+    ) -> Result<(), DbError> {
+        let rows = bucket.rows();
+        let epochs: Vec<_> = ns.cache().snapshots.read()?.epochs(&rows, u64::MAX).collect();
+        for (epoch, _) in epochs {
+            let info = all
+                .iter()
+                .find(|info| snapshots::epoch_of(info) == epoch && snapshots::is_active(info));
+            let mut candidates = Candidates::default();
+            history::changes::<DbError>(ns, (&rows, epoch), b"", |row, change| {
+                candidates.add(&rows, &row, &change);
+                Ok(ControlFlow::Continue(()))
+            })?;
+            let directories =
+                Directories::locate(&ns.with_view(View::History(epoch)), bucket, &candidates)?;
+            history::changes::<DbError>(ns, (&rows, epoch), b"", |row, change| {
+                match (
+                    blocks::key_of(&row, row.old_value(ns, &change)?),
+                    info.zip(directories.path_of(&row)),
+                ) {
+                    (Ok(Some(key)), Some((info, path))) => self.named(
+                        ReferrerKind::SnapshotKey,
+                        root_of(info) + &path,
+                        String::new(),
+                        &key,
+                    ),
+                    (Ok(Some(key)), None) => self.unnamed(ReferrerKind::Retained, &key),
+                    (Ok(None), _) => {}
+                    (Err(error), _) => self.problem(error.to_string()),
+                }
+                Ok(self.flow())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// A snapshot in Java Ozone's format.
+    fn checkpoint(&mut self, live: &Namespace<'_>, info: &SnapshotInfo, names: Names) {
+        let root = root_of(info);
+        let kind = if snapshots::is_active(info) {
+            ReferrerKind::SnapshotKey
+        } else {
+            ReferrerKind::Retained
         };
-        let id = info.snapshot_id.map(snapshots::text).unwrap_or_default();
-        let scanned = self.sink.open_snapshot(&id).and_then(|tables| {
+        let scanned = self.sink.open_snapshot(&snapshots::id_of(info)).and_then(|tables| {
             // Rows of other buckets mean nothing in a snapshot.
             let ns = Namespace::new(&tables, live.agreed);
-            let bucket = ns.bucket(volume, bucket).map_err(|error| error.to_string())?;
+            let bucket = ns
+                .bucket(info.volume_name(), info.bucket_name())
+                .map_err(|error| error.to_string())?;
             let mut reached = Reached::new();
             let mut scanned = self.keys(&ns, &bucket, &root, names, kind, &mut reached);
             if scanned.is_ok() && names.name.is_empty() {
@@ -453,16 +518,9 @@ impl Scan<'_> {
     }
 }
 
-/// The ids in a row of a tree, `/<volume id>/<bucket id>/<parent id>/<name>`.
-fn parent_of(row: &[u8]) -> Option<[u64; 3]> {
-    let mut parts = row.split(|byte| *byte == b'/').skip(1);
-    let mut id = || str::from_utf8(parts.next()?).ok()?.parse().ok().map(i64::cast_unsigned);
-    Some([id()?, id()?, id()?])
-}
-
-/// The name in such a row.
-fn leaf_of(row: &[u8]) -> &[u8] {
-    row.splitn(5, |byte| *byte == b'/').last().unwrap_or(row)
+/// The path of a snapshot, with a slash at its end.
+fn root_of(info: &SnapshotInfo) -> String {
+    format!("/{}/{}/{SNAPSHOT_DIRECTORY}/{}/", info.volume_name(), info.bucket_name(), info.name())
 }
 
 fn reference(location: &KeyLocation) -> BlockReference {

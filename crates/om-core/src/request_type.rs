@@ -14,6 +14,8 @@ pub enum Route {
     Read,
     /// Answered by the leader from the state of the server.
     Administration,
+    /// Answered by the leader from its snapshot diff jobs.
+    SnapshotDiff,
     /// Prepared, logged and applied by the [`crate::command::Write`] of its body: the rows of `writes!`.
     Write,
     /// The same by [`crate::command::tenant`], since its entry may have two bodies.
@@ -50,6 +52,8 @@ pub enum LayoutFeature {
     BucketLayouts = 2,
     /// `MULTITENANCY_SCHEMA`.
     MultiTenancy = 3,
+    /// `FILESYSTEM_SNAPSHOT`.
+    Snapshots = 5,
     /// `HBASE_SUPPORT`: hsync and lease recovery.
     HBase = 7,
 }
@@ -113,6 +117,10 @@ macro_rules! writes {
             CommitMultiPartUpload commit_multi_part_upload_request.key_args,
             CompleteMultiPartUpload complete_multi_part_upload_request.key_args,
             AbortMultiPartUpload abort_multi_part_upload_request,
+            // Snapshots.
+            CreateSnapshot create_snapshot_request [since: LayoutFeature::Snapshots],
+            DeleteSnapshot delete_snapshot_request [since: LayoutFeature::Snapshots],
+            RenameSnapshot rename_snapshot_request [since: LayoutFeature::Snapshots],
             // Background services.
             PurgeKeys purge_keys_request,
             PurgeDirectories purge_directories_request,
@@ -162,11 +170,14 @@ pub const fn of(kind: T) -> RequestType {
                 T::RefetchSecretKey | T::TransferLeadership | T::SetSafeMode | T::GetQuotaRepairStatus
                 | T::StartQuotaRepair | T::FinalizeUpgradeProgress | T::DbUpdates => quick(Administration),
                 // Snapshots.
-                T::ListSnapshot | T::GetSnapshotInfo => quick(Read),
-                T::CreateSnapshot | T::DeleteSnapshot | T::RenameSnapshot | T::SnapshotMoveDeletedKeys
-                | T::SnapshotMoveTableKeys | T::SnapshotPurge => quick(JavaOnly),
-                T::SetSnapshotProperty | T::SnapshotDiff | T::SubmitSnapshotDiff | T::CancelSnapshotDiff
-                | T::ListSnapshotDiffJobs | T::PrintCompactionLogDag => quick(Unsupported),
+                T::ListSnapshot | T::GetSnapshotInfo => slow(Read),
+                T::SnapshotDiff | T::SubmitSnapshotDiff | T::CancelSnapshotDiff | T::ListSnapshotDiffJobs
+                => slow(Route::SnapshotDiff),
+                // Only releases before 2.2.0 log it.
+                T::SnapshotMoveDeletedKeys => quick(JavaOnly),
+                // The first three are applied if a leader logs them.
+                T::SetSnapshotProperty | T::SnapshotMoveTableKeys | T::SnapshotPurge
+                | T::PrintCompactionLogDag => quick(Unsupported),
                 T::UnknownCommand | T::RecoverTrash | T::PurgePaths => quick(Unknown),
             }
         };

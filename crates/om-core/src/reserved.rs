@@ -6,20 +6,17 @@
 //! ```
 //! A [`ReservationChange`] rides in an entry that is logged anyway, behind the leader's settings, where Java Ozone and
 //! earlier versions ignore it. They would also leave the row of a block that becomes part of a key. So a row proves
-//! that its block is unused only if this member has tracked every entry since: see [`Tracking`].
+//! that its block is unused only if this member has tracked every entry since: see `tracking.rs`.
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use hdds_proto::hdds::ContainerBlockId;
-use ozone_db::{Batch, DbError, Store};
+use ozone_db::DbError;
 use prost::Message;
 
 use crate::namespace::{At, Namespace};
 use crate::tables::RESERVED_BLOCK;
-
-/// The row of [`Tracking`]; those of blocks begin with `/`.
-const TRACKING_KEY: &[u8] = b"#TRACKING";
 
 /// A row of [`RESERVED_BLOCK`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -70,33 +67,6 @@ fn row(local_id: i64) -> Vec<u8> {
     [b"/".as_slice(), itoa::Buffer::new().format(local_id).as_bytes()].concat()
 }
 
-/// The entries that were applied to a database by a version that tracks reservations. It is written with every flush,
-/// so a flush by any other version shows as a gap.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(crate) struct Tracking {
-    /// Those after this index…
-    #[prost(uint64, tag = "1")]
-    after: u64,
-    /// …up to this one.
-    #[prost(uint64, tag = "2")]
-    up_to: u64,
-}
-
-impl Tracking {
-    /// Of a store that has the entries up to `flushed`.
-    pub fn restore(store: &dyn Store, flushed: u64) -> Self {
-        let row = store.get(RESERVED_BLOCK.def.name, TRACKING_KEY).ok().flatten();
-        let stored = row.and_then(|row| Self::decode(&row[..]).ok());
-        let unbroken = stored.filter(|stored| stored.up_to == flushed);
-        unbroken.unwrap_or(Self { after: flushed, up_to: flushed })
-    }
-
-    /// Adds the row to a flush of the entries up to `up_to`.
-    pub fn store(self, up_to: u64, batch: &mut Batch) {
-        batch.put(RESERVED_BLOCK.def.name, TRACKING_KEY, Self { up_to, ..self }.encode_to_vec());
-    }
-}
-
 /// Up to `limit` reservations that no client `is_held` to come back with, by their local id.
 ///
 /// # Errors
@@ -124,6 +94,6 @@ pub fn abandoned(
 /// # Errors
 /// The store failed.
 pub fn is_unused(ns: &Namespace<'_>, reservation: &Reservation) -> Result<bool, DbError> {
-    Ok(reservation.index > ns.tracking().after
+    Ok(reservation.index > ns.cache().reservations_tracked.after
         && ns.has(&RESERVED_BLOCK, &row(reservation.block.local_id))?)
 }

@@ -23,6 +23,7 @@ mod properties;
 pub(crate) mod users;
 
 use om_proto::abort::Abort;
+use om_proto::snapshot::Restore;
 use om_proto::{OmRequest, Status, Type, VolumeInfo};
 
 use crate::command::Caller;
@@ -119,6 +120,45 @@ pub fn check_read(
     gate.pass(&needs::on_path(args, Right::Read).of_version(args))
 }
 
+/// Rejects a read in `volume` that a policy denies explicitly, whatever ACLs grant.
+pub(crate) fn check_not_denied(
+    request: &OmRequest,
+    volume: &str,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    // In the context of S3 it names another volume, and has no needs of its own.
+    let read =
+        request.get_key_info_request.iter().map(|body| needs::on_path(&body.key_args, Right::Read));
+    for mut need in needs(request).into_iter().chain(read) {
+        need.object.volume = volume;
+        gate.check_not_denied(&need)?;
+    }
+    Ok(())
+}
+
+/// Whether the caller may change nothing, even as an owner or administrator.
+pub(crate) fn is_blacklisted(ns: &Namespace<'_>, caller: &Caller<'_>) -> bool {
+    Gate::new(ns, caller).is_some_and(|gate| gate.standing(Right::Write) == Some(false))
+}
+
+/// A snapshot diff shows the names of all keys to a caller who may read the bucket. Policies have no such permission, so one that
+/// admits the caller must allow listing, and none may deny it.
+pub(crate) fn check_names_visible(
+    bucket: &crate::layout::Bucket,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let (volume, name) = bucket.names();
+    let list = needs::in_bucket(volume, name, Some(""), Right::List);
+    match gate.verdict(&needs::on_bucket(volume, name, Right::Read))? {
+        s3_policy::Verdict::Allow => gate.pass(&list),
+        _ => gate.pass(&list.not_denied(s3_authz::Action::ListBucket)),
+    }
+}
+
 /// An access id of a tenant counts for buckets and keys in its volume, and for nothing else. Administrators of a tenant get
 /// the secret for any user that they name, and must not become that user elsewhere.
 ///
@@ -132,7 +172,10 @@ pub fn confine_to_tenant(
     let (home, Some(_)) = crate::tenants::s3_home(request, ns, rules)? else { return Ok(()) };
     let r = request;
     let deleted = r.delete_keys_request.as_ref().and_then(|body| body.delete_keys.as_ref());
+    let restored = Restore::from_request(r).map(|restore| restore.volume);
     let named = [
+        restored.as_ref(),
+        r.list_snapshot_request.as_ref().and_then(|body| body.volume_name.as_ref()),
         deleted.map(|args| &args.volume_name),
         r.delete_versions_request.as_ref().map(|body| &body.volume_name),
         r.set_bucket_property_request
@@ -144,7 +187,7 @@ pub fn confine_to_tenant(
     let aborts_inside = Abort::from_request(r).is_some_and(|abort| abort.volume() == home);
     let is_inside = (aborts_inside
         || matches!(guard(kind), Guard::Acls | Guard::Open)
-        || matches!(kind, Type::DeleteKeys | Type::DeleteVersions))
+        || matches!(kind, Type::DeleteKeys | Type::DeleteVersions | Type::ListSnapshot))
         && named.into_iter().flatten().all(|volume| *volume == home)
         && needs(r).iter().all(|need| need.object.volume == home);
     if is_inside {

@@ -176,7 +176,8 @@ struct Stamp {
 pub struct Rules {
     /// What apply consults as well.
     pub agreed: Agreed,
-    /// `ozone.key.preallocation.max.blocks`: blocks that a create brings along at most.
+    /// `ozone.key.preallocation.max.blocks`: blocks that a create brings along at most. A block that is chosen when its
+    /// writer needs it goes to disks that are free then.
     pub preallocated_blocks_max: u64,
     /// `ozone.om.namespace.s3.strict`: names of volumes and buckets follow S3.
     pub strict_s3_names: bool,
@@ -224,13 +225,19 @@ pub struct Rules {
     pub hsync: bool,
     /// `ozone.om.lease.soft.limit`, in ms: for so long nobody but the writer may close an open file.
     pub lease_soft_limit_ms: u64,
+    /// `ozone.filesystem.snapshot.enabled`: snapshots may be created.
+    pub snapshots_enabled: bool,
+    /// `ozone.om.fs.snapshot.max.limit`, of all buckets together.
+    pub snapshots_max: usize,
+    /// `ozone.om.snapshot.rename.allowed`.
+    pub snapshot_rename_allowed: bool,
 }
 
 impl Default for Rules {
     fn default() -> Self {
         Self {
             agreed: Agreed::default(),
-            preallocated_blocks_max: 64,
+            preallocated_blocks_max: 1,
             strict_s3_names: true,
             key_characters_checked: false,
             list_rows_max: 1000,
@@ -252,6 +259,9 @@ impl Default for Rules {
             key_provider: false,
             hsync: false,
             lease_soft_limit_ms: 60_000,
+            snapshots_enabled: true,
+            snapshots_max: 10_000,
+            snapshot_rename_allowed: false,
         }
     }
 }

@@ -1,144 +1,278 @@
-//! What the live tables owe to Ozone snapshots.
+//! Snapshots of buckets, as the old values of the rows that have changed since.
 //!
 //! ```text
-//!  om.db ────────────── keyTable ─► blocks ◄─ keyTable ─ db.snapshots/checkpointState/om.db-<id>
-//!    ├ snapshotInfoTable      which snapshots there are
-//!    ├ snapshotRenamedTable   what a key was called in the newest snapshot of its bucket
-//!    └ deletedTable           blocks to be reclaimed, unless a snapshot still has them
+//!  apply ─► edits of the key tables ─► capture ─► snapshotRowTable     row, epoch ─► the row before its first change
+//!                                         │       snapshotChangeTable  epoch, row: what diff and purge go through
+//!                                         └─────► snapshotBlockTable   block ─► live rows and old rows that refer to it
+//!  read at epoch e: the row's first old value of an epoch ≥ e, else the live row
 //! ```
-//! This Ozone Manager makes no snapshots. Those that it finds are whole when it leaves: nothing that one of
-//! them may refer to is reclaimed, and renames are noted as Java Ozone notes them.
+//! The *epoch* of a snapshot is the log index of its creation, and lasts until the bucket's next snapshot. Invariants:
+//!
+//! * An old row never moves. When its snapshot is purged, its entry in the change table moves to the snapshot before, if that
+//!   needs it; otherwise both are removed.
+//! * The deleted table has no block that a live or an old row refers to. A block without an entry in the block table belongs to one
+//!   live row at most.
+//! * Nothing is added to the epoch of a deleted snapshot.
+//!
+//! A snapshot that Java Ozone made is a RocksDB checkpoint instead ([`checkpoints`]). The first change to the snapshots of such a
+//! bucket starts its [`migration`]; [`export`] is the way back. Start reading at `history.rs`, then `capture.rs`.
 
-use std::collections::HashMap;
+pub(crate) mod blocks;
+pub(crate) mod capture;
+pub(crate) mod catalog;
+pub mod checkpoints;
+pub mod diff;
+pub mod export;
+pub(crate) mod history;
+pub mod migration;
+pub(crate) mod paths;
+pub mod purge;
+pub mod schedule;
+mod step;
+
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use hdds_proto::hdds::Uuid;
-use om_proto::{KeyInfo, NullableUuid, SnapshotInfo, Status};
-use ozone_db::DbError;
+use om_proto::{SnapshotInfo, SnapshotStatusProto, Status};
+use ozone_db::{Batch, DbError, Store};
+use prost::Message;
 
-use crate::cache::Applied;
+pub use blocks::BlockReferences;
+pub(crate) use capture::Notes;
+pub use history::{RowChange, View};
+pub use step::Step;
+
+use crate::cache::{Applied, TableCache};
 use crate::error::Failure;
-use crate::key;
-use crate::namespace::{At, Namespace};
+use crate::layout::Bucket;
+use crate::namespace::Namespace;
 use crate::tables;
+use crate::tracking::Tracking;
 
-/// Which deleted keys and folders snapshots may still need.
-///
-/// A snapshot has what was there when it was made, so a key that was created later is in none. All
-/// others count as needed, also those that were deleted before: the files of the snapshots are not opened for it.
-#[derive(Clone, Default, Debug)]
-pub struct Needed {
-    /// By volume and bucket: where in the log its newest snapshot was made, if it has any.
-    newest: HashMap<(String, String), Option<u64>>,
+/// A row of [`tables::SNAPSHOT_BUCKET`]. It exists from a bucket's first snapshot until none is left and no keys share blocks.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct BucketState {
+    /// The volume.
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    /// The bucket.
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    /// Changes are recorded since this log index. Earlier snapshots were made by Java Ozone.
+    #[prost(uint64, tag = "3")]
+    pub since: u64,
+    /// The earlier snapshots are still read from their checkpoints.
+    #[prost(bool, tag = "4")]
+    pub is_migrating: bool,
+    /// `since` is an epoch without a snapshot. It keeps the state at the start of the migration, and is purged afterwards.
+    #[prost(bool, tag = "5")]
+    pub has_boundary: bool,
+    /// Blocks that several live rows refer to.
+    #[prost(uint64, tag = "6")]
+    pub shared_blocks: u64,
 }
 
-impl Needed {
-    /// Whether a snapshot may need the blocks of a deleted key, or what is below a deleted folder.
-    ///
-    /// # Errors
-    /// The store failed.
-    pub fn has(&mut self, ns: &Namespace<'_>, deleted: &KeyInfo) -> Result<bool, DbError> {
-        // Blocks that were never part of a finished key.
-        if !ns.has_snapshots() || deleted.object_id == Some(key::RECLAIM_BLOCKS) {
-            return Ok(false);
-        }
-        let bucket = (deleted.volume_name.clone(), deleted.bucket_name.clone());
-        let newest = match self.newest.get(&bucket) {
-            Some(newest) => *newest,
-            None => {
-                let newest = newest(ns, &bucket.0, &bucket.1)?;
-                self.newest.insert(bucket, newest);
-                newest
-            }
-        };
-        let created = deleted.object_id.and_then(At::index_of);
-        Ok(newest.is_some_and(|made| created.is_none_or(|created| created <= made)))
-    }
-}
-
-/// Where the newest snapshot of a bucket was made; the end of all logs where its row does not tell.
-fn newest(ns: &Namespace<'_>, volume: &str, bucket: &str) -> Result<Option<u64>, DbError> {
-    let mut newest = None;
-    each(ns, &tables::flat_key(volume, bucket, ""), |_, snapshot| {
-        let made = snapshot.create_transaction_info.as_deref().and_then(Applied::from_row);
-        newest = newest.max(Some(made.map_or(u64::MAX, |at| at.index)));
-    })?;
-    Ok(newest)
-}
-
-/// Shows the snapshots whose rows begin with `prefix`.
-///
-/// # Errors
-/// The store failed.
-pub fn each(
+/// The state of a bucket whose changes are recorded.
+pub(crate) fn state_of(
     ns: &Namespace<'_>,
-    prefix: &[u8],
-    mut visit: impl FnMut(&[u8], SnapshotInfo),
-) -> Result<(), DbError> {
-    let mut broken = None;
-    ns.scan_prefix(tables::SNAPSHOT.slot, prefix, None, &mut |row, value| {
-        match tables::SNAPSHOT.decode(row, value.to_vec().into()) {
-            Ok(snapshot) => visit(row, snapshot),
-            Err(error) => {
-                broken = Some(error);
-                return ControlFlow::Break(());
-            }
-        }
-        ControlFlow::Continue(())
-    })?;
-    broken.map_or(Ok(()), Err)
-}
-
-/// A purge was planned beside the newest snapshot of all; if another one came between, it is void
-/// (`SnapshotUtils.validatePreviousSnapshotId`).
-///
-/// # Errors
-/// INVALID_REQUEST.
-pub(crate) fn check_newest(
-    ns: &Namespace<'_>,
-    expected: Option<&NullableUuid>,
-) -> Result<(), Failure> {
-    let Some(expected) = expected else { return Ok(()) };
-    let newest = newest_of_all(ns)?;
-    if newest == expected.uuid {
-        return Ok(());
-    }
-    let text = |id: Option<Uuid>| id.map_or_else(|| "null".to_owned(), text);
-    Err(Failure::new(
-        Status::InvalidRequest,
-        format!(
-            "Snapshot validation failed. Expected previous snapshotId : {} but was {}",
-            text(expected.uuid),
-            text(newest)
-        ),
-    ))
-}
-
-/// Clients may not purge inside of a snapshot, which this Ozone Manager does not open for writing.
-pub(crate) fn refuse_inside(snapshot: Option<&str>) -> Result<(), Failure> {
-    let Some(snapshot) = snapshot else { return Ok(()) };
-    let message = format!("Modifying snapshot {snapshot} is not supported by this Ozone Manager");
-    Err(Failure::new(Status::NotSupportedOperation, message))
-}
-
-/// The end of the chain of all snapshots.
-fn newest_of_all(ns: &Namespace<'_>) -> Result<Option<Uuid>, DbError> {
+    bucket: &Bucket,
+) -> Result<Option<BucketState>, DbError> {
     if !ns.has_snapshots() {
         return Ok(None);
     }
-    let (mut all, mut followed) = (Vec::new(), Vec::new());
-    each(ns, b"/", |_, snapshot| {
-        followed.extend(snapshot.global_previous_snapshot_id);
-        all.extend(snapshot.snapshot_id.map(|id| (snapshot.creation_time, id)));
+    ns.get(&tables::SNAPSHOT_BUCKET, &bucket.rows())
+}
+
+/// Whether the changes of the tree with these ids of volume and bucket are recorded. The bucket may be deleted.
+pub(crate) fn is_recorded(
+    ns: &Namespace<'_>,
+    (volume, bucket): (u64, u64),
+) -> Result<bool, DbError> {
+    Ok(ns.has_snapshots()
+        && ns.has(&tables::SNAPSHOT_BUCKET, &tables::bucket_tree(volume, bucket))?)
+}
+
+/// The buckets whose changes are recorded.
+///
+/// # Errors
+/// The store failed.
+pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<BucketState>, DbError> {
+    Ok(ns.cache().snapshots.read()?.states().cloned().collect())
+}
+
+/// Writes the state of a bucket, or removes it if nothing needs it.
+pub(crate) fn put_state(
+    ns: &mut Namespace<'_>,
+    rows: &[u8],
+    state: &BucketState,
+    has_snapshots: bool,
+) {
+    if has_snapshots || state.has_boundary || state.shared_blocks > 0 {
+        ns.put(&tables::SNAPSHOT_BUCKET, rows.to_vec(), state);
+    } else {
+        ns.remove(&tables::SNAPSHOT_BUCKET, rows.to_vec());
+    }
+}
+
+/// The epoch of a snapshot; 0 if an old release of Java Ozone made it.
+pub fn epoch_of(info: &SnapshotInfo) -> u64 {
+    info.create_transaction_info.as_deref().and_then(Applied::from_row).map_or(0, |at| at.index)
+}
+
+/// Whether a snapshot is not deleted.
+pub fn is_active(info: &SnapshotInfo) -> bool {
+    info.snapshot_status() == SnapshotStatusProto::SnapshotActive
+}
+
+/// A snapshot of a bucket, deleted or not.
+///
+/// # Errors
+/// FILE_NOT_FOUND.
+pub fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<SnapshotInfo, Failure> {
+    let row = bucket.flat_row(name);
+    ns.get(&tables::SNAPSHOT, &row)?.ok_or_else(|| {
+        let message = format!("Snapshot '{}' is not found.", String::from_utf8_lossy(&row));
+        Failure::new(Status::FileNotFound, message)
+    })
+}
+
+/// The snapshots of a bucket, oldest first.
+///
+/// # Errors
+/// The store failed.
+pub fn of_bucket(ns: &Namespace<'_>, bucket: &Bucket) -> Result<Vec<SnapshotInfo>, DbError> {
+    let mut found = Vec::new();
+    crate::deletion::each_row(ns, &tables::SNAPSHOT, &bucket.flat_row(""), b"", |_, info| {
+        found.push(info);
+        ControlFlow::Continue(())
     })?;
-    all.retain(|(_, id)| !followed.contains(id));
-    Ok(all.into_iter().max_by_key(|(created, _)| *created).map(|(_, id)| id))
+    found.sort_by_key(epoch_of);
+    Ok(found)
+}
+
+/// Opens the checkpoint of the snapshot with this id, or says why it cannot.
+pub type OpenCheckpoint<'a> = &'a dyn Fn(&str) -> Result<Arc<TableCache>, String>;
+
+/// An active snapshot.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Snapshot {
+    /// Its row.
+    pub info: SnapshotInfo,
+    /// It is read from a checkpoint.
+    pub is_checkpoint: bool,
+    row: Bytes,
+}
+
+impl Snapshot {
+    /// Finds it by its name.
+    ///
+    /// # Errors
+    /// FILE_NOT_FOUND if it does not exist or is deleted. INVALID_SNAPSHOT_ERROR if changes since it are not recorded.
+    pub fn open(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<Self, Failure> {
+        let snapshot = Self::open_unverified(ns, bucket, name)?;
+        let since = state_of(ns, bucket)?.map(|state| state.since.max(snapshot.epoch()));
+        let tracked_after = ns.cache().snapshots_tracked.after;
+        if !snapshot.is_checkpoint && since.is_some_and(|since| since < tracked_after) {
+            let message = format!(
+                "Snapshot '{}' is corrupt: Java Ozone or an older release ran on this database up to transaction \
+                 {tracked_after} without `ozone repair om snapshot export`. It can only be deleted",
+                String::from_utf8_lossy(&snapshot.row)
+            );
+            return Err(Failure::new(Status::InvalidSnapshotError, message));
+        }
+        Ok(snapshot)
+    }
+
+    /// For apply, which must not depend on what this member knows of its own history.
+    pub(crate) fn open_unverified(
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        name: &str,
+    ) -> Result<Self, Failure> {
+        // The state first: a migration that begins in between may renumber the epochs.
+        let state = state_of(ns, bucket)?;
+        let (info, row) = (find(ns, bucket, name)?, Bytes::from(bucket.flat_row(name)));
+        if !is_active(&info) {
+            return Err(inactive(&row));
+        }
+        let is_checkpoint = match state {
+            Some(state) => state.is_migrating && epoch_of(&info) < state.since,
+            // Unless the bucket's first snapshot was created in between.
+            None => state_of(ns, bucket)?.is_none_or(|state| epoch_of(&info) < state.since),
+        };
+        Ok(Self { info, is_checkpoint, row })
+    }
+
+    /// Its epoch.
+    pub fn epoch(&self) -> u64 {
+        epoch_of(&self.info)
+    }
+
+    /// Its id as text.
+    pub fn id(&self) -> String {
+        id_of(&self.info)
+    }
+
+    /// Its key tables. Blocks on the disk if it is a checkpoint.
+    ///
+    /// # Errors
+    /// INTERNAL_ERROR if the checkpoint cannot be opened.
+    pub fn view(&self, open: OpenCheckpoint<'_>) -> Result<View, Failure> {
+        if !self.is_checkpoint {
+            return Ok(View::History(self.epoch()));
+        }
+        open(&self.id())
+            .map(View::Checkpoint)
+            .map_err(|why| Failure::new(Status::InternalError, why))
+    }
+
+    /// To be called after a read: the rows of a snapshot that was deleted meanwhile may have been purged under the reader.
+    ///
+    /// # Errors
+    /// FILE_NOT_FOUND.
+    pub fn check_still_active(&self, ns: &Namespace<'_>) -> Result<(), Failure> {
+        let catalog = ns.cache().snapshots.read()?;
+        let entry = self.info.snapshot_id.and_then(|id| catalog.by_id(id));
+        if entry.is_some_and(|entry| entry.is_active) { Ok(()) } else { Err(inactive(&self.row)) }
+    }
+}
+
+fn inactive(row: &[u8]) -> Failure {
+    let row = String::from_utf8_lossy(row);
+    let message =
+        format!("Unable to load snapshot. Snapshot with table key '{row}' is no longer active");
+    Failure::new(Status::FileNotFound, message)
+}
+
+/// To be added to an offline edit that changes the last applied index and no key: without it, the snapshots would count as corrupt.
+///
+/// # Errors
+/// The store failed.
+pub fn keep_valid(store: &dyn Store, new_index: u64, batch: &mut Batch) -> Result<(), DbError> {
+    let table = tables::SNAPSHOT_BUCKET.def.name;
+    let Some(flushed) = Applied::in_store(store).ok().flatten() else { return Ok(()) };
+    let mut is_used = false;
+    match store.visit(table, ozone_db::Range::from(b"/"), &mut |_, _| {
+        is_used = true;
+        ControlFlow::Break(())
+    }) {
+        Err(DbError::NoTable(_)) => return Ok(()),
+        visited => visited?,
+    }
+    if is_used {
+        Tracking::restore(store, table, flushed.index).store(table, new_index, batch);
+    }
+    Ok(())
+}
+
+/// The id of a snapshot as text.
+pub fn id_of(info: &SnapshotInfo) -> String {
+    info.snapshot_id.map(text).unwrap_or_default()
 }
 
 /// As Java prints it.
 pub fn text(id: Uuid) -> String {
-    let (most, least) = (id.most_sig_bits.cast_unsigned(), id.least_sig_bits.cast_unsigned());
-    let text = format!("{most:016x}{least:016x}");
-    let [a, b, c, d, e] = [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &text[part]);
-    format!("{a}-{b}-{c}-{d}-{e}")
+    hdds_proto::convert::uuid(&id).to_string()
 }

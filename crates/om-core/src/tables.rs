@@ -13,6 +13,7 @@ use ozone_db::{DbError, TableDef, codec};
 use prost::Message;
 
 use crate::reserved::Reservation;
+use crate::snapshots::{BlockReferences, BucketState, RowChange};
 
 /// A table with its place in the cache.
 pub struct Table<V> {
@@ -41,7 +42,7 @@ impl<V: Message + Default> Table<V> {
 }
 
 /// Every column family: those that a Java OM creates, and ours.
-pub const ALL: [&str; 27] = [
+pub const ALL: [&str; 31] = [
     "userTable",
     "volumeTable",
     "bucketTable",
@@ -69,7 +70,14 @@ pub const ALL: [&str; 27] = [
     "s3UserPolicyTable",
     "reservedBlockTable",
     "s3PartTable",
+    "snapshotRowTable",
+    "snapshotChangeTable",
+    "snapshotBlockTable",
+    "snapshotBucketTable",
 ];
+
+/// So many of [`ALL`], from the first, are those of Java Ozone.
+pub const JAVA_TABLES: usize = 23;
 
 /// `<user>`: the volumes of an owner.
 pub static USER: Table<PersistedUserVolumeInfo> = Table::new(0);
@@ -145,6 +153,16 @@ pub static RESERVED_BLOCK: Table<Reservation> = Table::new(25);
 
 /// `<row of the upload> 00 <part number>`: parts beyond those in the row of their upload, see [`crate::parts`]. Ours.
 pub static PART: Table<PartKeyInfo> = Table::new(26);
+
+/// Slot of `snapshotRowTable`: rows of the key tables as snapshots have them. This and the next three are Ozonide's own, see
+/// [`crate::snapshots`].
+pub const SNAPSHOT_ROW_SLOT: usize = 27;
+/// `<bucket rows><epoch><table><rest of the row>`: the rows that changed after a snapshot.
+pub static SNAPSHOT_CHANGE: Table<RowChange> = Table::new(28);
+/// `<container id><local id>`: how many rows refer to a block, if more than one does or a snapshot's row does.
+pub static SNAPSHOT_BLOCK: Table<BlockReferences> = Table::new(29);
+/// `<bucket rows>`: the buckets whose changes are recorded.
+pub static SNAPSHOT_BUCKET: Table<BucketState> = Table::new(30);
 
 /// Tables in which new names are looked for before they are made.
 pub(crate) fn is_often_absent(slot: usize) -> bool {

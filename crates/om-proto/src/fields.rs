@@ -25,6 +25,7 @@ fields! {
         LOOKUP_KEY_RESPONSE = 32,
         LIST_KEYS_RESPONSE = 35,
         COMMIT_KEY_RESPONSE = 36,
+        GET_FILE_STATUS_RESPONSE = 70,
         LOOKUP_FILE_RESPONSE = 73,
         LIST_STATUS_RESPONSE = 74,
         GET_KEY_INFO_RESPONSE = 111,
@@ -33,6 +34,7 @@ fields! {
     }
     commit_key_response "CommitKeyResponse" { RESERVED_BLOCK = 1001 }
     lookup_key_response "LookupKeyResponse" { KEY_INFO = 2 }
+    get_file_status_response "GetFileStatusResponse" { STATUS = 1 }
     lookup_file_response "LookupFileResponse" { KEY_INFO = 1 }
     get_key_info_response "GetKeyInfoResponse" { KEY_INFO = 1 }
     list_keys_response "ListKeysResponse" { KEY_INFO = 2, IS_TRUNCATED = 3 }

@@ -11,6 +11,7 @@ pub mod object;
 pub mod object_lock;
 pub mod partial;
 pub mod s3;
+pub mod snapshot;
 
 mod messages {
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));

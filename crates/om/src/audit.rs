@@ -1,6 +1,7 @@
 //! What the audit log says about a request (`OMAction`, `Auditable.toAuditMap`).
 
 use hadoop_rpc::server::{CallContext, RpcError};
+use om_proto::snapshot::Restore;
 use om_proto::{KeyArgs, OmRequest, OmResponse, Type};
 use ozone_daemon::audit::{self, Entry};
 use prost::Message;
@@ -34,7 +35,8 @@ pub(crate) fn begin(context: &CallContext, request: &OmRequest) -> Entry {
     Entry {
         user: context.user.clone(),
         ip: context.remote.ip().to_canonical().to_string(),
-        operation: action(request.cmd_type),
+        operation: Restore::from_request(request)
+            .map_or_else(|| action(request.cmd_type), |_| "RESTORE_SNAPSHOT".to_owned()),
         parameters: parameters(request),
         failure: None,
     }
@@ -89,6 +91,9 @@ fn parameters(request: &OmRequest) -> String {
         let bucket = bucket(&args.volume_name, &args.bucket_name);
         return format!("{bucket}, renamedKeysMap={{{}}}", pairs.join(", "));
     }
+    if let Some(text) = snapshot_parameters(r) {
+        return text;
+    }
     let buckets = [
         r.create_bucket_request
             .as_ref()
@@ -112,6 +117,35 @@ fn parameters(request: &OmRequest) -> String {
         r.list_buckets_request.as_ref().map(|q| q.volume_name.as_str()),
     ];
     volumes.into_iter().flatten().next().map(volume).unwrap_or_default()
+}
+
+fn snapshot_parameters(r: &OmRequest) -> Option<String> {
+    macro_rules! of {
+        ($field:ident $(, $name:literal $value:ident)*) => {
+            r.$field.as_ref().map(|q| {
+                let names: [String; _] = [$(format!(concat!(", ", $name, "={}"), q.$value())),*];
+                format!("volume={}, bucket={}{}", q.volume_name(), q.bucket_name(), names.concat())
+            })
+        };
+    }
+    let restore = Restore::from_request(r).map(
+        |Restore { volume, bucket, snapshot, names, deletes, .. }| {
+            let list = if deletes { "deleteIfAbsent" } else { "keys" };
+            format!(
+                "volume={volume}, bucket={bucket}, snapshotName={snapshot}, {list}={}",
+                names.join(",")
+            )
+        },
+    );
+    restore
+        .or(of!(create_snapshot_request, "snapshotName" snapshot_name))
+        .or(of!(delete_snapshot_request, "snapshotName" snapshot_name))
+        .or(of!(snapshot_info_request, "snapshotName" snapshot_name))
+        .or(of!(rename_snapshot_request, "snapshotOldName" snapshot_old_name, "snapshotNewName" snapshot_new_name))
+        .or(of!(snapshot_diff_request, "fromSnapshot" from_snapshot, "toSnapshot" to_snapshot))
+        .or(of!(submit_snapshot_diff_request, "fromSnapshot" from_snapshot, "toSnapshot" to_snapshot))
+        .or(of!(cancel_snapshot_diff_request, "fromSnapshot" from_snapshot, "toSnapshot" to_snapshot))
+        .or(of!(list_snapshot_request))
 }
 
 fn key_args(request: &OmRequest) -> Option<&KeyArgs> {

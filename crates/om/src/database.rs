@@ -38,7 +38,13 @@ pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY)),
         often_absent: const {
-            &[tables::KEY.def.name, tables::FILE.def.name, tables::DIRECTORY.def.name]
+            &[
+                tables::KEY.def.name,
+                tables::FILE.def.name,
+                tables::DIRECTORY.def.name,
+                tables::SNAPSHOT_CHANGE.def.name,
+                tables::SNAPSHOT_BLOCK.def.name,
+            ]
         },
         ..RocksSettings::default()
     };

@@ -30,7 +30,7 @@ use crate::security::{AccessControl, Secured, Security, Tokens};
 use crate::service::Context;
 use crate::service_list::ServiceList;
 use crate::settings::Settings;
-use crate::snapshots::Snapshots;
+use crate::snapshots::DiffJobs;
 use crate::storage::Storage;
 use crate::tables::Tables;
 use crate::upgrade::Upgrade;
@@ -50,6 +50,8 @@ pub(crate) struct Service {
     pub quota_repair: Arc<QuotaRepair>,
     /// A conversion job was started or cancelled.
     pub conversions_changed: Arc<tokio::sync::Notify>,
+    pub snapshot_signals: Arc<crate::service::snapshots::Signals>,
+    pub diff_jobs: DiffJobs,
     pub locations: Locations,
     pub topology: Topology,
     pub scm: ScmClient,
@@ -97,6 +99,8 @@ impl Service {
             service_list: opened.service_list(conf)?,
             locations: Locations::new(scm.clone(), entries_max, ttl),
             conversions_changed: Arc::default(),
+            snapshot_signals: Arc::default(),
+            diff_jobs: DiffJobs::new(settings.snapshot_diff, tables.clone()),
             topology: Topology::read(conf)?,
             audit: AuditLog::open(conf, "om", "OMAudit", &settings.rpc.host)?,
             settings: settings.clone(),
@@ -127,7 +131,7 @@ impl Opened<'_> {
         Arc::new(Tables {
             current: self.storage.installer.tables.clone(),
             buffer: self.storage.buffer.clone(),
-            snapshots: Snapshots::new(&self.settings.directory),
+            checkpoints: self.storage.installer.checkpoints.clone(),
             levels: self.raft.levels.clone(),
             directory: self.settings.directory.clone(),
         })

@@ -11,9 +11,10 @@ use ozone_daemon::{durable, outvoted, properties};
 use ozone_db::{Batch, Durability};
 
 use crate::ring::Member;
-use crate::ring::checkpoint::SNAPSHOTS;
 use crate::ring::install::ORIGIN;
 use crate::settings::Settings;
+use crate::snapshots::FOLDER as SNAPSHOTS;
+pub use crate::snapshots::export::export as export_snapshots;
 use crate::storage::group_id;
 use crate::{database, identity, init};
 
@@ -161,6 +162,7 @@ fn skip_lost_history(directory: &Path, backup: &Backup) -> anyhow::Result<TermIn
     };
     let mut batch = Batch::default();
     deletion::forget_open_keys(store, &mut batch)?;
+    om_core::snapshots::keep_valid(store, at.index, &mut batch)?;
     batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, at.to_row());
     store.write(batch, Durability::Synced)?;
     Ok(TermIndex::new(at.term, at.index))

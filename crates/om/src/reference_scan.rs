@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::init;
 use crate::security::AccessControl;
 use crate::service::Context;
-use crate::snapshots::Snapshots;
+use crate::snapshots::SnapshotCheckpoints;
 
 /// Scans that run at once at most.
 const SCANS_MAX: usize = 8;
@@ -158,7 +158,7 @@ fn spawn(
         bytes: 0,
         problems: 0,
         is_abandoned: false,
-        snapshots: Snapshots::new(&settings.directory),
+        snapshots: SnapshotCheckpoints::new(&settings.directory),
     };
     let agreed = settings.rules.agreed;
     std::thread::Builder::new().name("om-reference-scan".to_owned()).spawn(move || {
@@ -201,7 +201,7 @@ struct Pager {
     problems: usize,
     /// A page was not taken: none may follow, least of all one that says that the scan is finished.
     is_abandoned: bool,
-    snapshots: Snapshots,
+    snapshots: SnapshotCheckpoints,
 }
 
 impl Pager {
@@ -230,6 +230,6 @@ impl Sink for Pager {
     }
 
     fn open_snapshot(&mut self, id: &str) -> Result<Arc<TableCache>, String> {
-        self.snapshots.get(id).map_err(|error| format!("{error:#}"))
+        self.snapshots.open(id)
     }
 }

@@ -14,6 +14,7 @@ use om_core::command::server::{delegation_token, s3_signature};
 use om_core::command::snapshot::inside;
 use om_core::command::{self, Answer, Unlocated};
 use om_core::request_type::{self, Route};
+use om_core::snapshots::View;
 use om_core::{Namespace, OmError, TableCache};
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
@@ -195,15 +196,20 @@ impl Service {
             Ok(()) if self.raft.server.can_read_locally(self.raft.group) => {}
             led => Box::pin(self.catch_up(request, led)).await?,
         }
-        if is_administration(request) {
+        if route_of(request) == Route::Administration {
             let reply = Box::pin(self.administrate(context, request)).await;
             return Ok(encode(&reply));
         }
         let Some(tables) = self.tables.current.open() else { return Err(self.raft.installing()) };
-        let answer = if tables.has_snapshots() && inside::is_inside(request) {
-            Box::pin(self.read_inside(context, request.clone())).await?
+        if route_of(request) == Route::SnapshotDiff {
+            drop(tables);
+            let reply = Box::pin(self.snapshot_diff(context, request)).await;
+            return Ok(reply.map_or_else(|error| refusal(request, error), |reply| encode(&reply)));
+        }
+        let answer = if inside::is_inside(request) {
+            Box::pin(self.read_snapshot(&tables, context, request)).await?
         } else {
-            self.read_from(&tables, context, request).await?
+            self.read_from(&tables, None, context, request).await?
         };
         Ok(match &self.access.secured {
             Some(secured) => secured.security.let_read(&context.user, answer),
@@ -225,7 +231,10 @@ impl Service {
         let allowed = hint.is_some_and(|hint| {
             hint.read_consistency() == ReadConsistencyProto::LinearizableAllowFollower
         });
-        if !allowed || is_administration(request) || self.raft.suspension.check().is_err() {
+        if !allowed
+            || matches!(route_of(request), Route::Administration | Route::SnapshotDiff)
+            || self.raft.suspension.check().is_err()
+        {
             return Err(elsewhere);
         }
         self.raft
@@ -236,39 +245,11 @@ impl Service {
             .map_err(|_| elsewhere)
     }
 
-    /// Reads what a snapshot has.
-    async fn read_inside(
-        &self,
-        context: &CallContext,
-        request: OmRequest,
-    ) -> Result<Bytes, RpcError> {
-        let mut refusal = command::reply_to(&request);
-        let inside = match self.tables.look(|ns| inside::enter(request, ns)) {
-            Ok(inside) => inside,
-            Err(failure) => {
-                command::refuse(&mut refusal, failure.into_error());
-                return Ok(encode(&refusal));
-            }
-        };
-        let (tables, id) = (self.tables.clone(), inside.id.clone());
-        let opened = tokio::task::spawn_blocking(move || tables.snapshots.get(&id)).await;
-        match opened.map_err(anyhow::Error::from).flatten() {
-            Ok(tables) => {
-                let reply = self.read_from(&tables, context, &inside.request).await?;
-                Ok(inside.answer(&reply).into())
-            }
-            Err(error) => {
-                let error = OmError::new(Status::InternalError, format!("{error:#}"));
-                command::refuse(&mut refusal, error);
-                Ok(encode(&refusal))
-            }
-        }
-    }
-
-    /// Reads from these tables, and adds where blocks are.
-    async fn read_from(
+    /// Reads from these tables, or from a snapshot of them, and adds where blocks are.
+    pub(crate) async fn read_from(
         &self,
         tables: &TableCache,
+        view: Option<View>,
         context: &CallContext,
         request: &OmRequest,
     ) -> Result<Bytes, RpcError> {
@@ -276,7 +257,8 @@ impl Service {
             let caller = self.access.sender(request, &context.user, &context.principal);
             let agreed = self.tables.agreed();
             let namespace = Namespace::new(tables, &agreed);
-            command::read(request, &namespace, &caller)
+            let snapshot = view.map(|view| namespace.with_view(view));
+            command::read(request, snapshot.as_ref().unwrap_or(&namespace), &caller)
         };
         match answer {
             None => Ok(self.service_list.respond(request, self.access.secured.as_ref())),
@@ -345,9 +327,8 @@ fn encode_stored(
     .map_err(|error| RpcError::io(format!("failed to decode a stored row: {error}")))
 }
 
-/// What concerns the server and not the namespace.
-fn is_administration(request: &OmRequest) -> bool {
-    request_type::of(request.cmd_type()).route == Route::Administration
+fn route_of(request: &OmRequest) -> Route {
+    request_type::of(request.cmd_type()).route
 }
 
 impl Service {

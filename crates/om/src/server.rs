@@ -28,7 +28,7 @@ use crate::security::{self, Security};
 use crate::service::expired_leases::LeaseRecovery;
 use crate::service::{
     conversion, directory_deleting, key_deleting, lifecycle, open_key_cleanup,
-    reserved_block_cleanup, token_removal, trash, upload_cleanup,
+    reserved_block_cleanup, snapshots, token_removal, trash, upload_cleanup,
 };
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
@@ -283,6 +283,7 @@ fn spawn_leader_services(
     let leases =
         LeaseRecovery { scm: service.scm.clone(), datanodes, access: service.access.clone() };
     let reserved = service.blocks.reserved.clone();
+    let signals = || service.snapshot_signals.clone();
     let mut tasks = vec![
         tokio::spawn(key_deleting::run(context(), scm.clone(), stop())),
         tokio::spawn(directory_deleting::run(context(), stop())),
@@ -292,6 +293,14 @@ fn spawn_leader_services(
         tokio::spawn(lifecycle::run(context(), stop())),
         tokio::spawn(conversion::run(converter, service.conversions_changed.clone(), stop())),
         tokio::spawn(trash::run(context(), service.preparer.clone(), stop())),
+        tokio::spawn(snapshots::purge(context(), signals(), stop())),
+        tokio::spawn(snapshots::follow_schedules(
+            context(),
+            service.preparer.clone(),
+            signals(),
+            stop(),
+        )),
+        tokio::spawn(snapshots::update_sizes(context(), stop())),
     ];
     if let Some(secured) = &service.access.secured {
         let interval = secured.security.removal_interval;

@@ -23,6 +23,7 @@ use crate::identity;
 use crate::reconfig::Live;
 use crate::ring::{self, Member, Tuning};
 use crate::service::trash::Schedule;
+use crate::snapshots::DiffSettings;
 use crate::users::Groups;
 
 /// What an Ozone Manager needs to know before it starts.
@@ -94,6 +95,10 @@ pub struct Settings {
     pub conversion_bandwidth: u64,
     /// `ozonide.om.conversion.grace.period`, 1 h: the old blocks of a converted key stay readable for so long.
     pub conversion_grace_period: Duration,
+    /// `ozone.snapshot.deleting.service.interval`, 30 s: failed work on snapshots is retried, and their sizes are updated.
+    pub snapshot_deleting_interval: Duration,
+    /// The jobs that compare snapshots.
+    pub(crate) snapshot_diff: DiffSettings,
     /// When checkpoints of the trash are made and deleted; `None` where there is no trash.
     pub trash: Option<Schedule>,
 }
@@ -227,6 +232,13 @@ impl Settings {
                 3600,
                 Unit::Milliseconds,
             )?,
+            snapshot_deleting_interval: seconds(
+                "ozone.snapshot.deleting.service.interval",
+                30,
+                Unit::Milliseconds,
+            )?
+            .max(Duration::from_millis(100)),
+            snapshot_diff: DiffSettings::read(conf)?,
             trash: Schedule::read(conf)?,
             service,
             node,
@@ -339,8 +351,13 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
     };
     let rules = Rules {
         agreed,
-        // A block that is chosen when its writer needs it goes to disks that are free then.
-        preallocated_blocks_max: conf.integer("ozone.key.preallocation.max.blocks", 1)?,
+        preallocated_blocks_max: conf
+            .integer("ozone.key.preallocation.max.blocks", default.preallocated_blocks_max)?,
+        snapshots_enabled: conf
+            .boolean("ozone.filesystem.snapshot.enabled", default.snapshots_enabled)?,
+        snapshots_max: conf.integer("ozone.om.fs.snapshot.max.limit", default.snapshots_max)?,
+        snapshot_rename_allowed: conf
+            .boolean("ozone.om.snapshot.rename.allowed", default.snapshot_rename_allowed)?,
         strict_s3_names: conf.boolean("ozone.om.namespace.s3.strict", default.strict_s3_names)?,
         key_characters_checked: conf
             .boolean("ozone.om.keyname.character.check.enabled", default.key_characters_checked)?,

@@ -1,78 +1,65 @@
-//! The tables of Ozone snapshots, opened to be read: `<ozone.om.db.dirs>/db.snapshots/checkpointState`.
+//! The server's part of bucket snapshots: reads, diff jobs, and the checkpoints of Java Ozone's format.
+//!
+//! How snapshots are stored is in [`om_core::snapshots`], and their background work in `service/snapshots.rs`.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+mod checkpoints;
+mod diff_jobs;
+mod diff_requests;
+pub(crate) mod export;
 
-use anyhow::Context;
-use om_core::{TableCache, tables};
-use ozone_db_rocks::{RocksSettings, RocksStore};
-use parking_lot::Mutex;
+use bytes::Bytes;
+use hadoop_rpc::server::{CallContext, RpcError};
+use om_core::command::snapshot::inside::{self, Inside};
+use om_core::snapshots::View;
+use om_core::{Failure, TableCache};
+use om_proto::{OmRequest, Status};
 
-/// Where Java Ozone keeps them.
-const FOLDER: &str = "db.snapshots/checkpointState";
-/// Open at the same time, at most (`ozone.om.snapshot.cache.max.size`); the one that was not used for the
-/// longest time is closed.
-const OPEN_MAX: usize = 10;
-/// Memory for blocks of one snapshot, in bytes.
-const BLOCK_CACHE_BYTES: usize = 8 << 20;
-/// Files of one snapshot that are open.
-const OPEN_FILES_MAX: i32 = 128;
+pub(crate) use checkpoints::{FOLDER, SnapshotCheckpoints};
+pub(crate) use diff_jobs::{DiffJobs, DiffSettings};
 
-/// Snapshots that were read lately.
-pub(crate) struct Snapshots {
-    folder: PathBuf,
-    /// By id, the one that was used last at the end.
-    open: Mutex<Vec<(String, Arc<TableCache>)>>,
-}
+use crate::parts::Service;
+use crate::submit::refusal;
 
-impl Snapshots {
-    /// Those of the Ozone Manager in `directory`.
-    pub fn new(directory: &Path) -> Self {
-        Self { folder: directory.join(FOLDER), open: Mutex::default() }
-    }
-
-    /// The tables of a snapshot. Blocks on the disk.
-    ///
-    /// # Errors
-    /// Its directory is missing or damaged.
-    pub fn get(&self, id: &str) -> anyhow::Result<Arc<TableCache>> {
-        let mut open = self.open.lock();
-        let found = match open.iter().position(|(known, _)| known == id) {
-            Some(at) => open.remove(at).1,
-            None => {
-                if open.len() >= OPEN_MAX {
-                    open.remove(0);
-                }
-                Arc::new(self.open(id)?)
-            }
+impl Service {
+    /// Serves a read whose name begins with `.snapshot/<name>`.
+    pub(crate) async fn read_snapshot(
+        &self,
+        tables: &TableCache,
+        context: &CallContext,
+        request: &OmRequest,
+    ) -> Result<Bytes, RpcError> {
+        let (inside, view) = match self.enter(context, request).await {
+            Ok(Some(entered)) => entered,
+            Ok(None) => return self.read_from(tables, None, context, request).await,
+            Err(failure) => return Ok(refusal(request, failure.into_error())),
         };
-        open.push((id.to_owned(), found.clone()));
-        Ok(found)
-    }
-
-    fn open(&self, id: &str) -> anyhow::Result<TableCache> {
-        let settings = RocksSettings {
-            block_cache_bytes: BLOCK_CACHE_BYTES,
-            open_files_max: OPEN_FILES_MAX,
-            ..RocksSettings::default()
-        };
-        let path = self.path(id)?;
-        let store = RocksStore::open_read_only(&path, &tables::ALL, &settings)?;
-        Ok(TableCache::new(Arc::new(store)))
-    }
-
-    /// Defragmentation makes a new directory; a file beside them says which one counts.
-    fn path(&self, id: &str) -> anyhow::Result<PathBuf> {
-        let first = self.folder.join(format!("om.db-{id}"));
-        let notes = first.with_file_name(format!("om.db-{id}.yaml"));
-        let text = match std::fs::read_to_string(&notes) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(first),
-            text => text.with_context(|| format!("reading {}", notes.display()))?,
-        };
-        let version = text.lines().find_map(|line| line.strip_prefix("version:"));
-        Ok(match version.map(str::trim) {
-            None | Some("0") => first,
-            Some(version) => first.with_file_name(format!("om.db-{id}-{version}")),
+        let reply = self.read_from(tables, Some(view), context, &inside.request).await?;
+        Ok(match self.tables.look(|ns| inside.snapshot.check_still_active(ns)) {
+            Ok(()) => inside.answer(&reply).into(),
+            Err(failure) => refusal(request, failure.into_error()),
         })
+    }
+
+    async fn enter(
+        &self,
+        context: &CallContext,
+        request: &OmRequest,
+    ) -> Result<Option<(Inside, View)>, Failure> {
+        let inside = self.tables.look(|ns| {
+            inside::enter(
+                request,
+                ns,
+                &self.access.sender(request, &context.user, &context.principal),
+            )
+        })?;
+        let Some(inside) = inside else { return Ok(None) };
+        let checkpoints = self.tables.checkpoints.clone();
+        let is_checkpoint = inside.snapshot.is_checkpoint;
+        let open = move || Ok((inside.snapshot.view(&|id| checkpoints.open(id))?, inside));
+        let opened =
+            if is_checkpoint { tokio::task::spawn_blocking(open).await } else { Ok(open()) };
+        let opened: Result<_, Failure> =
+            opened.map_err(|error| Failure::new(Status::InternalError, error.to_string()))?;
+        opened.map(|(view, inside)| Some((inside, view)))
     }
 }

@@ -9,8 +9,9 @@ use multiraft::{
     Committed, Context, GroupId, KnownReply, PeerId, StateMachine, StateMachineError,
     StateMachines, TermIndex, Transaction,
 };
-use om_core::command::Outcome;
+use om_core::command::{Effect, Outcome};
 use om_core::namespace::At;
+use om_core::snapshots::checkpoints::CheckpointEffect;
 use om_core::{Agreed, Applied, FeatureLevel, Namespace, TableCache, command};
 use om_proto::OmRequest;
 use ozone_db::DbError;
@@ -90,16 +91,50 @@ impl OmStateMachine {
         let Outcome { mut reply, changes, effect } = self.run(tables, request, at, &agreed)?;
         reply.leader_om_node_id = Some(self.node.clone());
         let applied = Applied { term: at.term, index: at.index };
-        if let Some(effect) = effect {
+        if let Some(effect @ (Effect::Prepare | Effect::CancelPrepare | Effect::Finalize(_))) =
+            effect
+        {
             // Not kept: who asks again after a restart needs it done again.
             tables.apply(applied, changes);
             self.upgrade.carry_out(&effect, applied, &self.buffer, &mut reply);
             return Ok(Bytes::from(reply.encode_to_vec()));
         }
         let reply = Bytes::from(reply.encode_to_vec());
-        self.buffer.replies().add(&client, call, at.index, &reply);
-        tables.apply(applied, changes);
+        let apply = || {
+            self.buffer.replies().add(&client, call, at.index, &reply);
+            tables.apply(applied, changes);
+        };
+        match &effect {
+            Some(Effect::Checkpoints(effect)) => {
+                self.change_checkpoints(effect, tables, applied, apply)?
+            }
+            _ => apply(),
+        }
         Ok(reply)
+    }
+
+    /// Carries out an entry's effect on snapshots in Java Ozone's format; `apply` stores its rows.
+    fn change_checkpoints(
+        &self,
+        effect: &CheckpointEffect,
+        tables: &TableCache,
+        at: Applied,
+        apply: impl FnOnce(),
+    ) -> Result<(), DbError> {
+        let checkpoints = &self.installer.checkpoints;
+        checkpoints.before_rows(effect, tables, &self.buffer).map_err(|error| DbError::Engine {
+            path: crate::snapshots::FOLDER.to_owned(),
+            message: format!("{error:#}"),
+        })?;
+        apply();
+        if let Err(error) = checkpoints.after_rows(effect, at, &self.buffer) {
+            tracing::warn!(
+                error = format!("{error:#}"),
+                ?effect,
+                "failed to remove the checkpoints of snapshots"
+            );
+        }
+        Ok(())
     }
 
     /// Entries in front of `at` are kept, and nothing else changes: who carries the entry out finds the

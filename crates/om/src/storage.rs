@@ -23,6 +23,7 @@ use crate::ring::Member;
 use crate::ring::install::Installer;
 use crate::server::Start;
 use crate::settings::Settings;
+use crate::snapshots::SnapshotCheckpoints;
 use crate::state_machine::{OmStateMachine, OneGroup};
 use crate::upgrade::Upgrade;
 use crate::users::{self, Groups};
@@ -73,6 +74,7 @@ impl Storage {
             tables,
             upgrade: Arc::new(upgrade),
             members: settings.members.clone(),
+            checkpoints: Arc::new(SnapshotCheckpoints::new(&settings.directory)),
             directory: settings.directory.clone(),
             pages,
             place: Mutex::new(place),

@@ -10,6 +10,7 @@ use om_core::command;
 use om_core::command::server::delegation_token;
 use om_proto::abort::Abort;
 use om_proto::partial::is_rejection;
+use om_proto::snapshot::Restore;
 use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo, conversion};
 use prost::Message;
 
@@ -39,8 +40,8 @@ impl Service {
         if let Some(abort) = Abort::from_request(&request) {
             return Box::pin(self.abort(&context.user, &request, abort)).await;
         }
-        // Only the leader writes this field.
-        request.agreed = None;
+        // Apart from a restore, only the leader writes this field.
+        request.agreed = Restore::from_request(&request).map(Restore::encoded);
         request.user_info = Some(Box::new(UserInfo {
             user_name: Some(context.user.to_string()),
             remote_address: Some(context.remote_ip.to_string()),
@@ -88,7 +89,9 @@ impl Service {
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let changes_conversion = changes_conversion(&request);
+        let snapshot_signal = self.snapshot_signals.of(&request);
         let reply = self.raft.propose(call, request).await;
+        snapshot_signal.into_iter().for_each(tokio::sync::Notify::notify_one);
         if changes_conversion {
             self.conversions_changed.notify_one();
         }

@@ -13,13 +13,13 @@ use crate::database;
 use crate::double_buffer::DoubleBuffer;
 use crate::ring::feature_level::FeatureLevels;
 use crate::service::Stopped;
-use crate::snapshots::Snapshots;
+use crate::snapshots::SnapshotCheckpoints;
 
 /// Read access to `om.db` and to the rows that are applied but not flushed yet.
 pub(crate) struct Tables {
     pub current: CurrentTables,
     pub buffer: Arc<DoubleBuffer>,
-    pub snapshots: Snapshots,
+    pub checkpoints: Arc<SnapshotCheckpoints>,
     pub levels: Arc<FeatureLevels>,
     /// Holds `om.db`.
     pub directory: PathBuf,

@@ -63,7 +63,7 @@ pub(crate) fn refusal(at: TermIndex, what: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use om_proto::{PurgeKeysRequest, Type};
+    use om_proto::Type;
 
     use super::*;
 
@@ -72,26 +72,23 @@ mod tests {
         let of = |cmd_type: i32| {
             served(&OmRequest { cmd_type, ..OmRequest::default() }.encode_to_vec()).err()
         };
-        for kind in [Type::CreateSnapshot, Type::SnapshotPurge, Type::RenameSnapshot] {
-            assert_eq!(of(kind.into()).as_deref(), Some(kind.as_str_name()));
-        }
+        assert_eq!(
+            of(Type::SnapshotMoveDeletedKeys.into()).as_deref(),
+            Some("SnapshotMoveDeletedKeys")
+        );
         assert!(of(9999).is_some_and(|what| what.contains("9999")));
         assert!(served(b"\xff\xff").is_err());
         let later = OmRequest { agreed: Some(b"\xff".as_slice().into()), ..OmRequest::default() };
         let refusal = served(&later.encode_to_vec()).err();
         assert_eq!(refusal.as_deref(), Some("a request of a newer feature level"));
-        for kind in [Type::CreateKey, Type::RecoverTrash, Type::GetDelegationToken] {
+        for kind in [
+            Type::CreateKey,
+            Type::CreateSnapshot,
+            Type::SnapshotPurge,
+            Type::RecoverTrash,
+            Type::GetDelegationToken,
+        ] {
             assert_eq!(of(kind.into()), None, "{kind:?}");
         }
-        let inside = PurgeKeysRequest {
-            snapshot_table_key: Some("/v/b/s".into()),
-            ..PurgeKeysRequest::default()
-        };
-        let request = OmRequest {
-            cmd_type: Type::PurgeKeys.into(),
-            purge_keys_request: Some(Box::new(inside)),
-            ..OmRequest::default()
-        };
-        assert!(served(&request.encode_to_vec()).is_err_and(|what| what.contains("/v/b/s")));
     }
 }

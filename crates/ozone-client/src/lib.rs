@@ -29,6 +29,7 @@ mod paging;
 pub mod replication;
 pub mod s3_secret;
 pub mod settings;
+pub mod snapshot;
 pub mod tenant;
 mod trust;
 pub mod user;

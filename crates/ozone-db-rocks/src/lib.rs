@@ -81,6 +81,8 @@ pub struct RocksSettings {
     pub progress: Option<(&'static str, &'static [u8])>,
     /// Tables that are asked for each row before it is made: their writes in memory get a bloom filter, too.
     pub often_absent: &'static [&'static str],
+    /// Whether files are compacted in the background.
+    pub compacts: bool,
 }
 
 impl Default for RocksSettings {
@@ -92,6 +94,7 @@ impl Default for RocksSettings {
             open_files_max: 1024,
             progress: None,
             often_absent: &[],
+            compacts: true,
         }
     }
 }
@@ -535,6 +538,7 @@ fn family(settings: &RocksSettings, table: &BlockBasedOptions) -> Options {
     options.set_block_based_table_factory(table);
     options.set_compression_type(DBCompressionType::Snappy);
     options.set_write_buffer_size(settings.write_buffer_bytes);
+    options.set_disable_auto_compactions(!settings.compacts);
     options.set_memtable_op_scan_flush_trigger(MARKS_PER_SCAN_MAX);
     options.add_compact_on_deletion_collector_factory(MARKS_WINDOW, MARKS_PER_WINDOW_MAX, 0.0);
     options

@@ -26,6 +26,7 @@ mod permissions;
 mod sequence;
 mod shell;
 mod small;
+mod snapshot;
 mod system;
 mod table;
 mod text;

@@ -66,37 +66,6 @@ impl Command for Merge {
     }
 }
 
-/// A command about snapshots of buckets, which are not there yet.
-pub struct Snapshot {
-    least: usize,
-    most: usize,
-}
-
-impl Snapshot {
-    /// A command that takes so many arguments.
-    pub const fn new(least: usize, most: usize) -> Self {
-        Self { least, most }
-    }
-}
-
-impl Command for Snapshot {
-    fn options(&mut self, _shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
-        let told = |text: &str| Err(Trouble::Illegal(text.to_owned()));
-        match (arguments.len(), self.least) {
-            (0, 1) => told("<snapshotDir> is missing."),
-            (count, 1) if count > self.most => told("Too many arguments."),
-            (count, least) if !(least..=self.most).contains(&count) => {
-                told("Incorrect number of arguments.")
-            }
-            _ => Err(Trouble::Message("snapshots are not supported yet".to_owned())),
-        }
-    }
-
-    fn path(&mut self, _shell: &mut Shell, _item: &Item) -> Outcome {
-        Ok(())
-    }
-}
-
 /// `-moveToLocal`, which Hadoop never had either.
 pub struct MoveToLocal;
 

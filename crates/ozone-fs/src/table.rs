@@ -6,9 +6,10 @@ use super::delete::{Expunge, Remove, RemoveDirectory};
 use super::display::{Cat, Checksum, Head, Tail};
 use super::find::Find;
 use super::ls::Ls;
-use super::merge::{Merge, MoveToLocal, Snapshot};
+use super::merge::{Merge, MoveToLocal};
 use super::permissions::{Chmod, Chown, GetAcl, SetReplication};
 use super::small::{MakeDirectory, Stat, Test, Touch, TouchEmpty};
+use super::snapshot::{Snapshot, SnapshotVerb};
 use super::usage::{Count, Df, Du};
 use super::walk::Command;
 
@@ -61,8 +62,12 @@ const ENTRIES: &[(&str, &str, &str)] = &[
         "Copies files and directories. -f: overwrite. -p: preserve timestamps and permissions. -d: write \
          without a temporary file.",
     ),
-    ("createSnapshot", "<snapshotDir> [<snapshotName>]", "Creates a snapshot. Not supported yet."),
-    ("deleteSnapshot", "<snapshotDir> <snapshotName>", "Deletes a snapshot. Not supported yet."),
+    (
+        "createSnapshot",
+        "<snapshotDir> [<snapshotName>]",
+        "Creates a snapshot of the directory's bucket.",
+    ),
+    ("deleteSnapshot", "<snapshotDir> <snapshotName>", "Deletes a snapshot."),
     (
         "df",
         "[-h] [<path> ...]",
@@ -130,11 +135,7 @@ const ENTRIES: &[(&str, &str, &str)] = &[
         "Copies from the local file system. -f: overwrite. -p: preserve timestamps. -d: write without a \
          temporary file. <localsrc> - is standard input.",
     ),
-    (
-        "renameSnapshot",
-        "<snapshotDir> <oldName> <newName>",
-        "Renames a snapshot. Not supported yet.",
-    ),
+    ("renameSnapshot", "<snapshotDir> <oldName> <newName>", "Renames a snapshot."),
     (
         "rm",
         "[-f] [-r|-R] [-skipTrash] [-safely] <src> ...",
@@ -204,8 +205,8 @@ pub fn command(name: &str) -> Option<Box<dyn Command>> {
         "copyToLocal" | "get" => Box::new(Transfer::new(Verb::Get)),
         "count" => Box::new(Count::default()),
         "cp" => Box::new(Transfer::new(Verb::Copy)),
-        "createSnapshot" => Box::new(Snapshot::new(1, 2)),
-        "deleteSnapshot" => Box::new(Snapshot::new(2, 2)),
+        "createSnapshot" => Box::new(Snapshot::new(SnapshotVerb::Create)),
+        "deleteSnapshot" => Box::new(Snapshot::new(SnapshotVerb::Delete)),
         "df" => Box::new(Df::default()),
         "du" => Box::new(Du::default()),
         "dus" => Box::new(Du::summary()),
@@ -221,7 +222,7 @@ pub fn command(name: &str) -> Option<Box<dyn Command>> {
         "moveFromLocal" => Box::new(Transfer::new(Verb::MoveFromLocal)),
         "moveToLocal" => Box::new(MoveToLocal),
         "mv" => Box::new(Transfer::new(Verb::Move)),
-        "renameSnapshot" => Box::new(Snapshot::new(3, 3)),
+        "renameSnapshot" => Box::new(Snapshot::new(SnapshotVerb::Rename)),
         "rm" => Box::new(Remove::default()),
         "rmdir" => Box::new(RemoveDirectory::default()),
         "rmr" => Box::new(Remove::recursive()),

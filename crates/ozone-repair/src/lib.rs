@@ -13,7 +13,7 @@ use ozone_cli::{GlobalArgs, Session};
 
 #[cfg(feature = "daemons")]
 use crate::offline::{
-    certificates, fso_tree, ldb, members, skip_transaction, transaction_info, unpack,
+    certificates, fso_tree, ldb, members, skip_transaction, snapshot, transaction_info, unpack,
 };
 
 /// `ozone repair`.
@@ -59,6 +59,10 @@ pub enum OmCommand {
     /// Delete orphaned files and directories of FSO buckets; the Ozone Manager must be stopped
     #[cfg(feature = "daemons")]
     FsoTree(fso_tree::FsoTreeArgs),
+    /// Convert snapshots; the Ozone Manager must be stopped
+    #[cfg(feature = "daemons")]
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Set the last applied term and index; the Ozone Manager must be stopped
     #[cfg(feature = "daemons")]
     UpdateTransaction(transaction_info::UpdateArgs),
@@ -151,6 +155,8 @@ fn run_om(session: &Session, command: &OmCommand) -> Result<(), Failure> {
         OmCommand::Compact(args) => compact::run(session, args),
         #[cfg(feature = "daemons")]
         OmCommand::FsoTree(args) => fso_tree::run(session, args),
+        #[cfg(feature = "daemons")]
+        OmCommand::Snapshot(command) => snapshot::run(session, command),
         #[cfg(feature = "daemons")]
         OmCommand::UpdateTransaction(args) => {
             transaction_info::run(session, &transaction_info::OM, args)

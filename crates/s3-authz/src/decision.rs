@@ -45,12 +45,32 @@ pub enum Denial {
     SignatureRequired,
 }
 
-/// Decides a request.
+/// Decides a request. One for `.snapshot/<name>/<key>` counts as a request for the key, and a policy may deny it under either name.
 pub fn authorize(request: &Request<'_>) -> Decision {
-    if let Some(denial) = denial(request) {
-        return Decision::Deny(denial);
+    let decide = |request: &Request<'_>| match denial(request) {
+        Some(denial) => Decision::Deny(denial),
+        None => ground(request).map_or(Decision::NoGrant, Decision::Allow),
+    };
+    let outer = decide(request);
+    let scope = match request.scope {
+        Scope::Key(key) => in_snapshot(key).map(Scope::Key),
+        Scope::Prefix(prefix) => in_snapshot(prefix).map(Scope::Prefix),
+        Scope::Bucket => None,
+    };
+    let prefix = request.context.get("s3:prefix").and_then(|values| in_snapshot(values.first()?));
+    let is_denied = matches!(outer, Decision::Deny(denial) if denial != Denial::SessionPolicy);
+    if is_denied || scope.is_none() && prefix.is_none() {
+        return outer;
     }
-    ground(request).map_or(Decision::NoGrant, Decision::Allow)
+    let mut context = request.context.clone();
+    context.extend(prefix.map(|prefix| ("s3:prefix".to_owned(), vec![prefix.to_owned()])));
+    decide(&Request { scope: scope.unwrap_or(request.scope), context: &context, ..*request })
+}
+
+/// What follows `.snapshot/<name>/` in a key or prefix.
+fn in_snapshot(name: &str) -> Option<&str> {
+    let rest = name.strip_prefix(".snapshot/").filter(|rest| !rest.is_empty())?;
+    Some(rest.split_once('/').map_or("", |(_, key)| key))
 }
 
 fn denial(request: &Request<'_>) -> Option<Denial> {

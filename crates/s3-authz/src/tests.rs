@@ -140,3 +140,22 @@ fn an_action_is_found_by_its_name_in_any_case() {
     }
     assert_eq!(Action::from_name("s3:GetObjekt"), None);
 }
+
+#[test]
+fn a_key_in_a_snapshot_is_allowed_under_its_own_name_and_denied_under_either() {
+    let decide = |policies: &[Policy], key| {
+        let mut request =
+            Request { scope: Scope::Key(key), ..request(Some("bob"), Action::GetObject) };
+        request.principal.policies = policies;
+        authorize(&request)
+    };
+    let allow = |resource| policy("Allow", "GetObject", resource, true);
+    let team = [allow("b/team/*")];
+    assert_eq!(decide(&team, ".snapshot/s01/team/k"), decide(&team, "team/k"));
+    assert!(matches!(decide(&team, "team/k"), Decision::Allow(_)));
+    assert_eq!(decide(&team, ".snapshot/team/k"), Decision::NoGrant);
+    for resource in ["b/secret/*", "b/.snapshot/*"] {
+        let policies = [allow("b/*"), policy("Deny", "GetObject", resource, true)];
+        assert_eq!(decide(&policies, ".snapshot/s01/secret/k"), Decision::Deny(Denial::UserPolicy));
+    }
+}

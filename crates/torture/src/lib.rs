@@ -3,6 +3,7 @@
 //! ```text
 //!  stdin: probe, quiesce ─► main ─► Run ─┬─► writer × n: put, overwrite, delete, rename, list ─┐
 //!  stdout: a JSON line each ◄── status   ├─► reader × m: any name, at any time ───────────────┼─► oracle: what may be seen?
+//!                                        ├─► snapshots: create, read, restore, delete ───────┤
 //!                                        └─► verify, at the end: every name, every replica ───┘
 //! ```
 //! * Each name belongs to one writer, so that its history is a line; readers look at all of them.
@@ -19,6 +20,7 @@ pub mod linear;
 pub mod oracle;
 pub mod read;
 pub mod run;
+pub mod snapshots;
 pub mod stats;
 pub mod verify;
 pub mod write;

@@ -10,6 +10,7 @@ use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
 use serde_json::json;
 use tokio::sync::mpsc;
+use torture::snapshots::Snapshots;
 use torture::{Options, Run};
 
 /// Writes and reads keys, and judges what it sees by what was acknowledged.
@@ -49,6 +50,9 @@ struct Arguments {
     /// At the end read each key from each of its datanodes, too
     #[arg(long)]
     replicas: bool,
+    /// Also create, read, restore and delete snapshots
+    #[arg(long)]
+    snapshots: bool,
     /// Directory for evidence of violations
     #[arg(long, value_name = "DIR", default_value = "evidence")]
     evidence: PathBuf,
@@ -90,13 +94,18 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let run = Arc::new(Run::new(options, &conf)?);
-    let good = runtime.block_on(drive(run, arguments.replicas))?;
+    let good = runtime.block_on(drive(run, &arguments))?;
     runtime.shutdown_background();
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn drive(run: Arc<Run>, replicas: bool) -> anyhow::Result<bool> {
+async fn drive(run: Arc<Run>, arguments: &Arguments) -> anyhow::Result<bool> {
     run.prepare().await?;
+    let snapshots = if arguments.snapshots {
+        Some(tokio::spawn(Snapshots::start(run.clone()).await?))
+    } else {
+        None
+    };
     let mut tasks = Vec::new();
     for number in 0..run.options.writers {
         tasks.push(tokio::spawn(torture::write::writer(run.clone(), number)));
@@ -124,12 +133,16 @@ async fn drive(run: Arc<Run>, replicas: bool) -> anyhow::Result<bool> {
         task.await?;
     }
     let verified = run.verify().await;
-    let replicas = if replicas { Some(run.verify_replicas().await) } else { None };
+    let replicas = if arguments.replicas { Some(run.verify_replicas().await) } else { None };
+    let snapshots = match snapshots {
+        Some(task) => Some(task.await?.finish().await?),
+        None => None,
+    };
     let violations = run.violations();
     let good = violations.is_empty();
     let report = json!({
         "seed": run.options.seed, "load": run.stats.report(), "verified": verified, "replicas": replicas,
-        "violations": violations,
+        "snapshots": snapshots, "violations": violations,
     });
     println!("{}", json!({"report": report}));
     Ok(good)

@@ -31,8 +31,8 @@ struct Entry {
     twin: Option<String>,
 }
 
-/// A place in a name's timeline.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// A place in a name's timeline; by default its beginning.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Mark(usize);
 
 /// All names of a bucket.

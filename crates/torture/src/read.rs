@@ -24,6 +24,16 @@ pub enum Seen {
     Bytes(Vec<Bytes>),
 }
 
+impl Seen {
+    /// The bytes; none if there is no key.
+    pub fn pieces(&self) -> &[Bytes] {
+        match self {
+            Self::Bytes(pieces) => pieces,
+            Self::Nothing => &[],
+        }
+    }
+}
+
 /// Why nothing was seen.
 #[derive(Debug)]
 pub enum ReadFailure {
@@ -120,10 +130,7 @@ impl Run {
         began: Instant,
     ) -> Option<State> {
         let allowed = space.oracle.allowed(name, mark);
-        let pieces = match seen {
-            Seen::Bytes(pieces) => &pieces[..],
-            Seen::Nothing => &[],
-        };
+        let pieces = seen.pieces();
         match judge(seen, &allowed) {
             Ok(state) => {
                 let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();

@@ -1,6 +1,7 @@
 //! One run: the client, the names, the verdicts.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -50,6 +51,12 @@ pub struct Space {
     layout: BucketLayoutProto,
 }
 
+impl Space {
+    pub(crate) fn new(bucket: &'static str, layout: BucketLayoutProto) -> Self {
+        Self { bucket, layout, oracle: Oracle::default() }
+    }
+}
+
 /// One run.
 pub struct Run {
     /// What is asked.
@@ -57,7 +64,7 @@ pub struct Run {
     /// Clients with connections of their own; a task takes one by its number.
     pub clients: Vec<OzoneClient>,
     /// The buckets, one per layout.
-    pub spaces: Vec<Space>,
+    pub spaces: Vec<Arc<Space>>,
     /// What happened.
     pub stats: Stats,
     contents: AtomicU64,
@@ -81,7 +88,7 @@ impl Run {
         let clients = (0..CLIENTS)
             .map(|_| OzoneClient::new(conf, &OmAddress::Configured))
             .collect::<Result<_, _>>()?;
-        let space = |bucket, layout| Space { bucket, layout, oracle: Oracle::default() };
+        let space = |bucket, layout| Arc::new(Space::new(bucket, layout));
         std::fs::create_dir_all(&options.evidence).context("the directory for evidence")?;
         Ok(Self {
             contents: AtomicU64::new(1),

@@ -23,6 +23,12 @@ pub enum Op {
     RacingRead,
     /// A listing, judged too.
     List,
+    /// A new snapshot.
+    CreateSnapshot,
+    /// The deletion of a snapshot.
+    DeleteSnapshot,
+    /// A restore from a snapshot.
+    Restore,
 }
 
 impl Op {
@@ -41,6 +47,9 @@ impl Op {
             Self::Read => "read",
             Self::RacingRead => "racing read",
             Self::List => "list",
+            Self::CreateSnapshot => "create snapshot",
+            Self::DeleteSnapshot => "delete snapshot",
+            Self::Restore => "restore",
         }
     }
 }

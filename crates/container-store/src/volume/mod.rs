@@ -158,7 +158,6 @@ impl Volume {
         cluster_id: &str,
         datanode: &str,
         open_database: &OpenDatabase,
-        buffers: &Buffers,
     ) -> Result<Self, FormatError> {
         let (host, hdds) = (&settings.host, volume.root.join("hdds"));
         let is_new = !host.exists(&hdds.join("VERSION"));
@@ -217,7 +216,11 @@ impl Volume {
             io: IoStats::default(),
             open_blocks: OpenBlocks::default(),
             open_packs: OpenPacks::default(),
-            block_io: BlockIo::new(host.clone(), settings.direct_bytes_min, buffers.clone()),
+            block_io: BlockIo::new(
+                host.clone(),
+                settings.direct_bytes_min,
+                Buffers::shared().clone(),
+            ),
             trouble: Trouble::new(health.clone(), "files"),
             health,
             settled: AtomicBool::new(false),

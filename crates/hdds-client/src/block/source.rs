@@ -122,25 +122,31 @@ impl Source {
 
     /// At least the chunks that overlap a range.
     pub async fn chunks_of(&self, range: Range<u64>) -> Result<Vec<ChunkInfo>, BlockError> {
-        let (lists, block) = (self.datanodes.chunk_lists(), self.cache_key());
-        if let Some(chunks) = lists.get(block, &range) {
+        if let Some(chunks) = self.cached(&range) {
             return Ok(chunks);
         }
         let request = |node| self.commands(node).get_block_range(&range);
         let chunks = self.ask_any(|node| self.ask_for_block(node, request(node))).await?.chunks;
-        lists.insert(block, &chunks);
+        self.cache(&chunks);
         Ok(chunks)
+    }
+
+    fn cached(&self, range: &Range<u64>) -> Option<Vec<ChunkInfo>> {
+        self.datanodes.chunk_lists().get(self.cache_key(), range)
+    }
+
+    fn cache(&self, chunks: &[ChunkInfo]) {
+        self.datanodes.chunk_lists().insert(self.cache_key(), chunks);
     }
 
     /// A short range with one request, where the datanode can do that. Else its chunks, which are cached if `caches`.
     pub async fn open_range(&self, range: Range<u64>, caches: bool) -> Result<Opened, BlockError> {
-        let (lists, block) = (self.datanodes.chunk_lists(), self.cache_key());
-        if caches && let Some(chunks) = lists.get(block, &range) {
+        if caches && let Some(chunks) = self.cached(&range) {
             return Ok(Opened::Chunks(chunks));
         }
         let opened = self.ask_any(|node| self.range_from(node, &range)).await?;
         if caches && let Opened::Chunks(chunks) = &opened {
-            lists.insert(block, chunks);
+            self.cache(chunks);
         }
         Ok(opened)
     }
@@ -160,9 +166,9 @@ impl Source {
             return Err(BlockError::Malformed { node: self.datanodes.address(node), message });
         }
         let data = cut(data, 0, found);
-        for info in chunks {
-            let own = data.slice((info.offset - start) as usize..).slice(..info.len as usize);
-            self.check(node, &Part { info, first_piece: 0 }, &[own])?;
+        for chunk in &chunks {
+            let own = data.slice((chunk.offset - start) as usize..).slice(..chunk.len as usize);
+            self.check(node, &Part::whole(chunk), &[own])?;
         }
         let end = length.min(range.end - start);
         Ok(Opened::Whole(data.slice((range.start - start) as usize..end as usize)))
@@ -172,13 +178,13 @@ impl Source {
     async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
         let answer = self.datanodes.exchange(node, self.commands(node).get_small_file()).await?;
         let Some(small) = answer.get_small_file else { return Ok(None) };
-        let part = Part { info: small.data.chunk_data, first_piece: 0 };
-        if (part.info.offset, part.info.len) != (0, self.location.length) {
+        let part = Part::whole(&small.data.chunk_data);
+        if (part.offset, part.len) != (0, self.location.length) {
             return Ok(None);
         }
         let data = small.data.response_data.map(buffers).unwrap_or_default();
         self.check(node, &part, &data)?;
-        Ok(Some(cut(data, 0, part.info.len as usize)))
+        Ok(Some(cut(data, 0, part.len as usize)))
     }
 
     async fn block_data_from(&self, node: &Node) -> Result<BlockData, BlockError> {
@@ -220,10 +226,10 @@ impl Source {
         let data = self.ask_any(|node| self.part_from(node, &part)).await;
         // The checksums may be what is corrupt.
         let data = data.inspect_err(|_| self.datanodes.chunk_lists().remove(self.cache_key()))?;
-        Ok(cut(data, (from - part.info.offset) as usize, (until - from) as usize))
+        Ok(cut(data, (from - part.offset) as usize, (until - from) as usize))
     }
 
-    async fn part_from(&self, node: &Node, part: &Part) -> Result<Vec<Bytes>, BlockError> {
+    async fn part_from(&self, node: &Node, part: &Part<'_>) -> Result<Vec<Bytes>, BlockError> {
         let request = self.commands(node).read_chunk(part.without_checksums());
         let answer = self.datanodes.send(node, request).await?;
         let data = data_of(answer).ok_or_else(|| BlockError::Malformed {
@@ -234,16 +240,16 @@ impl Source {
         Ok(data)
     }
 
-    fn check(&self, node: &Node, part: &Part, data: &[Bytes]) -> Result<(), BlockError> {
+    fn check(&self, node: &Node, part: &Part<'_>, data: &[Bytes]) -> Result<(), BlockError> {
         let found: u64 = data.iter().map(|buffer| buffer.len() as u64).sum();
-        if found != part.info.len {
-            let message = format!("requested {} bytes, received {found}", part.info.len);
+        if found != part.len {
+            let message = format!("requested {} bytes, received {found}", part.len);
             return Err(BlockError::Malformed { node: self.datanodes.address(node), message });
         }
         if !self.datanodes.settings().verify_checksum {
             return Ok(());
         }
-        let sums = &part.info.checksum_data;
+        let sums = &part.chunk.checksum_data;
         chunk_checksum::verify_buffers(sums, part.first_piece, data).map_err(|source| {
             BlockError::Corrupt {
                 node: self.datanodes.address(node),
@@ -298,13 +304,19 @@ impl<'a> Tries<'a> {
 }
 
 /// A part of a chunk, widened to whole checksum pieces.
-struct Part {
-    info: ChunkInfo,
+struct Part<'a> {
+    chunk: &'a ChunkInfo,
+    offset: u64,
+    len: u64,
     first_piece: usize,
 }
 
-impl Part {
-    fn of(chunk: &ChunkInfo, from: u64, until: u64) -> Self {
+impl<'a> Part<'a> {
+    fn whole(chunk: &'a ChunkInfo) -> Self {
+        Self { chunk, offset: chunk.offset, len: chunk.len, first_piece: 0 }
+    }
+
+    fn of(chunk: &'a ChunkInfo, from: u64, until: u64) -> Self {
         let piece = u64::from(chunk.checksum_data.bytes_per_checksum);
         let (begin, end) = (from - chunk.offset, until - chunk.offset);
         let (begin, end, first_piece) = if chunk.checksum_data.checksums.is_empty() || piece == 0 {
@@ -313,19 +325,23 @@ impl Part {
             let begin_piece = begin / piece;
             (begin_piece * piece, (end.div_ceil(piece) * piece).min(chunk.len), begin_piece)
         };
-        let info = ChunkInfo { offset: chunk.offset + begin, len: end - begin, ..chunk.clone() };
-        Self { info, first_piece: first_piece as usize }
+        Self {
+            chunk,
+            offset: chunk.offset + begin,
+            len: end - begin,
+            first_piece: first_piece as usize,
+        }
     }
 
     /// As a request names it: a datanode would only send the checksums back.
     fn without_checksums(&self) -> ChunkInfo {
-        let ChunkInfo { chunk_name, offset, len, metadata, checksum_data: sums, .. } = &self.info;
+        let ChunkInfo { chunk_name, metadata, checksum_data: sums, .. } = self.chunk;
         let checksum_data = ChecksumData { checksums: Vec::new(), ..*sums };
         let (chunk_name, metadata) = (chunk_name.clone(), metadata.clone());
         ChunkInfo {
             chunk_name,
-            offset: *offset,
-            len: *len,
+            offset: self.offset,
+            len: self.len,
             metadata,
             checksum_data,
             stripe_checksum: None,

@@ -1,10 +1,15 @@
-//! Ozone snapshots that are there: which, and what is in them. None is made, renamed or deleted here.
+//! The requests about snapshots. [`crate::snapshots`] says how those are stored.
 
+mod create;
+mod delete;
+pub mod diff;
 pub mod info;
 pub mod inside;
 pub mod list;
+mod rename;
+pub(super) mod restore;
 
-use om_proto::{OmRequest, Type};
+use om_proto::{InfoBucketRequest, ListKeysRequest, OmRequest, Status, Type};
 
 use crate::command::Caller;
 use crate::error::Failure;
@@ -12,21 +17,75 @@ use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::rights;
 
-/// The bucket whose snapshots are asked for, if the caller may ask for what `like` shows of it.
+/// What a caller needs on a bucket.
+#[derive(Clone, Copy)]
+enum Access {
+    Read,
+    List,
+}
+
+/// The bucket behind a name, if the caller may follow the links to it and has this access.
 fn bucket_of(
-    volume: Option<&String>,
-    bucket: Option<&String>,
+    (volume, name): (&str, &str),
+    access: Access,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
-    like: impl FnOnce(String, String) -> OmRequest,
 ) -> Result<Bucket, Failure> {
-    let name = |name: Option<&String>| name.cloned().unwrap_or_default();
-    let bucket = ns.resolve(&name(volume), &name(bucket))?;
-    let (volume, name) = bucket.names();
-    rights::check(&like(volume.to_owned(), name.to_owned()), ns, caller)?;
+    let request = |access, (volume, name): (&str, &str)| {
+        let (volume_name, bucket_name) = (volume.to_owned(), name.to_owned());
+        match access {
+            Access::Read => OmRequest {
+                cmd_type: Type::InfoBucket.into(),
+                info_bucket_request: Some(Box::new(InfoBucketRequest { volume_name, bucket_name })),
+                ..OmRequest::default()
+            },
+            Access::List => OmRequest {
+                cmd_type: Type::ListKeys.into(),
+                list_keys_request: Some(Box::new(ListKeysRequest {
+                    volume_name,
+                    bucket_name,
+                    ..ListKeysRequest::default()
+                })),
+                ..OmRequest::default()
+            },
+        }
+    };
+    let bucket = ns.resolve(volume, name)?;
+    rights::check_links(&request(Access::List, (volume, name)), ns, caller)?;
+    rights::check(&request(access, bucket.names()), ns, caller)?;
     Ok(bucket)
 }
 
-fn request(kind: Type) -> OmRequest {
-    OmRequest { cmd_type: kind.into(), ..OmRequest::default() }
+/// The bucket whose snapshots the caller wants to `verb`, in a request of the type `operation`.
+///
+/// # Errors
+/// PERMISSION_DENIED unless the caller owns it or is an administrator. NOT_SUPPORTED_OPERATION if a member could not apply the entry.
+fn bucket_to_change(
+    names: (&str, &str),
+    (operation, verb): (&str, &str),
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Bucket, Failure> {
+    let bucket = ns.resolve(names.0, names.1)?;
+    let is_owner = bucket.info.owner.as_deref() == Some(caller.user);
+    if caller.rules.acls_enforced && !is_owner && !caller.rules.is_admin(caller)
+        || rights::is_blacklisted(ns, caller)
+    {
+        let message = format!("Only bucket owners and Ozone admins can {verb} snapshots");
+        return Err(Failure::new(Status::PermissionDenied, message));
+    }
+    if !ns.has_object_model() {
+        let message = format!(
+            "{operation} requires all Ozone Managers to run this release of Ozonide, but one runs Java Ozone or an older release, \
+             or has never been reachable. After an upgrade, run `ozone admin om finalizeupgrade`"
+        );
+        return Err(Failure::new(Status::NotSupportedOperation, message));
+    }
+    Ok(bucket)
+}
+
+/// The volume and bucket of a request, as fields that the log entry gets.
+fn real_names(bucket: &Bucket) -> (Option<String>, Option<String>) {
+    let (volume, name) = bucket.names();
+    (Some(volume.to_owned()), Some(name.to_owned()))
 }

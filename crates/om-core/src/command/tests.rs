@@ -9,6 +9,7 @@ mod encryption;
 mod files;
 mod golden;
 mod java_entries;
+mod java_snapshots;
 mod keys;
 mod lifecycle;
 mod limits;
@@ -26,6 +27,7 @@ mod reserved;
 mod rights;
 mod s3_names;
 mod server;
+mod snapshot_model;
 mod snapshots;
 mod stored;
 mod trash;
@@ -70,7 +72,14 @@ impl Groups for OnlyRoot {
 impl Om {
     fn new() -> Self {
         let cache = TableCache::new(Arc::new(MemoryStore::default()));
-        Self { cache, rules: Rules::default(), index: 0, now: 1000, blocks: 0, log: None }
+        Self {
+            cache,
+            rules: Rules { preallocated_blocks_max: 64, ..Rules::default() },
+            index: 0,
+            now: 1000,
+            blocks: 0,
+            log: None,
+        }
     }
 
     /// With volume `vol` and bucket `buck` of this layout.

@@ -1,8 +1,7 @@
 //! Entries of the log that a Java Ozone Manager carries out and this one cannot.
 //!
-//! To pass over one would leave rows that contradict the log: blocks of a snapshot that was never made
-//! would be reclaimed. Whoever meets such an entry stops in front of it. What Java Ozone refuses itself
-//! when it applies the entry is not among them: that is refused here, too.
+//! To pass over one would leave rows that contradict the log, so a member that meets such an entry stops in front of it. What Java
+//! Ozone rejects when it applies the entry is not among them: that is rejected here too.
 
 use om_proto::{OmRequest, Type};
 
@@ -13,19 +12,5 @@ pub fn unserved(request: &OmRequest) -> Option<String> {
     let Ok(kind) = Type::try_from(request.cmd_type) else {
         return Some(format!("a request of the unknown type {}", request.cmd_type));
     };
-    let name = kind.as_str_name();
-    let of_snapshot = match kind {
-        Type::PurgeKeys => {
-            request.purge_keys_request.as_ref().and_then(|body| body.snapshot_table_key.as_ref())
-        }
-        Type::PurgeDirectories => request
-            .purge_directories_request
-            .as_ref()
-            .and_then(|body| body.snapshot_table_key.as_ref()),
-        _ => None,
-    };
-    if let Some(snapshot) = of_snapshot {
-        return Some(format!("{name} in the snapshot {snapshot}"));
-    }
-    (request_type::of(kind).route == Route::JavaOnly).then(|| name.to_owned())
+    (request_type::of(kind).route == Route::JavaOnly).then(|| kind.as_str_name().to_owned())
 }

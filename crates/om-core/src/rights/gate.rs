@@ -117,7 +117,7 @@ impl<'a> Gate<'a> {
         self.policies.verdict(self, need)
     }
 
-    fn check_not_denied(&self, need: &Need<'_>) -> Result<(), Failure> {
+    pub(super) fn check_not_denied(&self, need: &Need<'_>) -> Result<(), Failure> {
         self.decide(self.verdict(need)?, need, || Ok(()))
     }
 

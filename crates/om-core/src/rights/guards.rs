@@ -76,6 +76,13 @@ pub(super) fn guard(kind: Type) -> Guard {
         | ListOpenFiles
         | ListSnapshot
         | GetSnapshotInfo
+        | CreateSnapshot
+        | DeleteSnapshot
+        | RenameSnapshot
+        | SnapshotDiff
+        | SubmitSnapshotDiff
+        | CancelSnapshotDiff
+        | ListSnapshotDiffJobs
         | GetS3Secret
         | SetS3Secret
         | RevokeS3Secret
@@ -116,14 +123,7 @@ pub(super) fn guard(kind: Type) -> Guard {
         | PurgePaths
         | SetRangerServiceVersion
         | RangerBgSync
-        | CreateSnapshot
-        | DeleteSnapshot
-        | RenameSnapshot
         | SetSnapshotProperty
-        | SnapshotDiff
-        | SubmitSnapshotDiff
-        | CancelSnapshotDiff
-        | ListSnapshotDiffJobs
         | SnapshotMoveDeletedKeys
         | SnapshotMoveTableKeys
         | SnapshotPurge

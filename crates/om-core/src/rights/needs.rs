@@ -104,7 +104,12 @@ pub(super) fn on_bucket<'a>(volume: &'a str, bucket: &'a str, right: Right) -> N
 }
 
 /// The bucket that a name leads to, and what is asked for in it.
-fn in_bucket<'a>(volume: &'a str, bucket: &'a str, key: Option<&str>, right: Right) -> Need<'a> {
+pub(super) fn in_bucket<'a>(
+    volume: &'a str,
+    bucket: &'a str,
+    key: Option<&str>,
+    right: Right,
+) -> Need<'a> {
     let (kind, key) = (ObjectType::Bucket, key.map(str::to_owned));
     Need::new(Object { kind, volume, bucket: Some(bucket), key, follows: Follow::Reading }, right)
 }

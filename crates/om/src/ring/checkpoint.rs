@@ -9,9 +9,6 @@ use ozone_http::checkpoint::Source;
 use crate::raft_handle::RaftHandle;
 use crate::tables::Tables;
 
-/// The folder of Ozone snapshots, beside `om.db`.
-pub(crate) const SNAPSHOTS: &str = "db.snapshots";
-
 pub(crate) struct Checkpoints {
     pub raft: Arc<RaftHandle>,
     pub tables: Arc<Tables>,
@@ -19,7 +16,7 @@ pub(crate) struct Checkpoints {
 
 impl Source for Checkpoints {
     const NAME: &'static str = "om";
-    const SNAPSHOTS: Option<&'static str> = Some(SNAPSHOTS);
+    const SNAPSHOTS: Option<&'static str> = Some(crate::snapshots::FOLDER);
 
     fn directory(&self) -> &Path {
         &self.tables.directory

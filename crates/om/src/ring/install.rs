@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use multiraft::TermIndex;
 use om_core::Applied;
 use ozone_daemon::discard::{Reason, discard};
@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use super::member::Member;
 use crate::current::CurrentTables;
 use crate::database;
+use crate::snapshots::{self, SnapshotCheckpoints};
 use crate::upgrade::Upgrade;
 
 /// Where files arrive.
@@ -40,6 +41,7 @@ pub(crate) struct Installer {
     pub tables: CurrentTables,
     pub upgrade: Arc<Upgrade>,
     pub members: Vec<Member>,
+    pub checkpoints: Arc<SnapshotCheckpoints>,
     /// Holds `om.db`.
     pub directory: PathBuf,
     /// Asks the pages of the others.
@@ -86,6 +88,10 @@ impl Installer {
         let new = database::path(&folder);
         let own = database::path(&self.directory);
         discard(&new, Reason::Download, &own)?;
+        let (received, aside) =
+            (folder.join(snapshots::FOLDER), folder.join("db.snapshots.replaced"));
+        discard(&received, Reason::Download, &own)?;
+        discard(&aside, Reason::Superseded, &own)?;
         assemble(places, &folder, &new)?;
         let at = inspect_or_discard(&self.directory)?;
         let mut place = self.place.lock();
@@ -99,6 +105,8 @@ impl Installer {
         // From here on the files of `om.db` may be other ones with the same names.
         durable::remove(&self.directory.join(ORIGIN))?;
         self.upgrade.before_install(&database::look(&new)?)?;
+        // First, so that no crash leaves the new database without them. The old one is too far behind to lead.
+        self.checkpoints.install(&received, &aside)?;
         let old = self.tables.close();
         if let Err(error) = await_readers(&old, "om.db") {
             self.tables.put(old);
@@ -158,26 +166,29 @@ fn inspect_or_discard(directory: &Path) -> anyhow::Result<TermIndex> {
     inspected.context("failed to load the leader's checkpoint")
 }
 
-/// Makes the database of the files that arrived, by hard links.
+/// Makes the database, and the snapshots in Java Ozone's format, of the files that arrived, by hard links.
 fn assemble(places: &Places, folder: &Path, new: &Path) -> anyhow::Result<()> {
+    let mut directories = std::collections::BTreeSet::from([folder.to_owned(), new.to_owned()]);
     fs::create_dir_all(new)?;
     for (place, file) in places {
-        match place.strip_prefix("om.db/") {
-            Some(name) if !name.contains('/') => {
-                fs::hard_link(file, new.join(name)).with_context(|| {
-                    format!("{place} is missing from the download: expected {}", file.display())
-                })?;
+        let target = match place.strip_prefix("om.db/") {
+            Some(name) if !name.contains('/') => new.join(name),
+            _ if Path::new(place).starts_with(snapshots::FOLDER) => folder.join(place),
+            _ => continue,
+        };
+        for directory in target.ancestors().skip(1) {
+            if !directories.insert(directory.to_owned()) {
+                break;
             }
-            _ if place.starts_with("db.snapshots/checkpointState/") => bail!(
-                "the leader has Ozone snapshots, which this version does not replicate: run the Java Ozone \
-                 Manager on this node, or delete the snapshots"
-            ),
-            // Notes of Java about compactions, which it makes anew.
-            _ => {}
+            fs::create_dir_all(directory)?;
         }
+        fs::hard_link(file, &target).with_context(|| {
+            format!("{place} is missing from the download: expected {}", file.display())
+        })?;
     }
-    sync_directory(new)?;
-    sync_directory(folder)?;
+    for directory in directories {
+        sync_directory(&directory)?;
+    }
     Ok(())
 }
 
@@ -195,7 +206,10 @@ fn note_origin(directory: &Path, places: &Places, source: &str) -> io::Result<()
     let mut text = format!("{source}\n");
     for (place, file) in places {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        if let Some(own) = place.strip_prefix("om.db/").filter(|own| own.ends_with(".sst")) {
+        if place.ends_with(".sst") {
+            // Relative to `om.db`.
+            let own =
+                place.strip_prefix("om.db/").map_or_else(|| format!("../{place}"), str::to_owned);
             text.push_str(&format!("{own}\t{name}\n"));
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::delete_scm_block_result::Result as BlockResult;
 use hdds_proto::block::{DeleteKeyBlocksResultProto, KeyBlocks};
-use om_core::snapshots::Needed;
+use om_core::snapshots::checkpoints::Needed;
 use om_core::{Namespace, conversion, key, replication, tables};
 use om_proto::{
     BucketNameInfo, BucketPurgeKeysSize, DeletedKeys, KeyInfo, OmRequest, PurgeKeysRequest,

@@ -8,6 +8,7 @@ pub mod key_deleting;
 pub mod lifecycle;
 pub mod open_key_cleanup;
 pub mod reserved_block_cleanup;
+pub(crate) mod snapshots;
 pub mod token_removal;
 pub mod trash;
 pub mod upload_cleanup;
@@ -16,10 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hadoop_rpc::server::RpcError;
+use om_proto::{OmRequest, OmResponse, UserInfo};
 use ozone_db::DbError;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::OmMetrics;
+use crate::prepare::Preparer;
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
 use crate::tables::Tables;
@@ -60,7 +63,26 @@ pub(crate) struct Context {
     pub metrics: Arc<OmMetrics>,
 }
 
+/// The client version of the OM's own requests.
+const CLIENT_VERSION: u32 = 3;
+
 impl Context {
+    /// A write as a client of the OM's own user would send it. A rejection by apply is in the response.
+    async fn write_as_self(
+        &self,
+        preparer: &Preparer,
+        mut request: OmRequest,
+    ) -> Result<OmResponse, Stopped> {
+        let user = crate::users::process_user();
+        request.user_info =
+            Some(Box::new(UserInfo { user_name: Some(user.clone()), ..UserInfo::default() }));
+        request.version = Some(CLIENT_VERSION);
+        if let Err(error) = preparer.prepare(&user, &user, &mut request).await {
+            return Err(Stopped::Refused(error.to_string()));
+        }
+        Ok(self.raft.write_own(request).await?)
+    }
+
     /// Waits for the next round of a service; false once it must end. Rounds without leadership, or in
     /// which nothing may be written, are skipped.
     async fn next_round(&self, interval: Duration, stop: &CancellationToken) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chrono::{Local, NaiveDateTime, TimeZone};
 use om_core::trash::{self, Root, Step, Times};
-use om_proto::{OmRequest, OmResponse, Status};
+use om_proto::{OmRequest, Status};
 use ozone_config::Configuration;
 use tokio_util::sync::CancellationToken;
 
@@ -18,8 +18,6 @@ const MINUTE_MS: f64 = 60_000.0;
 const CHECKPOINT: &str = "%y%m%d%H%M%S";
 /// Older names of checkpoints, without seconds.
 const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
-/// What the OM's own requests know: everything (`ClientVersion.CURRENT`).
-const CLIENT_VERSION: u32 = 3;
 /// Buckets that are looked at between two breaths.
 const BUCKETS_PER_PAGE: usize = 1_000;
 
@@ -176,7 +174,7 @@ async fn carry_out(
         let next = context.tables.look(|ns| trash::next_request(ns, root, step))?;
         let Some(request) = next else { return Ok(()) };
         count(context, &request);
-        let reply = write_as_self(context, preparer, request).await?;
+        let reply = context.write_as_self(preparer, request).await?;
         // Without progress the same request would come again.
         if reply.status != i32::from(Status::Ok) {
             let message = reply.message.clone().unwrap_or_default();
@@ -199,24 +197,6 @@ fn count(context: &Context, request: &OmRequest) {
     let renamed = request.rename_keys_request.as_ref();
     let renamed = renamed.map_or(0, |body| body.rename_keys_args.rename_keys_map.len());
     metrics.files_renames.add(renamed as u64);
-}
-
-/// A write as a client of the OM's own user would send it. A rejection by apply is in the response.
-async fn write_as_self(
-    context: &Context,
-    preparer: &Preparer,
-    mut request: OmRequest,
-) -> Result<OmResponse, Stopped> {
-    let user = crate::users::process_user();
-    request.user_info = Some(Box::new(om_proto::UserInfo {
-        user_name: Some(user.clone()),
-        ..om_proto::UserInfo::default()
-    }));
-    request.version = Some(CLIENT_VERSION);
-    if let Err(error) = preparer.prepare(&user, &user, &mut request).await {
-        return Err(Stopped::Refused(error.to_string()));
-    }
-    Ok(context.raft.write_own(request).await?)
 }
 
 /// The name of a checkpoint.

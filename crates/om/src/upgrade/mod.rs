@@ -89,6 +89,7 @@ impl Upgrade {
         reply: &mut OmResponse,
     ) {
         let done = match effect {
+            Effect::Checkpoints(_) => Ok(()),
             Effect::Prepare => self.prepare(at, buffer),
             Effect::CancelPrepare => self.prepared.cancel().map_err(anyhow::Error::from),
             Effect::Finalize(client) => self.finalization.carry_out(client).map(|stage| {
@@ -101,7 +102,7 @@ impl Upgrade {
         tracing::error!(index = at.index, %error, "failed to apply a prepare or finalize request");
         let status = match effect {
             Effect::Prepare | Effect::CancelPrepare => Status::PrepareFailed,
-            Effect::Finalize(_) => Status::InternalError,
+            Effect::Finalize(_) | Effect::Checkpoints(_) => Status::InternalError,
         };
         reply.prepare_response = None;
         reply.cancel_prepare_response = None;

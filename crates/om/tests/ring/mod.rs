@@ -1,6 +1,7 @@
 //! Several Ozone Managers as one service.
 
 mod diverged;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

@@ -93,11 +93,11 @@ async fn a_log_entry_that_is_not_served_refuses_the_start_and_leaves_the_directo
     assert_eq!(client.send(create_volume("served")).await.status(), Status::VolumeAlreadyExists);
     om.shutdown().await.unwrap();
 
-    log(directory.path(), kind(Type::CreateSnapshot)).await;
+    log(directory.path(), kind(Type::SnapshotMoveDeletedKeys)).await;
     let before = files(directory.path());
     let refusal = Om::start(&conf(directory.path(), &scm)).await.err().unwrap().to_string();
     assert!(
-        refusal.contains("CreateSnapshot") && refusal.contains("Java Ozone Manager"),
+        refusal.contains("SnapshotMoveDeletedKeys") && refusal.contains("Java Ozone Manager"),
         "{refusal}"
     );
     assert!(before == files(directory.path()), "files changed");

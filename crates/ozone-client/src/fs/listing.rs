@@ -55,6 +55,9 @@ impl OzoneFileSystem {
         match self.place(path)? {
             Place::Root => self.volumes_page(start).await,
             Place::Volume(volume) => self.buckets_page(&volume, start).await,
+            Place::Key { volume, bucket, key, .. } if key == om_proto::snapshot::DIRECTORY => {
+                Box::pin(self.snapshots_page(&volume, &bucket, path)).await
+            }
             Place::Key { volume, bucket, key, prefix } => {
                 self.files_page(&volume, &bucket, &key, &prefix, start).await
             }
@@ -93,6 +96,28 @@ impl OzoneFileSystem {
             })
             .collect();
         Ok(Page { entries, next })
+    }
+
+    /// All active snapshots of a bucket, as directories with their referenced size.
+    async fn snapshots_page(
+        &self,
+        volume: &str,
+        bucket: &str,
+        path: &str,
+    ) -> Result<Page, FsError> {
+        let owner = self.bucket(volume, bucket).await?.owner.unwrap_or_default();
+        let snapshots = self.client.list_snapshots(volume, bucket, "", None, usize::MAX).await?;
+        let directory = directory_of(String::new(), &owner, 0);
+        let entries = snapshots.into_iter().filter(|snapshot| snapshot.is_active).map(|snapshot| {
+            FileStatus {
+                path: format!("{path}/{}", snapshot.name),
+                length: snapshot.referenced_size,
+                disk_consumed: snapshot.referenced_replicated_size,
+                modification_time: snapshot.creation_time,
+                ..directory.clone()
+            }
+        });
+        Ok(Page { entries: entries.collect(), next: None })
     }
 
     async fn files_page(

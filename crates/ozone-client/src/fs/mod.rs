@@ -193,7 +193,14 @@ impl OzoneFileSystem {
             }
             Place::Key { volume, bucket, key, .. } => {
                 let status = async {
-                    self.bucket(&volume, &bucket).await?;
+                    let found = self.bucket(&volume, &bucket).await?;
+                    if key == om_proto::snapshot::DIRECTORY {
+                        return Ok(directory_of(
+                            String::new(),
+                            found.owner.as_deref().unwrap_or_default(),
+                            found.creation_time,
+                        ));
+                    }
                     self.key_status(&volume, &bucket, &key).await
                 };
                 let found = status.await.map_err(|error: FsError| error.missing(path))?;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use om_proto::listing::{ResponseExtension, RowExtension, common_prefix, set_delimiter};
-use om_proto::{BucketLayoutProto, ListKeysRequest, OmRequest, OmResponse, Status, Type};
+use om_proto::{BucketLayoutProto, ListKeysRequest, OmRequest, OmResponse, Status, Type, snapshot};
 
 use super::upload::Upload;
 use super::versions::Version;
@@ -225,11 +225,53 @@ impl<'a, T: Item> Pager<'a, T> {
 
 impl OzoneClient {
     /// One page of the objects of a bucket. A directory of a FILE_SYSTEM_OPTIMIZED bucket is an object only while
-    /// it is empty.
+    /// it is empty. The prefix `.snapshot/` lists the snapshots as common prefixes, and `.snapshot/<name>/` the objects of one.
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn object_listing(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+    ) -> Result<Listing<ListedKey>, ClientError> {
+        let Some(rest) =
+            query.prefix.strip_prefix(snapshot::DIRECTORY).and_then(|it| it.strip_prefix('/'))
+        else {
+            return self.objects(bucket, query).await;
+        };
+        if !rest.contains('/') {
+            return Box::pin(self.snapshot_listing(bucket, query, rest)).await;
+        }
+        if query.marker > query.prefix && !query.marker.starts_with(query.prefix) {
+            return Ok(Listing::default());
+        }
+        match self.objects(bucket, query).await {
+            Err(error) if error.status() == Some(Status::FileNotFound) => Ok(Listing::default()),
+            listed => listed,
+        }
+    }
+
+    /// The active snapshots whose names begin with `prefix`, whatever the delimiter is.
+    async fn snapshot_listing(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+        prefix: &str,
+    ) -> Result<Listing<ListedKey>, ClientError> {
+        let snapshots =
+            self.list_snapshots(&bucket.volume, &bucket.name, prefix, None, usize::MAX).await?;
+        let active = snapshots.iter().filter(|snapshot| snapshot.is_active);
+        let mut names: Vec<String> =
+            active.map(|it| format!("{}/{}/", snapshot::DIRECTORY, it.name)).collect();
+        names.retain(|name| name.as_str() > query.marker);
+        names.sort();
+        let has_more = names.len() > query.count_max as usize;
+        names.truncate(query.count_max as usize);
+        let next_marker = names.last().filter(|_| has_more).cloned();
+        Ok(Listing { items: Vec::new(), common_prefixes: names, next_marker })
+    }
+
+    async fn objects(
         &self,
         bucket: &Bucket,
         query: Query<'_>,

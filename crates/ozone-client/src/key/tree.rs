@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use om_proto::listing::set_delimiter;
-
+use om_proto::snapshot;
 use om_proto::{CreateDirectoryRequest, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
 
 use super::listing::{Collector, ListedKey, Listing, Query};
@@ -69,6 +69,10 @@ pub(super) async fn page(
         }
         keys.push(key.summary);
     }
+    if let Some((name, _)) = snapshot::split(prefix).filter(|_| keys.is_empty()) {
+        // A missing directory is empty, but a missing snapshot is an error.
+        client.snapshot(&bucket.volume, &bucket.name, name).await?;
+    }
     Ok((keys, false))
 }
 
@@ -104,6 +108,11 @@ impl<'a> Walk<'a> {
         let (levels, waiting, included) = Default::default();
         let mut walk = Self { client, bucket, query, rows, levels, waiting, included };
         if marker > prefix && !marker.starts_with(prefix) {
+            return Ok(walk);
+        }
+        if let Some((snapshot, "")) = snapshot::split(prefix) {
+            // No listing has the root of a snapshot as an entry.
+            walk.enter(&format!("{}/{snapshot}", snapshot::DIRECTORY)).await?;
             return Ok(walk);
         }
         match prefix.strip_suffix('/').filter(|directory| !directory.is_empty()) {

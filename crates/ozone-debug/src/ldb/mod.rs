@@ -4,6 +4,7 @@ mod keys;
 mod query;
 mod scan;
 mod schema;
+mod snapshots;
 mod tables;
 mod values;
 

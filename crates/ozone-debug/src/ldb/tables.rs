@@ -1,6 +1,7 @@
 //! The keys and values of every table. No two kinds of database share the name of a table.
 
 use super::keys::KeyType;
+use super::snapshots::Kind;
 use super::values::ValueType;
 
 /// A table and how to decode it.
@@ -12,7 +13,7 @@ pub(super) struct Table {
 }
 
 pub(super) const BLOCK_DATA: &str = "hadoop.hdds.datanode.BlockData";
-const KEY_INFO: &str = "hadoop.ozone.KeyInfo";
+pub(super) const KEY_INFO: &str = "hadoop.ozone.KeyInfo";
 const DELETED_BLOCKS: &str = "hadoop.hdds.DeletedBlocksTransaction";
 
 impl Table {
@@ -50,6 +51,10 @@ fn of_om(name: &str) -> Option<(KeyType, ValueType)> {
         "transactionInfoTable" => return Some((KeyType::Text, ValueType::TransactionInfo)),
         "metaTable" | "snapshotRenamedTable" => return Some((KeyType::Text, ValueType::Text)),
         "dTokenTable" => return Some((KeyType::Bytes, ValueType::Long)),
+        "snapshotRowTable" => return Some((KeyType::Bytes, ValueType::Snapshot(Kind::Row))),
+        "snapshotChangeTable" => return Some((KeyType::Bytes, ValueType::Snapshot(Kind::Change))),
+        "snapshotBlockTable" => return Some((KeyType::Bytes, ValueType::Snapshot(Kind::Block))),
+        "snapshotBucketTable" => return Some((KeyType::Text, ValueType::Snapshot(Kind::Bucket))),
         "reservedBlockTable" => return Some((KeyType::Text, ValueType::Reservation)),
         _ => return None,
     };

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::keys::text;
+use super::snapshots;
 use super::tables::BLOCK_DATA;
 use crate::descriptors;
 
@@ -25,6 +26,7 @@ pub(super) enum ValueType {
     Bytes,
     TransactionInfo,
     Reservation,
+    Snapshot(snapshots::Kind),
     /// Blocks and counters in one table.
     SchemaOne,
 }
@@ -58,6 +60,7 @@ impl ValueType {
                     json!({"containerID": block.container_id, "localID": block.local_id, "index": index}),
                 )
             }
+            Self::Snapshot(kind) => kind.decode(key, value),
             Self::SchemaOne if key.starts_with(b"#deleted#") => Self::Bytes.decode(key, value),
             Self::SchemaOne if is_counter => Self::Long.decode(key, value),
             Self::SchemaOne => Self::Message(BLOCK_DATA).decode(key, value),
@@ -82,6 +85,7 @@ impl ValueType {
             Self::Bytes => "ByteString",
             Self::TransactionInfo => "TransactionInfo",
             Self::Reservation => "Reservation",
+            Self::Snapshot(kind) => kind.type_name(),
             Self::SchemaOne => "BlockData",
         }
     }

@@ -6,6 +6,7 @@ pub mod fso_tree;
 pub mod ldb;
 pub mod members;
 pub mod skip_transaction;
+pub mod snapshot;
 pub mod transaction_info;
 pub mod unpack;
 

@@ -81,6 +81,7 @@ fn update(daemon: &Daemon, args: &UpdateArgs, repair: &mut Repair<'_>) -> anyhow
     database::keep(&store, repair)?;
     repair.step(&format!("Updating transaction info to {}", text(new)), || {
         let mut batch = Batch::default();
+        om_core::snapshots::keep_valid(&store, new.index, &mut batch)?;
         batch.put(table, key, new.to_row());
         Ok(store.write(batch, Durability::Synced)?)
     })?;

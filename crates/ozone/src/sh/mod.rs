@@ -11,6 +11,7 @@ pub mod bucket;
 pub mod convert;
 pub mod key;
 pub mod options;
+pub mod snapshot;
 pub mod token;
 pub mod volume;
 
@@ -40,6 +41,8 @@ pub enum ShCommand {
     Bucket(bucket::BucketArgs),
     /// Manage keys: the objects and files of a bucket
     Key(key::KeyArgs),
+    /// Manage snapshots: read-only, point-in-time images of a bucket
+    Snapshot(snapshot::SnapshotArgs),
     /// Manage the ACLs of key prefixes
     Prefix(acl::PrefixArgs),
     /// Manage delegation tokens in a secure cluster
@@ -56,6 +59,7 @@ pub fn run(global: &GlobalArgs, command: ShCommand) -> Result<(), Failure> {
         ShCommand::Volume(args) => volume::run(&session, args.command),
         ShCommand::Bucket(args) => bucket::run(&session, args.command),
         ShCommand::Key(args) => key::run(&session, args.command),
+        ShCommand::Snapshot(args) => snapshot::run(&session, &args.command),
         ShCommand::Prefix(args) => acl::run_prefix(&session, args.command),
         ShCommand::Token(args) => token::run(&session, args.command),
     }

@@ -65,6 +65,7 @@ impl Write for CreateDirectoryRequest {
         let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
         if bucket.layout.normalizes() && !args.key_name.is_empty() {
             args.key_name = names::normalize(&args.key_name, false);
+            names::check_not_snapshot(&args.key_name, "create")?;
         }
         let (volume, name) = bucket.names();
         volume.clone_into(&mut args.volume_name);

@@ -14,7 +14,7 @@ use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota;
 use crate::reclaim::{self, DeletedRow, Unwanted};
-use crate::snapshots;
+use crate::snapshots::checkpoints;
 use crate::tables;
 
 impl Write for PurgeDirectoriesRequest {
@@ -23,13 +23,14 @@ impl Write for PurgeDirectoriesRequest {
         _: &Namespace<'_>,
         _: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        snapshots::refuse_inside(self.snapshot_table_key.as_deref())?;
+        checkpoints::reject_inside(self.snapshot_table_key.as_deref())?;
         Ok(None)
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        snapshots::check_newest(tx.ns, self.expected_previous_snapshot_id.as_ref())?;
-        for path in self.deleted_path {
+        let inside = self.snapshot_table_key.as_deref();
+        checkpoints::check_previous(tx.ns, inside, self.expected_previous_snapshot_id.as_ref())?;
+        for mut path in self.deleted_path {
             let named =
                 self.bucket_name_infos.iter().find(|info| info.bucket_id == Some(path.bucket_id));
             let (volume, name) = match named {
@@ -42,6 +43,12 @@ impl Write for PurgeDirectoriesRequest {
                 Err(failure) => return Err(failure),
             };
             let ids = (path.volume_id, path.bucket_id);
+            let is_recorded = crate::snapshots::is_recorded(tx.ns, ids)?;
+            for child in path.mark_deleted_sub_dirs.iter_mut().chain(&mut path.deleted_sub_files) {
+                if is_recorded {
+                    note_orphan(tx, ids, child);
+                }
+            }
             for folder in path.mark_deleted_sub_dirs {
                 let parent = folder.parent_id.unwrap_or(0);
                 let row = tables::path_key(ids.0, ids.1, parent, names::leaf(&folder.key_name));
@@ -66,7 +73,23 @@ impl Write for PurgeDirectoriesRequest {
             }
         }
         tx.reply.purge_directories_response = Some(Box::new(PurgeDirectoriesResponse::default()));
-        Ok(())
+        checkpoints::redirect(tx, inside)
+    }
+}
+
+/// In a bucket with snapshots, [`crate::deletion::TreeWalk`] sends the log index of the tree's deletion as the update id of each child.
+/// A Java leader does not, and then the child counts as deleted now.
+fn note_orphan(
+    tx: &mut Transaction<'_, '_>,
+    (volume, bucket): (u64, u64),
+    child: &mut om_proto::KeyInfo,
+) {
+    if !tx.ns.has_object_model() {
+        child.update_id = Some(tx.at.index);
+    }
+    let row = tables::path_key(volume, bucket, child.parent_id(), names::leaf(&child.key_name));
+    if let Some(notes) = &mut tx.ns.notes {
+        notes.orphan(row.into(), child.update_id());
     }
 }
 

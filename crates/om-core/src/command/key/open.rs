@@ -40,6 +40,7 @@ pub(crate) fn prepare(
     }
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
     args.key_name = bucket.new_key_name(&args.key_name)?;
+    names::check_not_snapshot(&args.key_name, "create")?;
     versions::check_name(&bucket, &args.key_name)?;
     super::stamp(args, &bucket, caller);
     super::stamp_new(args, caller);

@@ -6,7 +6,7 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::quota;
-use crate::snapshots;
+use crate::snapshots::checkpoints;
 use crate::tables;
 
 impl Write for PurgeKeysRequest {
@@ -15,12 +15,13 @@ impl Write for PurgeKeysRequest {
         _: &Namespace<'_>,
         _: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        snapshots::refuse_inside(self.snapshot_table_key.as_deref())?;
+        checkpoints::reject_inside(self.snapshot_table_key.as_deref())?;
         Ok(None)
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        snapshots::check_newest(tx.ns, self.expected_previous_snapshot_id.as_ref())?;
+        let inside = self.snapshot_table_key.as_deref();
+        checkpoints::check_previous(tx.ns, inside, self.expected_previous_snapshot_id.as_ref())?;
         let rows: Vec<String> = self.deleted_keys.into_iter().flat_map(|keys| keys.keys).collect();
         if rows.is_empty() && self.renamed_keys.is_empty() {
             return Err(Failure::new(
@@ -52,9 +53,9 @@ impl Write for PurgeKeysRequest {
             tx.ns.put(&tables::DELETED, row, &left);
         }
         for note in self.renamed_keys {
-            tx.ns.forget_old_row(note);
+            tx.ns.put_bytes(tables::SNAPSHOT_RENAMED_SLOT, note, None);
         }
         tx.reply.purge_keys_response = Some(Box::new(PurgeKeysResponse::default()));
-        Ok(())
+        checkpoints::redirect(tx, inside)
     }
 }

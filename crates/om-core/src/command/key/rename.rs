@@ -10,6 +10,7 @@ use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::lease;
 use crate::names;
 use crate::namespace::{At, Namespace};
+use crate::snapshots::checkpoints;
 use crate::tables;
 
 impl Write for RenameKeyRequest {
@@ -26,6 +27,7 @@ impl Write for RenameKeyRequest {
         if bucket.layout.normalizes() && !self.to_key_name.is_empty() {
             self.to_key_name = names::normalize_new(&self.to_key_name)?;
         }
+        names::check_not_snapshot(&self.to_key_name, "create")?;
         let from = &self.key_args.key_name;
         if bucket.layout.is_tree() {
             if from.is_empty() {
@@ -140,7 +142,7 @@ fn in_tree(
         None => (parent_of(ns, bucket, to)?, names::leaf(to).to_owned()),
     };
     let old_parent = parent_of(ns, bucket, from)?;
-    ns.note_old_row(&source.info, &bucket.row_of(&source.info))?;
+    checkpoints::note_rename(ns, bucket, &source.info, &bucket.row_of(&source.info))?;
     move_node(ns, bucket, source, parent, old_parent, &name, args, at);
     Ok(())
 }

@@ -25,6 +25,9 @@ impl Write for RenameKeysRequest {
                 "Request type RenameKeys not supported with bucket layout FILE_SYSTEM_OPTIMIZED",
             ));
         }
+        for pair in &args.rename_keys_map {
+            crate::names::check_not_snapshot(&pair.to_key_name, "create")?;
+        }
         for pair in args.rename_keys_map.iter().filter(|_| caller.rules.hsync) {
             lease::check_renamable(ns, &bucket, &pair.from_key_name)?;
         }

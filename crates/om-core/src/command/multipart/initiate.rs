@@ -24,6 +24,7 @@ impl Write for MultipartInfoInitiateRequest {
     ) -> Result<Option<BlocksWanted>, Failure> {
         let args = &mut self.key_args;
         super::prepare(args, ns, caller)?;
+        crate::names::check_not_snapshot(&args.key_name, "create")?;
         crate::command::key::stamp_new(args, caller);
         args.multipart_upload_id = Some(upload_id(caller));
         Ok(None)

@@ -1,16 +1,15 @@
-//! `GetSnapshotInfo`: one snapshot by its name.
+//! `GetSnapshotInfo`: one snapshot by its name, with what deleting it would free now.
 
-use om_proto::{
-    InfoBucketRequest, OmRequest, OmResponse, SnapshotInfo, SnapshotInfoRequest,
-    SnapshotInfoResponse, Status, Type,
-};
+use om_proto::{OmResponse, SnapshotInfoRequest, SnapshotInfoResponse};
 
-use super::{bucket_of, request};
+use super::{Access, bucket_of};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::snapshots::{self, purge};
+
+/// A snapshot with more changes after it gets the size that the background service has stored.
+const CHANGES_MAX: usize = 20_000;
 
 pub(crate) fn read(
     body: &SnapshotInfoRequest,
@@ -18,26 +17,18 @@ pub(crate) fn read(
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
-    let (volume, name) = (body.volume_name.as_ref(), body.bucket_name.as_ref());
-    let bucket = bucket_of(volume, name, ns, caller, |volume_name, bucket_name| OmRequest {
-        info_bucket_request: Some(Box::new(InfoBucketRequest { volume_name, bucket_name })),
-        ..request(Type::InfoBucket)
-    })?;
-    let info = find(ns, &bucket, body.snapshot_name())?;
+    let bucket = bucket_of((body.volume_name(), body.bucket_name()), Access::Read, ns, caller)?;
+    let mut info = snapshots::find(ns, &bucket, body.snapshot_name())?;
+    if snapshots::state_of(ns, &bucket)?.is_some_and(|state| !state.is_migrating)
+        && let Some(size) =
+            purge::exclusive_size(ns, &bucket, snapshots::epoch_of(&info), CHANGES_MAX)?
+    {
+        (info.exclusive_size, info.exclusive_replicated_size) =
+            (size.exclusive_size, size.exclusive_replicated_size);
+        info.exclusive_size_delta_from_dir_deep_cleaning = Some(0);
+        info.exclusive_replicated_size_delta_from_dir_deep_cleaning = Some(0);
+    }
     reply.snapshot_info_response =
         Some(Box::new(SnapshotInfoResponse { snapshot_info: Some(info) }));
     Ok(Read::Reply)
-}
-
-/// A snapshot of a bucket.
-pub(super) fn find(
-    ns: &Namespace<'_>,
-    bucket: &Bucket,
-    name: &str,
-) -> Result<SnapshotInfo, Failure> {
-    let row = bucket.flat_row(name);
-    ns.get(&tables::SNAPSHOT, &row)?.ok_or_else(|| {
-        let message = format!("Snapshot '{}' is not found.", String::from_utf8_lossy(&row));
-        Failure::new(Status::FileNotFound, message)
-    })
 }

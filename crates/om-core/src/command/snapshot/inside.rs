@@ -1,128 +1,204 @@
-//! Names such as `.snapshot/<snapshot>/<key>`: a read that is answered from the snapshot's own tables.
+//! Names such as `.snapshot/<snapshot>/<key>`: a read that is served from the key tables of a snapshot.
 //!
 //! ```text
-//!  LookupKey .snapshot/snap1/dir/key ─► LookupKey dir/key over the tables of snap1 ─► names as asked for
+//!  LookupKey .snapshot/snap1/dir/key ─► LookupKey dir/key in the view of snap1 ─► names as the client sent them
 //! ```
+//! The request is authorized under the name without the prefix, so the policies and prefix ACLs of a key hold in snapshots too. A
+//! policy may also deny it under its full name.
 
-use om_proto::{OmRequest, OmResponse, SnapshotStatusProto, Status};
+use std::borrow::Cow;
+
+use om_proto::fields::{basic_key_info, key_info};
+use om_proto::ozone_obj::ObjectType;
+use om_proto::snapshot::{DIRECTORY, split};
+use om_proto::{KeyArgs, KeyInfo, OmRequest, OmResponse, Status};
 use prost::Message;
 
-use super::info;
+use crate::command::Caller;
+use crate::command::file::status;
+use crate::command::key::list::put_bytes;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-
-/// The folder of snapshots, in front of their names.
-const FOLDER: &str = ".snapshot/";
+use crate::snapshots::Snapshot;
+use crate::{key, replication};
 
 /// A read inside of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Inside {
-    /// Id of the snapshot, as its directory is called.
-    pub id: String,
-    /// What to ask its tables.
+    /// The snapshot.
+    pub snapshot: Snapshot,
+    /// The request for its view.
     pub request: OmRequest,
-    /// What stands before names there.
-    prefix: String,
+}
+
+macro_rules! key_args {
+    ($request:ident, $as:ident, $($borrow:tt)+) => {
+        ($request.lookup_key_request.$as().map(|body| $($borrow)+ body.key_args))
+            .or($request.get_key_info_request.$as().map(|body| $($borrow)+ body.key_args))
+            .or($request.lookup_file_request.$as().map(|body| $($borrow)+ body.key_args))
+            .or($request.get_file_status_request.$as().map(|body| $($borrow)+ body.key_args))
+            .or($request.list_status_request.$as().map(|body| $($borrow)+ body.key_args))
+            .or($request.get_object_tagging_request.$as().map(|body| $($borrow)+ body.key_args))
+    };
 }
 
 /// Volume, bucket, and the key or prefix that a request names.
-fn place(request: &mut OmRequest) -> Option<(&mut String, &mut String, &mut String)> {
-    let r = request;
-    if let Some(list) = &mut r.list_keys_request {
-        let prefix = list.prefix.get_or_insert_default();
-        return Some((&mut list.volume_name, &mut list.bucket_name, prefix));
+fn place(request: &OmRequest) -> Option<(&str, &str, &str)> {
+    if let Some(list) = &request.list_keys_request {
+        return Some((&list.volume_name, &list.bucket_name, list.prefix()));
     }
-    let args = (r.lookup_key_request.as_mut().map(|body| &mut body.key_args))
-        .or(r.get_key_info_request.as_mut().map(|body| &mut body.key_args))
-        .or(r.lookup_file_request.as_mut().map(|body| &mut body.key_args))
-        .or(r.get_file_status_request.as_mut().map(|body| &mut body.key_args))
-        .or(r.list_status_request.as_mut().map(|body| &mut body.key_args))?;
-    Some((&mut args.volume_name, &mut args.bucket_name, &mut args.key_name))
-}
-
-/// Behind which key a listing goes on.
-fn start(request: &mut OmRequest) -> Option<&mut String> {
-    let status = request.list_status_request.as_mut().map(|list| &mut list.start_key);
-    status.or(request.list_keys_request.as_mut().and_then(|list| list.start_key.as_mut()))
+    if let Some(body) =
+        request.get_acl_request.as_ref().filter(|it| it.obj.res_type() == ObjectType::Key)
+    {
+        let mut parts = body.obj.path.strip_prefix('/').unwrap_or(&body.obj.path).splitn(3, '/');
+        return Some((parts.next()?, parts.next()?, parts.next()?));
+    }
+    let args: &KeyArgs = key_args!(request, as_ref, &)?;
+    Some((&args.volume_name, &args.bucket_name, &args.key_name))
 }
 
 /// Whether a request reads inside of a snapshot; cheap.
 pub fn is_inside(request: &OmRequest) -> bool {
-    let keys = [
-        request.lookup_key_request.as_ref().map(|body| &body.key_args.key_name),
-        request.get_key_info_request.as_ref().map(|body| &body.key_args.key_name),
-        request.lookup_file_request.as_ref().map(|body| &body.key_args.key_name),
-        request.get_file_status_request.as_ref().map(|body| &body.key_args.key_name),
-        request.list_status_request.as_ref().map(|body| &body.key_args.key_name),
-        request.list_keys_request.as_ref().and_then(|body| body.prefix.as_ref()),
-    ];
-    keys.into_iter().flatten().any(|key| split(key).is_some())
+    place(request).is_some_and(|(.., name)| split(name).is_some())
 }
 
-/// Snapshot and name in it.
-fn split(name: &str) -> Option<(&str, &str)> {
-    let rest = name.strip_prefix(FOLDER)?;
-    let (snapshot, key) = rest.split_once('/').unwrap_or((rest, ""));
-    (!snapshot.is_empty()).then_some((snapshot, key))
-}
-
-/// Finds the snapshot of a request for which [`is_inside`] is true.
+/// Finds the snapshot of a request for which [`is_inside`] is true. `None` if there is none, and the bucket has keys of its own below
+/// `.snapshot`: a rename can put them there.
 ///
 /// # Errors
-/// FILE_NOT_FOUND where there is no such snapshot, or it is about to go.
-pub fn enter(mut request: OmRequest, ns: &Namespace<'_>) -> Result<Inside, Failure> {
-    let Some((volume, bucket, name)) = place(&mut request) else {
-        return Err(Failure::new(Status::InvalidRequest, "The request names no key"));
+/// FILE_NOT_FOUND if there is no such snapshot, or it is deleted. PERMISSION_DENIED.
+pub fn enter(
+    outer: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Option<Inside>, Failure> {
+    let found =
+        place(outer).and_then(|(volume, bucket, name)| Some((volume, bucket, split(name)?)));
+    let Some((volume, bucket, (snapshot, key))) = found else {
+        return Err(Failure::new(Status::InvalidRequest, "The request names no snapshot"));
     };
-    let (snapshot, key) = split(name).unwrap_or_default();
-    let (snapshot, key) = (snapshot.to_owned(), key.to_owned());
-    let found = ns.resolve(volume, bucket)?;
-    let info = info::find(ns, &found, &snapshot)?;
-    if info.snapshot_status() != SnapshotStatusProto::SnapshotActive {
-        let row = String::from_utf8_lossy(&found.flat_row(&snapshot)).into_owned();
-        let message =
-            format!("Unable to load snapshot. Snapshot with table key '{row}' is no longer active");
-        return Err(Failure::new(Status::FileNotFound, message));
+    let home = match outer.get_key_info_request.as_ref().is_some_and(|it| it.assume_s3_context()) {
+        true => Cow::Owned(crate::tenants::s3_home(outer, ns, caller.rules)?.0),
+        false => Cow::Borrowed(volume),
+    };
+    crate::rights::check_not_denied(outer, &home, ns, caller)?;
+    let real = ns.resolve(&home, bucket)?;
+    let opened = match Snapshot::open(ns, &real, snapshot) {
+        Err(Failure::Refused(_))
+            if status::find(ns, &real, DIRECTORY)?
+                .is_some_and(|(_, is_directory)| is_directory) =>
+        {
+            return Ok(None);
+        }
+        opened => opened?,
+    };
+
+    let mut request = outer.clone();
+    let inner_start = |start: &mut String| {
+        if let Some((_, key)) = split(start).filter(|(other, _)| *other == snapshot) {
+            *start = key.to_owned();
+        }
+    };
+    if let Some(list) = &mut request.list_keys_request {
+        list.prefix = Some(key.to_owned());
+        list.start_key.iter_mut().for_each(inner_start);
     }
-    // The snapshot knows nothing of links that came later.
-    let (real_volume, real_bucket) = found.names();
-    real_volume.clone_into(volume);
-    real_bucket.clone_into(bucket);
-    *name = key;
-    if let Some(start) = start(&mut request)
-        && let Some((_, key)) = split(start)
-    {
-        *start = key.to_owned();
+    if let Some(list) = &mut request.list_status_request {
+        inner_start(&mut list.start_key);
     }
-    let id = info.snapshot_id.map(crate::snapshots::text).unwrap_or_default();
-    Ok(Inside { id, request, prefix: format!("{FOLDER}{snapshot}/") })
+    if let Some(body) = &mut request.get_acl_request {
+        body.obj.path = format!("/{volume}/{bucket}/{key}");
+    }
+    if let Some(args) = key_args!(request, as_mut, &mut) {
+        key.clone_into(&mut args.key_name);
+    }
+    Ok(Some(Inside { snapshot: opened, request }))
 }
+
+/// The fields of `OMResponse` that lead to the name of a key.
+const NAMES: [&[u32]; 8] = {
+    use om_proto::fields::om_response as response;
+    const KEY: u32 = key_info::KEY_NAME;
+    const BASIC: u32 = basic_key_info::KEY_NAME;
+    use om_proto::fields::{
+        file_status, file_status_light as light, get_file_status_response, get_key_info_response,
+        list_keys_light_response, list_keys_response, list_status_light_response,
+        list_status_response, lookup_file_response, lookup_key_response,
+    };
+    [
+        &[response::LOOKUP_KEY_RESPONSE, lookup_key_response::KEY_INFO, KEY],
+        &[response::GET_KEY_INFO_RESPONSE, get_key_info_response::KEY_INFO, KEY],
+        &[response::LOOKUP_FILE_RESPONSE, lookup_file_response::KEY_INFO, KEY],
+        &[
+            response::GET_FILE_STATUS_RESPONSE,
+            get_file_status_response::STATUS,
+            file_status::KEY_INFO,
+            KEY,
+        ],
+        &[
+            response::LIST_STATUS_RESPONSE,
+            list_status_response::STATUSES,
+            file_status::KEY_INFO,
+            KEY,
+        ],
+        &[response::LIST_KEYS_RESPONSE, list_keys_response::KEY_INFO, KEY],
+        &[
+            response::LIST_STATUS_LIGHT_RESPONSE,
+            list_status_light_response::STATUSES,
+            light::BASIC_KEY_INFO,
+            BASIC,
+        ],
+        &[response::LIST_KEYS_LIGHT_RESPONSE, list_keys_light_response::BASIC_KEY_INFO, BASIC],
+    ]
+};
 
 impl Inside {
-    /// An encoded answer of the snapshot's tables with the names that the client knows.
+    /// An encoded response of the snapshot's view, with the names that the client knows.
     pub fn answer(&self, reply: &[u8]) -> Vec<u8> {
-        let Ok(mut reply) = OmResponse::decode(reply) else { return reply.to_vec() };
-        for name in names_in(&mut reply) {
-            name.insert_str(0, &self.prefix);
-        }
-        reply.encode_to_vec()
+        let prefix = format!("{DIRECTORY}/{}/", self.snapshot.info.name());
+        let reply = self.with_root(reply).map_or(Cow::Borrowed(reply), Cow::Owned);
+        prefixed(&reply, &NAMES, prefix.as_bytes()).unwrap_or_else(|| reply.into_owned())
+    }
+
+    /// The status of a bucket's root has no key; that of a snapshot's has one, for its name.
+    fn with_root(&self, reply: &[u8]) -> Option<Vec<u8>> {
+        self.request.get_file_status_request.as_ref()?;
+        let mut reply = OmResponse::decode(reply).ok()?;
+        let response =
+            reply.get_file_status_response.as_mut().filter(|it| it.status.key_info.is_none())?;
+        let info = &self.snapshot.info;
+        let root = response.status.key_info.insert(KeyInfo {
+            volume_name: info.volume_name().to_owned(),
+            bucket_name: info.bucket_name().to_owned(),
+            creation_time: info.creation_time(),
+            modification_time: info.creation_time(),
+            key_location_list: vec![key::location_list(0, Vec::new())],
+            ..KeyInfo::default()
+        });
+        replication::write_to(hdds_types::ReplicationConfig::DEFAULT, root);
+        Some(reply.encode_to_vec())
     }
 }
 
-fn names_in(reply: &mut OmResponse) -> Vec<&mut String> {
-    let mut keys = Vec::new();
-    keys.extend(reply.lookup_key_response.as_mut().and_then(|r| r.key_info.as_mut()));
-    keys.extend(reply.get_key_info_response.as_mut().and_then(|r| r.key_info.as_mut()));
-    keys.extend(reply.lookup_file_response.as_mut().and_then(|r| r.key_info.as_mut()));
-    keys.extend(reply.get_file_status_response.as_mut().and_then(|r| r.status.key_info.as_mut()));
-    let listed = reply.list_status_response.iter_mut().flat_map(|list| &mut list.statuses);
-    keys.extend(listed.filter_map(|status| status.key_info.as_mut()));
-    keys.extend(reply.list_keys_response.iter_mut().flat_map(|list| &mut list.key_info));
-    let mut names: Vec<&mut String> = keys.into_iter().map(|key| &mut key.key_name).collect();
-
-    let listed = reply.list_status_light_response.iter_mut().flat_map(|list| &mut list.statuses);
-    let light = listed.filter_map(|status| status.basic_key_info.as_mut());
-    let keys = reply.list_keys_light_response.iter_mut().flat_map(|list| &mut list.basic_key_info);
-    names.extend(light.chain(keys).filter_map(|key| key.key_name.as_mut()));
-    names
+/// A message with `prefix` before the fields at the ends of `paths`. It is not decoded, which would drop the extensions of listings.
+fn prefixed(message: &[u8], paths: &[&[u32]], prefix: &[u8]) -> Option<Vec<u8>> {
+    use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+    let (mut rest, mut changed) = (message, Vec::with_capacity(message.len() + prefix.len()));
+    while !rest.is_empty() {
+        let field = rest;
+        let (number, kind) = decode_key(&mut rest).ok()?;
+        let path = paths.iter().find(|path| path[0] == number && kind == WireType::LengthDelimited);
+        let Some(path) = path else {
+            skip_field(kind, number, &mut rest, DecodeContext::default()).ok()?;
+            changed.extend_from_slice(&field[..field.len() - rest.len()]);
+            continue;
+        };
+        let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+        let value = match (rest.split_off(..length)?, &path[1..]) {
+            (name, []) => [prefix, name].concat(),
+            (inner, below) => prefixed(inner, &[below], prefix)?,
+        };
+        put_bytes(&mut changed, number, &value);
+    }
+    Some(changed)
 }

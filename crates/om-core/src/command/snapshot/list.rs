@@ -2,11 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use om_proto::{
-    ListKeysRequest, ListSnapshotRequest, ListSnapshotResponse, OmRequest, OmResponse, Type,
-};
+use om_proto::{ListSnapshotRequest, ListSnapshotResponse, OmResponse};
 
-use super::{bucket_of, request};
+use super::{Access, bucket_of};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -18,15 +16,7 @@ pub(crate) fn read(
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
-    let (volume, name) = (body.volume_name.as_ref(), body.bucket_name.as_ref());
-    let bucket = bucket_of(volume, name, ns, caller, |volume_name, bucket_name| OmRequest {
-        list_keys_request: Some(Box::new(ListKeysRequest {
-            volume_name,
-            bucket_name,
-            ..ListKeysRequest::default()
-        })),
-        ..request(Type::ListKeys)
-    })?;
+    let bucket = bucket_of((body.volume_name(), body.bucket_name()), Access::List, ns, caller)?;
     let max = usize::try_from(body.max_list_result()).unwrap_or(0).min(caller.rules.list_rows_max);
     let prefix = bucket.flat_row(body.prefix());
     let after = bucket.flat_row(body.prev_snapshot());

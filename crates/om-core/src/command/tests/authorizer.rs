@@ -25,7 +25,7 @@ impl UserNames for Realm {
     }
 }
 
-fn bob_may(rights: u8) -> OzoneAclInfo {
+pub(super) fn bob_may(rights: u8) -> OzoneAclInfo {
     OzoneAclInfo { rights: vec![rights].into(), ..acl::of_user("bob") }
 }
 
@@ -46,19 +46,19 @@ fn put_for_bob(om: &mut Om, key: &str) -> String {
     version
 }
 
-fn statement(effect: &str, action: &str, resource: &str, more: &str) -> String {
+pub(super) fn statement(effect: &str, action: &str, resource: &str, more: &str) -> String {
     format!(
         r#"{{"Statement":{{"Effect":"{effect}","Action":"s3:{action}","Resource":"arn:aws:s3:::{resource}"{more}}}}}"#
     )
 }
 
-fn set_user_policy(om: &Om, name: &str, document: String) {
+pub(super) fn set_user_policy(om: &Om, name: &str, document: String) {
     let policies = vec![KeyValue { key: "p".into(), value: Some(document) }];
     let row = UserPolicies { policies, groups: Vec::new() };
     om.edit(|ns| ns.put(&tables::USER_POLICY, name.as_bytes().to_vec(), &row));
 }
 
-fn link(om: &mut Om, name: &str, source: &str) {
+pub(super) fn link(om: &mut Om, name: &str, source: &str) {
     let mut link = create_bucket("vol", name, BucketLayoutProto::ObjectStore);
     let info = &mut link.create_bucket_request.as_mut().unwrap().bucket_info;
     (info.source_volume, info.source_bucket) = (Some("vol".into()), Some(source.into()));

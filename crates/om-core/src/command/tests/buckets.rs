@@ -233,8 +233,7 @@ fn what_a_snapshot_may_hold_counts_after_it_was_deleted() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     om.ok(set_quota(Some(100), None));
     om.put("key", 20);
-    let row = Some(Bytes::from_static(b"x"));
-    om.edit(|ns| ns.put_bytes(tables::SNAPSHOT_INFO_SLOT, b"/vol/buck/monday".as_slice(), row));
+    om.ok(super::snapshots::cluster::create_snapshot("monday"));
     om.ok(delete_key("key", false));
     assert_eq!(om.refused(create_key("next", 20)).0, Status::QuotaExceeded);
     om.put("next", 10);

@@ -281,7 +281,7 @@ fn a_listing_pages_through_flushed_and_unflushed_keys_in_byte_order() {
 #[test]
 fn what_is_not_served_says_so() {
     let mut om = obs();
-    let (status, _) = om.refused(kind(Type::CreateSnapshot));
+    let (status, _) = om.refused(kind(Type::CheckVolumeAccess));
     assert_eq!(status, Status::NotSupportedOperation);
     let refused = om.refused(kind(Type::UnknownCommand));
     let message = "Unrecognized write command type request UnknownCommand";

@@ -36,7 +36,7 @@ impl Om {
         }
     }
 
-    fn expire_open_keys(&mut self, before: u64) {
+    pub(super) fn expire_open_keys(&mut self, before: u64) {
         self.delete_open_keys(deletion::expired_open_keys(&self.ns(), before, 10).unwrap());
     }
 

@@ -85,7 +85,7 @@ fn the_table_of_requests_is_that_of_the_code() {
         let route = request_type::of(kind_of).route;
         let is_rejected = matches!(route, Route::JavaOnly | Route::Unsupported | Route::Unknown);
         // The server answers these from its own state.
-        if route == Route::Administration
+        if matches!(route, Route::Administration | Route::SnapshotDiff)
             || matches!(kind_of, Type::ServiceList | Type::PrepareStatus)
         {
             assert_eq!(here, "served", "{name}");

@@ -1,169 +1,322 @@
-//! What a Java Ozone Manager left of Ozone snapshots.
+//! Snapshots, one behaviour at a time. `snapshot_model.rs` combines them at random.
 
-use hdds_proto::hdds::Uuid;
-use ozone_db::{Batch, Store};
+pub(super) mod cluster;
 
+use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
+use cluster::{Cluster, create_snapshot, delete_snapshot, restore};
+use om_proto::ozone_obj::ObjectType;
+use om_proto::snapshot::{SCHEDULE_PROPERTY, Schedule};
+
+use super::authorizer::{bob_may, link, set_user_policy, statement};
+use super::rights::{Host, strict};
+use super::versions::set_bucket;
 use super::*;
-use crate::command::snapshot::inside;
-use crate::deletion::TreeWalk;
-use crate::snapshots::text;
+use crate::snapshots::{Snapshot, diff, schedule};
+use crate::{FeatureLevel, snapshots};
 
-const ID: Uuid = Uuid { most_sig_bits: 0x0123_4567_89ab_cdef, least_sig_bits: -1 };
-
-/// With a bucket that had a snapshot made after the entry `made`.
-fn with_snapshot(layout: BucketLayoutProto, made: &'static str) -> Om {
-    let store = MemoryStore::default();
-    let snapshot = SnapshotInfo {
-        snapshot_id: Some(ID),
-        create_transaction_info: Some(made.as_bytes().into()),
-        ..Default::default()
+fn lines(entries: &[diff::Entry]) -> Vec<String> {
+    let line = |it: &diff::Entry| {
+        let target = it.target.as_ref().map(|target| format!(" {target}")).unwrap_or_default();
+        format!("{} {}{target}", ["-", "R", "+", "M"][usize::from(it.rank()) - 1], it.path)
     };
-    let mut batch = Batch::default();
-    batch.put(tables::SNAPSHOT.def.name, "/vol/buck/snap", snapshot.encode_to_vec());
-    store.write(batch, Durability::Memory).unwrap();
-    let mut om = Om { cache: TableCache::new(Arc::new(store)), ..Om::new() };
-    om.ok(create_volume("vol"));
-    om.ok(create_bucket("vol", "buck", layout));
-    om
+    entries.iter().map(line).collect()
 }
 
-fn old_row(om: &Om, key: &KeyInfo) -> Option<String> {
-    let note = format!("/vol/buck/{}", key.object_id.unwrap().cast_signed());
-    let row = om.ns().get_bytes(tables::SNAPSHOT_RENAMED_SLOT, note.as_bytes()).unwrap();
-    row.map(|row| String::from_utf8(row.to_vec()).unwrap())
+fn names(names: &[&str]) -> Vec<String> {
+    names.iter().map(|name| (*name).to_owned()).collect()
 }
 
 #[test]
-fn a_renamed_key_is_found_under_the_name_that_the_snapshot_knows() {
-    let mut om = with_snapshot(BucketLayoutProto::ObjectStore, "1#100");
-    let key = om.put("first", 10);
-    om.ok(rename_key("first", "second"));
-    om.ok(rename_key("second", "third"));
-    assert_eq!(old_row(&om, &key).as_deref(), Some("/vol/buck/first"));
-
-    let mut om = with_snapshot(BucketLayoutProto::FileSystemOptimized, "1#100");
-    let key = om.put("dir/first", 10);
-    let row = om.rows(&tables::FILE).remove(0);
-    om.ok(rename_key("dir/first", "dir/second"));
-    assert_eq!(old_row(&om, &key), Some(row));
-
-    let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
-    let key = om.put("first", 10);
-    om.ok(rename_key("first", "second"));
-    assert_eq!(old_row(&om, &key), None);
-}
-
-#[test]
-fn deleted_trees_that_a_snapshot_may_have_are_not_taken_apart() {
-    let mut om = with_snapshot(BucketLayoutProto::FileSystemOptimized, "1#4");
-    // The third and fourth entry, and the fifth and sixth.
-    om.put("old/file", 10);
-    om.put("new/file", 10);
-    om.ok(delete_key("old", true));
-    om.ok(delete_key("new", true));
-    let mut walk = TreeWalk::default();
-    let plan = walk.next(&om.ns(), 100).unwrap().unwrap();
-    let taken: Vec<_> =
-        plan.deleted_path.iter().filter_map(|path| path.deleted_dir.as_ref()).collect();
-    assert_eq!(taken.len(), 1);
-    assert!(taken[0].contains("/new/"), "{taken:?}");
-    om.ok(OmRequest {
-        purge_directories_request: Some(Box::new(plan)),
-        ..kind(Type::PurgeDirectories)
-    });
-    assert!(walk.next(&om.ns(), 100).unwrap().is_none());
-    assert_eq!(om.rows(&tables::DELETED_DIRECTORY).len(), 1);
-}
-
-#[test]
-fn a_purge_that_was_planned_before_a_snapshot_is_void() {
-    let mut om = with_snapshot(BucketLayoutProto::ObjectStore, "1#100");
-    om.put("key", 10);
-    om.ok(delete_key("key", false));
-    let row = om.rows(&tables::DELETED).remove(0);
-    let purge = |expected: Option<Uuid>, left: Vec<SnapshotMoveKeyInfos>| OmRequest {
-        purge_keys_request: Some(Box::new(PurgeKeysRequest {
-            deleted_keys: vec![DeletedKeys { keys: vec![row.clone()], ..Default::default() }],
-            expected_previous_snapshot_id: Some(NullableUuid { uuid: expected }),
-            keys_to_update: left,
-            ..Default::default()
-        })),
-        ..kind(Type::PurgeKeys)
-    };
-    let (status, message) = om.refused(purge(None, Vec::new()));
-    assert_eq!(status, Status::InvalidRequest);
-    assert!(message.ends_with("null but was 01234567-89ab-cdef-ffff-ffffffffffff"), "{message}");
-    assert_eq!(om.rows(&tables::DELETED), std::slice::from_ref(&row));
-    let left = SnapshotMoveKeyInfos { key: Some("/vol/buck/left/1".into()), ..Default::default() };
-    om.ok(purge(Some(ID), vec![left]));
-    assert_eq!(om.rows(&tables::DELETED), ["/vol/buck/left/1"]);
-    assert_eq!(text(ID).len(), 36);
-}
-
-#[test]
-fn what_java_found_out_about_a_snapshot_is_kept() {
-    let mut om = with_snapshot(BucketLayoutProto::ObjectStore, "1#100");
-    let wanted = SetSnapshotPropertyRequest {
-        snapshot_key: Some("/vol/buck/snap".into()),
-        snapshot_size: Some(SnapshotSize { exclusive_size: Some(5), ..Default::default() }),
-        deep_cleaned_deleted_dir: Some(true),
-        ..Default::default()
-    };
-    let request = OmRequest {
-        set_snapshot_property_requests: vec![wanted],
-        ..kind(Type::SetSnapshotProperty)
-    };
-    // Clients may not.
-    assert_eq!(om.refused(request.clone()).0, Status::NotSupportedOperation);
+fn creating_a_snapshot_writes_its_row_and_the_state_of_its_bucket_and_nothing_else() {
+    let mut om = Om::with_bucket(FileSystemOptimized);
+    om.put("dir/key", 10);
+    om.now = 1_798_275_692_942;
+    let mut request = create_snapshot("");
+    prepare(&mut request, &om.ns(), &om.caller()).unwrap();
     let Outcome { reply, changes, .. } =
-        apply(Box::new(request), At { term: 1, index: 50 }, om.ns()).unwrap();
-    assert_eq!(reply.status(), Status::Ok);
-    om.cache.apply(Applied { term: 1, index: 50 }, changes);
-    let snapshot = om.row(&tables::SNAPSHOT, "/vol/buck/snap").unwrap();
-    assert_eq!((snapshot.exclusive_size, snapshot.deep_cleaned_deleted_dir), (Some(5), Some(true)));
-    assert_eq!(snapshot.snapshot_id, Some(ID));
+        apply(Box::new(request), At { term: 2, index: 9 }, om.ns()).unwrap();
+    assert_eq!(
+        changes.iter().map(|it| tables::ALL[it.slot]).collect::<Vec<_>>(),
+        ["snapshotBucketTable", "snapshotInfoTable"]
+    );
+    let info = reply.create_snapshot_response.unwrap().snapshot_info.unwrap();
+    assert_eq!(
+        (info.name(), info.create_transaction_info()),
+        ("s20261226-090132.942", &b"2#9"[..])
+    );
+    assert_eq!((info.referenced_size(), info.referenced_replicated_size()), (10, 30));
 }
 
 #[test]
-fn a_snapshot_is_listed_and_what_is_in_it_is_read_under_the_names_that_were_asked_for() {
-    let om = with_snapshot(BucketLayoutProto::ObjectStore, "1#100");
-    let list = |after: &str| {
-        let request = ListSnapshotRequest {
-            volume_name: Some("vol".into()),
-            bucket_name: Some("buck".into()),
-            prev_snapshot: Some(after.into()),
-            max_list_result: Some(10),
-            ..Default::default()
+fn names_limits_and_older_members_reject_a_snapshot_before_it_is_logged() {
+    let mut cluster = Cluster::new(ObjectStore);
+    cluster.snapshot("one");
+    let om = &mut cluster.om;
+    assert_eq!(om.refused(create_snapshot("one")).0, Status::FileAlreadyExists);
+    let logged = om.index;
+    let (status, message) = om.refused(create_snapshot("A_b"));
+    assert_eq!(
+        (status, &*message),
+        (
+            Status::InvalidSnapshotError,
+            "Invalid snapshot name: A_b\nsnapshot name does not support uppercase characters"
+        )
+    );
+    assert_eq!(om.refused(create_snapshot("a/b")).0, Status::InvalidSnapshotError);
+    om.rules.snapshots_max = 1;
+    assert_eq!(om.refused(create_snapshot("two")).0, Status::TooManySnapshots);
+    om.rules.agreed.level = FeatureLevel::BASE;
+    for (request, name) in [
+        (create_snapshot("two"), "CreateSnapshot"),
+        (delete_snapshot("one"), "DeleteSnapshot"),
+        (restore("one", &[], false), "RestoreSnapshot"),
+    ] {
+        let (status, message) = om.refused(request);
+        assert!(status == Status::NotSupportedOperation && message.starts_with(name), "{message}");
+    }
+    assert_eq!(om.index, logged);
+}
+
+#[test]
+fn purging_a_snapshot_links_its_neighbours_in_both_chains() {
+    let mut cluster = Cluster::new(ObjectStore);
+    ["one", "two", "three"].into_iter().for_each(|name| cluster.snapshot(name));
+    assert_eq!(cluster.info("three").path_previous_snapshot_id, cluster.info("two").snapshot_id);
+    cluster.om.ok(delete_snapshot("two"));
+    assert_eq!(
+        cluster.om.refused(delete_snapshot("two")).1,
+        "Snapshot is already deleted. Pending reclamation."
+    );
+    cluster.settle();
+    let (first, last) = (cluster.info("one").snapshot_id, cluster.info("three"));
+    assert_eq!((last.path_previous_snapshot_id, last.global_previous_snapshot_id), (first, first));
+}
+
+#[test]
+fn a_diff_has_the_entries_and_the_order_of_java_ozone() {
+    let mut cluster = Cluster::new(FileSystemOptimized);
+    for name in ["gone/sub/file", "gone/saved", "m/f", "m/same", "ren", "back", "again"] {
+        cluster.om.put(name, 10);
+    }
+    cluster.snapshot("one");
+    for (from, to) in
+        [("gone/saved", "saved"), ("m", "m2"), ("ren", "ren2"), ("back", "x"), ("x", "back")]
+    {
+        cluster.om.ok(rename_key(from, to));
+    }
+    cluster.om.ok(delete_key("gone", true));
+    cluster.om.ok(delete_key("again", false));
+    for name in ["m2/f", "ren2", "again", "n/new"] {
+        cluster.om.put(name, 20);
+    }
+    cluster.snapshot("two");
+    let expected = [
+        "- gone",
+        "- again",
+        "R gone/saved saved",
+        "R m m2",
+        "R ren ren2",
+        "R back back",
+        "+ again",
+        "+ n",
+        "+ n/new",
+        "M m/f",
+        "M ren",
+    ];
+    let created = |cluster: &Cluster| {
+        lines(&cluster.diff("two", "one"))
+            .into_iter()
+            .filter(|it| it.starts_with('+'))
+            .collect::<Vec<_>>()
+    };
+    // Before and after the deleted directory is purged.
+    for _ in 0..2 {
+        assert_eq!(lines(&cluster.diff("one", "two")), expected);
+        assert_eq!(created(&cluster), ["+ gone", "+ gone/sub", "+ gone/sub/file", "+ again"]);
+        cluster.settle();
+    }
+}
+
+#[test]
+fn a_swap_is_replayed_by_way_of_a_temporary_name() {
+    let mut cluster = Cluster::new(ObjectStore);
+    cluster.om.put("a", 1);
+    cluster.om.put("b", 2);
+    cluster.snapshot("one");
+    for (from, to) in [("a", "t"), ("b", "a"), ("t", "b")] {
+        cluster.om.ok(rename_key(from, to));
+    }
+    cluster.snapshot("two");
+    let entries = cluster.diff("one", "two");
+    assert_eq!(lines(&entries), ["R a b", "R b a"]);
+    assert_eq!(
+        lines(&diff::replayable(&entries, false)),
+        ["R a .snapshot-diff-0", "R b a", "R .snapshot-diff-0 b"]
+    );
+}
+
+#[test]
+fn a_key_with_an_old_row_in_many_epochs_is_listed_once_in_each() {
+    let mut cluster = Cluster::new(ObjectStore);
+    (0..30).for_each(|n| drop(cluster.om.put(&format!("k{n}"), 100)));
+    for size in 1..60 {
+        cluster.om.put("k1", size);
+        cluster.snapshot(&format!("s{size:02}"));
+    }
+    for size in 1..60 {
+        let contents = cluster.contents(&format!("s{size:02}"));
+        assert_eq!((contents.len(), contents["k1"].data_size), (30, size));
+    }
+}
+
+#[test]
+fn a_restore_fits_a_bucket_whose_quota_the_snapshot_fills() {
+    let mut cluster = Cluster::new(Legacy);
+    cluster.om.put("key", 10);
+    cluster.snapshot("one");
+    cluster.om.ok(delete_key("key", false));
+    cluster
+        .om
+        .edit(|ns| ns.put_bucket(&BucketInfo { quota_in_bytes: Some(30), ..cluster.om.bucket() }));
+    cluster.settle();
+    let open = cluster.om.write(create_key("other", 1));
+    assert_eq!(open.status(), Status::QuotaExceeded);
+    cluster.restore("one", &names(&["key"]), false).unwrap();
+    assert_eq!(
+        (cluster.om.bucket().used_bytes(), cluster.om.bucket().snapshot_used_bytes()),
+        (30, 0)
+    );
+}
+
+#[test]
+fn a_restore_of_more_objects_than_one_entry_has_ids_for_takes_several() {
+    let mut cluster = Cluster::new(FileSystemOptimized);
+    let all: Vec<String> = (0..400).map(|n| format!("top/d{n}/file")).collect();
+    all.iter().for_each(|name| drop(cluster.om.put(name, 1)));
+    cluster.snapshot("one");
+    cluster.om.ok(delete_key("top", true));
+    cluster.restore("one", &all, false).unwrap();
+    cluster.om.ok(delete_snapshot("one"));
+    cluster.settle();
+    let ids: std::collections::BTreeSet<_> =
+        cluster.live().values().map(KeyInfo::object_id).collect();
+    assert_eq!((ids.len(), cluster.freed.len()), (801, 0));
+}
+
+#[test]
+fn a_snapshot_is_corrupt_after_another_program_has_applied_entries() {
+    for is_announced in [true, false] {
+        let mut cluster = Cluster::new(ObjectStore);
+        cluster.snapshot("one");
+        cluster.flush();
+        let (store, mut batch) = (cluster.om.cache.store().clone(), ozone_db::Batch::default());
+        if is_announced {
+            snapshots::keep_valid(&*store, 50, &mut batch).unwrap();
+        }
+        batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, "2#50");
+        store.write(batch, Durability::Memory).unwrap();
+        cluster.om.index = 50;
+        cluster.crash();
+        cluster.snapshot("two");
+        let open = |name| {
+            Snapshot::open(&cluster.om.ns(), &cluster.bucket(), name)
+                .map(drop)
+                .map_err(|it| it.into_error().status)
         };
+        assert_eq!((open("one").is_ok(), open("two")), (is_announced, Ok(())));
+        cluster.om.ok(delete_snapshot("one"));
+    }
+}
+
+#[test]
+fn only_the_owner_and_administrators_change_snapshots_and_a_deny_binds_the_owner() {
+    let mut cluster = Cluster::of(strict(ObjectStore));
+    cluster.om.put("secret", 1);
+    cluster.snapshot("one");
+    let om = &mut cluster.om;
+    om.rules.s3_volume = "vol".into();
+    om.grant(ObjectType::Volume, "/vol", bob_may(0x80));
+    om.grant(ObjectType::Bucket, "/vol/buck", bob_may(0x80));
+    let requests = || {
+        [create_snapshot("two"), restore("one", &names(&["secret"]), false), delete_snapshot("one")]
+    };
+    for request in requests() {
+        assert_eq!(om.write_as("bob", &Host, request).status(), Status::PermissionDenied);
+    }
+    om.edit(|ns| ns.put_bucket(&BucketInfo { owner: Some("bob".into()), ..om.bucket() }));
+    set_user_policy(om, "bob", statement("Deny", "PutObject", "buck/secret", ""));
+    let statuses = requests().map(|request| om.write_as("bob", &Host, request).status());
+    assert_eq!(statuses, [Status::Ok, Status::PermissionDenied, Status::Ok]);
+}
+
+#[test]
+fn policies_and_links_hold_inside_a_snapshot() {
+    let mut cluster = Cluster::of(strict(ObjectStore));
+    let om = &mut cluster.om;
+    om.rules.s3_volume = "vol".into();
+    om.grant(ObjectType::Volume, "/vol", bob_may(1));
+    om.grant(ObjectType::Bucket, "/vol/buck", bob_may(1));
+    for name in ["open", "secret"] {
+        om.put(name, 1);
+        om.grant(ObjectType::Key, &format!("/vol/buck/{name}"), bob_may(1));
+    }
+    link(om, "door", "buck");
+    cluster.snapshot("one");
+    let om = &cluster.om;
+    let caller = Caller { user: "bob", principal: "bob", groups: &Host, ..om.caller() };
+    let read = |bucket: &str, key: &str| {
+        let key_args =
+            KeyArgs { bucket_name: bucket.into(), ..args(&format!(".snapshot/one/{key}")) };
         let request = OmRequest {
-            list_snapshot_request: Some(Box::new(request)),
-            ..kind(Type::ListSnapshot)
+            lookup_key_request: Some(Box::new(LookupKeyRequest { key_args })),
+            ..kind(Type::LookupKey)
         };
-        om.read(request).list_snapshot_response.unwrap().snapshot_info
+        let Ok(Some(inside)) = crate::command::snapshot::inside::enter(&request, &om.ns(), &caller)
+        else {
+            return false;
+        };
+        let view = om.ns().with_view(inside.snapshot.view(&|id| cluster.open(id)).unwrap());
+        crate::rights::check(&inside.request, &view, &caller).is_ok()
     };
-    assert_eq!(list("").len(), 1);
-    assert_eq!(list("snap").len(), 0);
+    let may_diff = || {
+        crate::command::snapshot::diff::pair(("vol", "buck"), ("one", "one"), &om.ns(), &caller)
+            .is_ok()
+    };
+    assert!(read("buck", "secret") && read("door", "secret") && may_diff());
+    set_user_policy(om, "bob", statement("Deny", "GetObject", "buck/secret", ""));
+    assert!(read("buck", "open") && !read("buck", "secret") && !read("door", "secret"));
+    set_user_policy(om, "bob", statement("Deny", "GetObject", "buck/.snapshot/*", ""));
+    assert!(!read("buck", "open"));
+    set_user_policy(om, "bob", statement("Deny", "ListBucket", "buck", ""));
+    assert!(!may_diff());
+    set_user_policy(om, "bob", statement("Allow", "GetObject", "buck/open", ""));
+    assert!(!may_diff(), "a policy that lets him see the bucket does not let him see its names");
+}
 
-    let lookup = |key: &str| OmRequest {
-        lookup_key_request: Some(Box::new(LookupKeyRequest { key_args: args(key) })),
-        ..kind(Type::LookupKey)
-    };
-    assert!(!inside::is_inside(&lookup(".snapshots/snap/key")));
-    assert!(!inside::is_inside(&lookup("dir/.snapshot/snap/key")));
-    let asked = lookup(".snapshot/snap/dir/key");
-    assert!(inside::is_inside(&asked));
-    let inside = inside::enter(asked, &om.ns()).unwrap();
-    assert_eq!((inside.id, inside.request.clone()), (text(ID), lookup("dir/key")));
-    let missing = inside::enter(lookup(".snapshot/other/key"), &om.ns()).unwrap_err().into_error();
-    assert_eq!(missing.status, Status::FileNotFound);
-
-    let inside = inside::enter(lookup(".snapshot/snap/dir/key"), &om.ns()).unwrap();
-    let key_info = Some(KeyInfo { key_name: "dir/key".into(), ..Default::default() });
-    let reply = OmResponse {
-        lookup_key_response: Some(Box::new(LookupKeyResponse { key_info, ..Default::default() })),
-        ..Default::default()
-    };
-    let answer = OmResponse::decode(inside.answer(&reply.encode_to_vec()).as_slice()).unwrap();
-    let named = answer.lookup_key_response.unwrap().key_info.unwrap().key_name;
-    assert_eq!(named, ".snapshot/snap/dir/key");
+#[test]
+fn a_schedule_takes_one_snapshot_in_each_interval_and_retains_the_newest_of_its_own() {
+    let mut cluster = Cluster::new(ObjectStore);
+    cluster.snapshot("manual");
+    assert_eq!(
+        cluster.om.refused(set_bucket(&[(SCHEDULE_PROPERTY, r#"{"everySeconds":0,"keep":1}"#)])).0,
+        Status::InvalidRequest
+    );
+    cluster.om.ok(set_bucket(&[(
+        SCHEDULE_PROPERTY,
+        &Schedule::new(std::time::Duration::from_secs(3600), 2).to_text(),
+    )]));
+    let [bucket] = schedule::buckets(&cluster.om.ns()).unwrap().try_into().unwrap();
+    for minutes in (10..250).step_by(20) {
+        cluster.om.now = minutes * 60_000;
+        if let Some(request) = bucket.creation(&cluster.om.ns(), cluster.om.now).unwrap() {
+            cluster.snapshot(request.create_snapshot_request.unwrap().snapshot_name());
+        }
+        for request in bucket.deletions(&cluster.om.ns()).unwrap() {
+            cluster.om.ok(request);
+        }
+    }
+    cluster.settle();
+    let expected = ["manual", "scheduled-19700101-021000", "scheduled-19700101-031000"]
+        .map(|name| format!("/vol/buck/{name}"));
+    assert_eq!(cluster.om.rows(&tables::SNAPSHOT), expected);
 }

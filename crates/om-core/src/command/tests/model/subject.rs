@@ -36,7 +36,7 @@ fn key_args_of(request: &mut OmRequest) -> Option<&mut KeyArgs> {
 impl Subject {
     pub fn new(filesystem_paths: bool) -> Self {
         let agreed = Agreed { block_bytes: BLOCK, filesystem_paths, ..Agreed::default() };
-        let rules = Rules { agreed, ..Rules::default() };
+        let rules = Rules { agreed, preallocated_blocks_max: 64, ..Rules::default() };
         Self { om: Om { rules, log: Some(Vec::new()), ..Om::new() }, purged: BTreeSet::new() }
     }
 

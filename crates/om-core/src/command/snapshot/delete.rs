@@ -1,0 +1,52 @@
+//! `DeleteSnapshot`: marks it; [`crate::snapshots::purge`] does the rest.
+
+use om_proto::{DeleteSnapshotRequest, SnapshotStatusProto, Status};
+
+use super::{bucket_to_change, real_names};
+use crate::command::{BlocksWanted, Caller, Transaction, Write};
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::snapshots::{self, migration};
+use crate::{names, tables};
+
+impl Write for DeleteSnapshotRequest {
+    fn prepare(
+        &mut self,
+        ns: &Namespace<'_>,
+        caller: &Caller<'_>,
+    ) -> Result<Option<BlocksWanted>, Failure> {
+        names::check_snapshot(self.snapshot_name())?;
+        let bucket = bucket_to_change(
+            (self.volume_name(), self.bucket_name()),
+            ("DeleteSnapshot", "delete"),
+            ns,
+            caller,
+        )?;
+        (self.volume_name, self.bucket_name) = real_names(&bucket);
+        self.deletion_time = Some(caller.now);
+        Ok(None)
+    }
+
+    fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
+        let bucket = tx.ns.bucket(self.volume_name(), self.bucket_name())?;
+        if tx.ns.has_object_model() {
+            // A rejection below takes this back.
+            migration::begin(tx, &bucket)?;
+        }
+        let row = bucket.flat_row(self.snapshot_name());
+        let Some(mut info) = tx.ns.get(&tables::SNAPSHOT, &row)? else {
+            return Err(Failure::new(Status::FileNotFound, "Snapshot does not exist"));
+        };
+        if !snapshots::is_active(&info) {
+            return Err(Failure::new(
+                Status::FileNotFound,
+                "Snapshot is already deleted. Pending reclamation.",
+            ));
+        }
+        info.set_snapshot_status(SnapshotStatusProto::SnapshotDeleted);
+        info.deletion_time = self.deletion_time;
+        tx.ns.put(&tables::SNAPSHOT, row, &info);
+        tx.reply.delete_snapshot_response = Some(Box::default());
+        Ok(())
+    }
+}

@@ -1,0 +1,41 @@
+//! Authorizes the requests about diffs and finds their snapshots. The jobs are the server's.
+
+use super::{Access, bucket_of};
+use crate::command::Caller;
+use crate::error::Failure;
+use crate::layout::Bucket;
+use crate::namespace::Namespace;
+use crate::rights;
+use crate::snapshots::Snapshot;
+use crate::snapshots::diff::Pair;
+
+/// The two snapshots that a request names.
+///
+/// # Errors
+/// PERMISSION_DENIED; FILE_NOT_FOUND if one does not exist or is deleted.
+pub fn pair(
+    names: (&str, &str),
+    (from, to): (&str, &str),
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Pair, Failure> {
+    let bucket = bucket_of(names, Access::Read, ns, caller)?;
+    rights::check_names_visible(&bucket, ns, caller)?;
+    Ok(Pair {
+        from: Snapshot::open(ns, &bucket, from)?,
+        to: Snapshot::open(ns, &bucket, to)?,
+        bucket,
+    })
+}
+
+/// The bucket whose jobs are listed.
+///
+/// # Errors
+/// PERMISSION_DENIED, or it does not exist.
+pub fn listed_bucket(
+    names: (&str, &str),
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Bucket, Failure> {
+    bucket_of(names, Access::List, ns, caller)
+}

@@ -1,0 +1,223 @@
+//! Reference counts of blocks. They decide what may be deleted, whatever keys are called and however they were renamed.
+//!
+//! A block has an entry while an old row refers to it, or more than one live row does, as after a restore. While only old rows do,
+//! it is charged to the bucket's `snapshotUsedBytes`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use om_proto::{KeyInfo, RepeatedKeyInfo};
+use ozone_db::DbError;
+use prost::Message;
+
+use super::history::RowKey;
+use crate::error::Failure;
+use crate::key::{self, RECLAIM_BLOCKS, block_of};
+use crate::layout::Bucket;
+use crate::namespace::Namespace;
+use crate::{quota, replication, tables};
+
+/// Container id and local id.
+pub(crate) type Block = (i64, i64);
+
+/// A row of [`tables::SNAPSHOT_BLOCK`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct BlockReferences {
+    /// Live keys and noncurrent versions.
+    #[prost(uint32, tag = "1")]
+    pub keys: u32,
+    /// Old rows.
+    #[prost(uint32, tag = "2")]
+    pub snapshots: u32,
+    /// Its share of the bucket's `snapshotUsedBytes`…
+    #[prost(uint64, tag = "3")]
+    charged_bytes: u64,
+    /// …and of `snapshotUsedNamespace`.
+    #[prost(uint64, tag = "4")]
+    charged_names: u64,
+    /// A restore has given it to another object, which Java Ozone's rule for reclaiming would not see.
+    #[prost(bool, tag = "5")]
+    pub is_restored: bool,
+}
+
+impl BlockReferences {
+    /// A block without an entry that a row is found to refer to.
+    pub(crate) fn live() -> Self {
+        Self { keys: 1, ..Self::default() }
+    }
+
+    pub(crate) fn is_charged(&self) -> bool {
+        self.charged_bytes > 0 || self.charged_names > 0
+    }
+
+    /// Takes its charge off the bucket.
+    pub(crate) fn refund(&mut self, bucket: &mut Bucket) {
+        if self.is_charged() {
+            quota::purge(bucket.info_mut(), self.charged_bytes, self.charged_names);
+            (self.charged_bytes, self.charged_names) = (0, 0);
+        }
+    }
+}
+
+fn row_of((container, local): Block) -> Vec<u8> {
+    [container.to_be_bytes(), local.to_be_bytes()].concat()
+}
+
+pub(crate) fn get(ns: &Namespace<'_>, block: Block) -> Result<Option<BlockReferences>, DbError> {
+    ns.get(&tables::SNAPSHOT_BLOCK, &row_of(block))
+}
+
+pub(crate) fn put(ns: &mut Namespace<'_>, block: Block, references: &BlockReferences) {
+    ns.put(&tables::SNAPSHOT_BLOCK, row_of(block), references);
+}
+
+/// Removes an entry that says no more than the absence of one.
+pub(crate) fn remove_if_trivial(ns: &mut Namespace<'_>, block: Block) -> Result<(), DbError> {
+    if get(ns, block)?.is_some_and(|it| it.snapshots == 0 && it.keys <= 1) {
+        ns.remove(&tables::SNAPSHOT_BLOCK, row_of(block));
+    }
+    Ok(())
+}
+
+/// The key in a row; `None` for a directory.
+pub(crate) fn key_of(row: &RowKey, value: Option<Bytes>) -> Result<Option<KeyInfo>, DbError> {
+    let value = value.filter(|_| row.slot != tables::DIRECTORY.slot);
+    value.map(|value| tables::KEY.decode(&row.row, value)).transpose()
+}
+
+/// The blocks of a key, each once.
+pub(crate) fn of_key(key: &KeyInfo) -> BTreeSet<Block> {
+    key::blocks(key).map(block_of).collect()
+}
+
+pub(crate) fn of_row(row: &RowKey, value: Option<Bytes>) -> Result<BTreeSet<Block>, DbError> {
+    Ok(key_of(row, value)?.as_ref().map(of_key).unwrap_or_default())
+}
+
+/// How a transaction changes the numbers of live and old rows that refer to blocks.
+#[derive(Default)]
+pub(crate) struct Deltas(BTreeMap<Block, (i32, i32)>);
+
+impl Deltas {
+    pub fn add(&mut self, blocks: BTreeSet<Block>, keys: i32, snapshots: i32) {
+        for block in blocks {
+            let delta = self.0.entry(block).or_default();
+            *delta = (delta.0 + keys, delta.1 + snapshots);
+        }
+    }
+
+    /// Writes the entries and adds their blocks to `touched`. Returns by how many the shared blocks have grown.
+    pub fn apply(self, ns: &mut Namespace<'_>, touched: &mut Vec<Block>) -> Result<i64, DbError> {
+        let mut shared = 0;
+        for (block, (keys, snapshots)) in self.0 {
+            let Some(before) = get(ns, block)?.or((snapshots > 0).then(BlockReferences::live))
+            else {
+                continue;
+            };
+            let after = BlockReferences {
+                keys: before.keys.saturating_add_signed(keys),
+                snapshots: before.snapshots.saturating_add_signed(snapshots),
+                ..before
+            };
+            shared += i64::from(after.keys > 1) - i64::from(before.keys > 1);
+            if after != before {
+                put(ns, block, &after);
+            }
+            touched.push(block);
+        }
+        Ok(shared)
+    }
+}
+
+/// Prepares the blocks of a snapshot's key for another live row, which replaces `existing`. The caller writes the bucket back.
+pub(crate) fn share(
+    ns: &mut Namespace<'_>,
+    bucket: &mut Bucket,
+    key: &KeyInfo,
+    existing: Option<&KeyInfo>,
+) -> Result<(), DbError> {
+    let kept = existing.filter(|it| it.object_id == key.object_id).map(of_key).unwrap_or_default();
+    for block in of_key(key) {
+        // Without an entry, no old row has it: the snapshot reads it from a live row.
+        let mut references = get(ns, block)?.unwrap_or_else(BlockReferences::live);
+        references.refund(bucket);
+        references.is_restored |= !kept.contains(&block);
+        put(ns, block, &references);
+    }
+    Ok(())
+}
+
+/// Takes the blocks that are still referred to out of the rows that this transaction puts into the deleted table.
+pub(crate) fn withhold_referenced(ns: &mut Namespace<'_>) -> Result<(), DbError> {
+    let edits = ns.edits().iter().filter(|edit| edit.slot == tables::DELETED.slot);
+    let rows: BTreeMap<Bytes, Option<Bytes>> =
+        edits.map(|edit| (edit.key.clone(), edit.value.clone())).collect();
+    for (row, value) in rows {
+        let Some(value) = value else { continue };
+        let RepeatedKeyInfo { key_info: keys, bucket_id } = tables::DELETED.decode(&row, value)?;
+        let (mut left, mut is_changed) = (Vec::new(), false);
+        for mut key in keys {
+            let has_withheld = withhold(ns, &mut key, bucket_id)?;
+            is_changed |= has_withheld;
+            if !has_withheld || !key::is_empty(&key) {
+                left.push(key);
+            }
+        }
+        if is_changed && left.is_empty() {
+            ns.remove(&tables::DELETED, row);
+        } else if is_changed {
+            ns.put(&tables::DELETED, row, &RepeatedKeyInfo { key_info: left, bucket_id });
+        }
+    }
+    Ok(())
+}
+
+/// Removes the referenced blocks from a deleted key, and returns whether it had any. What the bucket was charged for them until the
+/// key's purge passes to their entries, or is refunded if a live key has them.
+fn withhold(
+    ns: &mut Namespace<'_>,
+    key: &mut KeyInfo,
+    bucket_id: Option<u64>,
+) -> Result<bool, DbError> {
+    let mut referenced = BTreeMap::new();
+    for block in of_key(key) {
+        if let Some(references) = get(ns, block)?.filter(|it| it.keys > 0 || it.snapshots > 0) {
+            referenced.insert(block, references);
+        }
+    }
+    if referenced.is_empty() {
+        return Ok(false);
+    }
+    let replication = replication::of_stored(key);
+    let mut bytes: BTreeMap<Block, u64> = BTreeMap::new();
+    for list in &mut key.key_location_list {
+        for block in list.key_locations.extract_if(.., |it| referenced.contains_key(&block_of(it)))
+        {
+            *bytes.entry(block_of(&block)).or_default() +=
+                replication.replicated_size(block.length);
+        }
+    }
+    if key.object_id == Some(RECLAIM_BLOCKS) {
+        return Ok(true);
+    }
+    let (mut names, mut refund) = (u64::from(key::is_empty(key)), 0);
+    for ((block, mut references), bytes) in referenced.into_iter().zip(bytes.into_values()) {
+        if references.keys > 0 || references.is_charged() {
+            refund += bytes;
+            continue;
+        }
+        (references.charged_bytes, references.charged_names) = (bytes, std::mem::take(&mut names));
+        put(ns, block, &references);
+    }
+    if refund > 0 || names > 0 {
+        match ns.bucket(&key.volume_name, &key.bucket_name) {
+            Ok(mut bucket) if bucket_id.is_none_or(|id| id == bucket.id()) => {
+                quota::purge(bucket.info_mut(), refund, names);
+                ns.keep_bucket(&bucket.info);
+            }
+            Ok(_) | Err(Failure::Refused(_)) => {}
+            Err(Failure::Store(error)) => return Err(error),
+        }
+    }
+    Ok(true)
+}

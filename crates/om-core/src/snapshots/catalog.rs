@@ -1,0 +1,263 @@
+//! The snapshots of all buckets in memory, so that a write finds its epoch without a scan.
+//!
+//! It is derived from `snapshotInfoTable` and `snapshotBucketTable`, and changes together with them.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use hdds_proto::hdds::Uuid;
+use ozone_db::{DbError, Range, Store};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::history::bucket_rows;
+use super::{BucketState, epoch_of, is_active};
+use crate::cache::Change;
+use crate::tables;
+
+/// A snapshot.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// In `snapshotInfoTable`.
+    pub row: Bytes,
+    pub id: Uuid,
+    pub epoch: u64,
+    pub is_active: bool,
+    pub created: u64,
+    /// The one before it in its bucket…
+    pub previous: Option<Uuid>,
+    /// …and in the cluster.
+    pub global_previous: Option<Uuid>,
+}
+
+/// The epochs in which the old values for a snapshot may be recorded.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Span {
+    /// Its own.
+    pub active: u64,
+    /// Those of the deleted snapshots right after it.
+    pub deleted: Vec<u64>,
+}
+
+type Id = (i64, i64);
+
+fn key_of(id: Uuid) -> Id {
+    (id.most_sig_bits, id.least_sig_bits)
+}
+
+#[derive(Default)]
+pub(crate) struct Catalog {
+    by_row: FxHashMap<Bytes, Arc<Entry>>,
+    by_id: FxHashMap<Id, Arc<Entry>>,
+    /// By `/<volume>/<bucket>/`, oldest first.
+    chains: FxHashMap<Bytes, BTreeMap<(u64, Id), Arc<Entry>>>,
+    /// By the prefix of the bucket's rows, with the key in `chains`.
+    states: BTreeMap<Bytes, (BucketState, Bytes)>,
+    /// A row could not be read. Changes cannot be recorded without it.
+    failure: Option<DbError>,
+}
+
+impl Catalog {
+    /// All snapshots, deleted ones included.
+    pub fn count(&self) -> usize {
+        self.by_row.len()
+    }
+
+    pub fn by_id(&self, id: Uuid) -> Option<&Arc<Entry>> {
+        self.by_id.get(&key_of(id))
+    }
+
+    pub fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
+        self.by_row.values()
+    }
+
+    /// The snapshots of the bucket `/<volume>/<bucket>/`, oldest first.
+    pub fn chain(&self, bucket: &[u8]) -> impl DoubleEndedIterator<Item = &Arc<Entry>> + use<'_> {
+        self.chains.get(bucket).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub fn states(&self) -> impl Iterator<Item = &BucketState> {
+        self.states.values().map(|(state, _)| state)
+    }
+
+    /// The state of the bucket whose rows begin with `rows`.
+    pub fn state(&self, rows: &[u8]) -> Option<&BucketState> {
+        self.states.get(rows).map(|(state, _)| state)
+    }
+
+    /// Whether that bucket has snapshots.
+    pub fn has_snapshots(&self, rows: &[u8]) -> bool {
+        self.states.get(rows).is_some_and(|(_, bucket)| self.chains.contains_key(bucket))
+    }
+
+    /// Its epochs before `before`, newest first, and whether each is read from.
+    pub fn epochs(&self, rows: &[u8], before: u64) -> impl Iterator<Item = (u64, bool)> + use<'_> {
+        let found = self.states.get(rows);
+        let chain = found.and_then(|(_, bucket)| self.chains.get(bucket));
+        let older = chain
+            .into_iter()
+            .flat_map(move |chain| chain.range(..(before, (i64::MIN, i64::MIN))).rev());
+        let mut snapshots = older.map(|(_, entry)| (entry.epoch, entry.is_active)).peekable();
+        let state = found.map(|(state, _)| state);
+        let mut boundary = state
+            .filter(|it| it.has_boundary && it.since < before)
+            .map(|it| (it.since, it.is_migrating));
+        std::iter::from_fn(move || {
+            let next = snapshots.peek().map(|(epoch, _)| *epoch);
+            let Some((epoch, is_read)) = boundary.take_if(|(epoch, _)| next <= Some(*epoch)) else {
+                return snapshots.next();
+            };
+            // The snapshot whose creation began the migration has the same epoch.
+            let same = snapshots.next_if(|(other, _)| *other == epoch);
+            Some((epoch, is_read || same.is_some_and(|(_, is_active)| is_active)))
+        })
+    }
+
+    /// The span of the newest active snapshot before the log index `before`.
+    pub fn span(&self, rows: &[u8], before: u64) -> Option<Span> {
+        let mut deleted = Vec::new();
+        for (epoch, is_active) in self.epochs(rows, before) {
+            if is_active {
+                return Some(Span { active: epoch, deleted });
+            }
+            deleted.push(epoch);
+        }
+        None
+    }
+
+    /// The end of the chain of all snapshots.
+    pub fn newest(&self) -> Option<Uuid> {
+        newest(self.entries(), |entry| entry.global_previous)
+    }
+
+    /// The end of the chain of a bucket.
+    pub fn newest_of(&self, bucket: &[u8]) -> Option<Uuid> {
+        match self.chain(bucket).next_back()? {
+            last if last.epoch > 0 => Some(last.id),
+            _ => newest(self.chain(bucket), |entry| entry.previous),
+        }
+    }
+
+    fn set(&mut self, slot: usize, row: &Bytes, value: Option<Bytes>) {
+        let set = match slot == tables::SNAPSHOT.slot {
+            true => self.set_snapshot(row, value),
+            false => self.set_state(row, value),
+        };
+        self.failure = self.failure.take().or(set.err());
+    }
+
+    fn set_snapshot(&mut self, row: &Bytes, value: Option<Bytes>) -> Result<(), DbError> {
+        let bucket = row.slice(..bucket_rows(row).map_or(0, <[u8]>::len));
+        if let Some(old) = self.by_row.remove(row) {
+            self.by_id.remove(&key_of(old.id));
+            let chain = self.chains.entry(bucket.clone()).or_default();
+            chain.remove(&(old.epoch, key_of(old.id)));
+            if chain.is_empty() {
+                self.chains.remove(&bucket);
+            }
+        }
+        let Some(value) = value else { return Ok(()) };
+        let info = tables::SNAPSHOT.decode(row, value)?;
+        let entry = Arc::new(Entry {
+            row: row.clone(),
+            id: info.snapshot_id.unwrap_or_default(),
+            epoch: epoch_of(&info),
+            is_active: is_active(&info),
+            created: info.creation_time(),
+            previous: info.path_previous_snapshot_id,
+            global_previous: info.global_previous_snapshot_id,
+        });
+        self.chains
+            .entry(bucket)
+            .or_default()
+            .insert((entry.epoch, key_of(entry.id)), entry.clone());
+        self.by_id.insert(key_of(entry.id), entry.clone());
+        self.by_row.insert(row.clone(), entry);
+        Ok(())
+    }
+
+    fn set_state(&mut self, rows: &Bytes, value: Option<Bytes>) -> Result<(), DbError> {
+        let Some(value) = value else {
+            self.states.remove(rows);
+            return Ok(());
+        };
+        // It counts as recorded even if its row is corrupt.
+        self.states.entry(rows.clone()).or_default();
+        let state = tables::SNAPSHOT_BUCKET.decode(rows, value)?;
+        let bucket = tables::flat_key(&state.volume, &state.bucket, "").into();
+        self.states.insert(rows.clone(), (state, bucket));
+        Ok(())
+    }
+}
+
+/// The entry that no other one follows; the latest of them if the chain is broken.
+fn newest<'a>(
+    entries: impl Iterator<Item = &'a Arc<Entry>>,
+    previous: fn(&Entry) -> Option<Uuid>,
+) -> Option<Uuid> {
+    let entries: Vec<_> = entries.collect();
+    let followed: FxHashSet<Id> =
+        entries.iter().filter_map(|it| previous(it)).map(key_of).collect();
+    let ends = entries.into_iter().filter(|entry| !followed.contains(&key_of(entry.id)));
+    ends.max_by_key(|entry| (entry.epoch, entry.created, key_of(entry.id))).map(|entry| entry.id)
+}
+
+/// The catalog of a table cache. No table may be read while a guard of it is held.
+pub(crate) struct SharedCatalog {
+    catalog: RwLock<Catalog>,
+    /// Most clusters have no snapshots, and their writes do not take the lock.
+    is_used: AtomicBool,
+    /// A table could not be scanned.
+    unreadable: Option<DbError>,
+}
+
+const SLOTS: [usize; 2] = [tables::SNAPSHOT_INFO_SLOT, tables::SNAPSHOT_BUCKET.slot];
+
+impl SharedCatalog {
+    pub fn load(store: &dyn Store) -> Self {
+        let (mut catalog, mut is_used) = (Catalog::default(), false);
+        let loaded = SLOTS.into_iter().try_for_each(|slot| {
+            store.visit(tables::ALL[slot], Range::from(b"/"), &mut |row, value| {
+                is_used = true;
+                catalog.set(
+                    slot,
+                    &Bytes::copy_from_slice(row),
+                    Some(Bytes::copy_from_slice(value)),
+                );
+                ControlFlow::Continue(())
+            })
+        });
+        let is_used = AtomicBool::new(is_used || loaded.is_err());
+        Self { catalog: RwLock::new(catalog), is_used, unreadable: loaded.err() }
+    }
+
+    /// Whether there may be snapshots, or keys that share blocks.
+    pub fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Acquire)
+    }
+
+    /// # Errors
+    /// The catalog is incomplete, and changes of a bucket depend on it.
+    pub fn read(&self) -> Result<RwLockReadGuard<'_, Catalog>, DbError> {
+        let catalog = self.catalog.read();
+        let corrupt = catalog.failure.as_ref().filter(|_| !catalog.states.is_empty());
+        match self.unreadable.as_ref().or(corrupt) {
+            Some(error) => Err(error.clone()),
+            None => Ok(catalog),
+        }
+    }
+
+    /// Takes over the changes of a transaction; returns the lock if there were any.
+    pub fn update(&self, changes: &[Change]) -> Option<RwLockWriteGuard<'_, Catalog>> {
+        let mut locked = None;
+        for change in changes.iter().filter(|change| SLOTS.contains(&change.slot)) {
+            let catalog = locked.get_or_insert_with(|| self.catalog.write());
+            catalog.set(change.slot, &change.key, change.value.clone());
+            self.is_used.store(true, Ordering::Release);
+        }
+        locked
+    }
+}

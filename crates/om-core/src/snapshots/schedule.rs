@@ -1,0 +1,124 @@
+//! Which snapshots the schedules of buckets ask for.
+
+use std::ops::ControlFlow;
+
+use chrono::{DateTime, NaiveDateTime};
+use hdds_proto::hdds::KeyValue;
+use memchr::memmem::Finder;
+use om_proto::snapshot::{SCHEDULE_PROPERTY, Schedule};
+use om_proto::{BucketInfo, CreateSnapshotRequest, DeleteSnapshotRequest, OmRequest, Status, Type};
+use ozone_db::DbError;
+use prost::Message;
+
+use crate::error::OmError;
+use crate::namespace::Namespace;
+use crate::tables;
+
+/// The name of a scheduled snapshot, in UTC. Retention applies to all snapshots with such a name.
+const NAME: &str = "scheduled-%Y%m%d-%H%M%S";
+
+/// Rejects a malformed schedule among the properties of a bucket.
+pub(crate) fn check(properties: &[KeyValue]) -> Result<(), OmError> {
+    let mut texts =
+        properties.iter().filter(|pair| pair.key == SCHEDULE_PROPERTY).map(KeyValue::value);
+    if texts.all(|text| text.is_empty() || Schedule::parse(text).is_some()) {
+        return Ok(());
+    }
+    let message =
+        format!("{SCHEDULE_PROPERTY} must be JSON with everySeconds and keep, both at least 1");
+    Err(OmError::new(Status::InvalidRequest, message))
+}
+
+/// A bucket with a schedule.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scheduled {
+    /// Its volume.
+    pub volume: String,
+    /// Its name.
+    pub bucket: String,
+    schedule: Schedule,
+}
+
+/// All buckets with a schedule.
+///
+/// # Errors
+/// The store failed.
+pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<Scheduled>, DbError> {
+    let (mut found, named) = (Vec::new(), Finder::new(SCHEDULE_PROPERTY));
+    ns.scan_prefix(tables::BUCKET.slot, b"/", None, &mut |_, value| {
+        let info = named.find(value).and_then(|_| BucketInfo::decode(value).ok());
+        if let Some(info) = info.filter(|info| info.source_bucket.is_none())
+            && let Some(property) = info.metadata.iter().find(|pair| pair.key == SCHEDULE_PROPERTY)
+            && let Some(schedule) = Schedule::parse(property.value())
+        {
+            found.push(Scheduled { volume: info.volume_name, bucket: info.bucket_name, schedule });
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
+}
+
+impl Scheduled {
+    fn interval_ms(&self) -> u64 {
+        self.schedule.every_seconds.saturating_mul(1000)
+    }
+
+    /// When the interval after `now` begins, in milliseconds since 1970. Intervals begin at multiples of their length.
+    pub fn next_interval(&self, now: u64) -> u64 {
+        (now / self.interval_ms() + 1).saturating_mul(self.interval_ms())
+    }
+
+    /// The names and times of its active scheduled snapshots, oldest first.
+    fn taken(&self, ns: &Namespace<'_>) -> Result<Vec<(String, u64)>, DbError> {
+        let prefix = tables::flat_key(&self.volume, &self.bucket, "");
+        let catalog = ns.cache().snapshots.read()?;
+        let taken = catalog.chain(&prefix).filter(|entry| entry.is_active).filter_map(|entry| {
+            let name = str::from_utf8(&entry.row[prefix.len()..]).ok()?;
+            NaiveDateTime::parse_from_str(name, NAME).ok().map(|_| (name.to_owned(), entry.created))
+        });
+        Ok(taken.collect())
+    }
+
+    /// The snapshot of the current interval, unless it exists.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn creation(&self, ns: &Namespace<'_>, now: u64) -> Result<Option<OmRequest>, DbError> {
+        let begun = now - now % self.interval_ms();
+        let is_taken = self
+            .taken(ns)?
+            .last()
+            .is_some_and(|(_, created)| (begun..self.next_interval(now)).contains(created));
+        let time = DateTime::from_timestamp_millis(now.cast_signed()).filter(|_| !is_taken);
+        Ok(time.map(|time| OmRequest {
+            cmd_type: Type::CreateSnapshot.into(),
+            create_snapshot_request: Some(Box::new(CreateSnapshotRequest {
+                volume_name: Some(self.volume.clone()),
+                bucket_name: Some(self.bucket.clone()),
+                snapshot_name: Some(time.format(NAME).to_string()),
+                ..CreateSnapshotRequest::default()
+            })),
+            ..OmRequest::default()
+        }))
+    }
+
+    /// The deletions of the oldest snapshots beyond the retention.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn deletions(&self, ns: &Namespace<'_>) -> Result<Vec<OmRequest>, DbError> {
+        let taken = self.taken(ns)?;
+        let excess = taken.len().saturating_sub(self.schedule.keep as usize);
+        let request = |(name, _)| OmRequest {
+            cmd_type: Type::DeleteSnapshot.into(),
+            delete_snapshot_request: Some(Box::new(DeleteSnapshotRequest {
+                volume_name: Some(self.volume.clone()),
+                bucket_name: Some(self.bucket.clone()),
+                snapshot_name: Some(name),
+                deletion_time: None,
+            })),
+            ..OmRequest::default()
+        };
+        Ok(taken.into_iter().take(excess).map(request).collect())
+    }
+}

@@ -1,0 +1,34 @@
+//! Detects that another program has applied log entries to `om.db`, and so has not maintained one of Ozonide's tables.
+
+use ozone_db::{Batch, Store};
+use prost::Message;
+
+/// The row of a table that holds its [`Tracking`]; the others begin with `/`.
+const KEY: &[u8] = b"#TRACKING";
+
+/// The entries that were applied to a database by a version that maintains a table. It is written with every flush,
+/// so a flush by any other version shows as a gap.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(crate) struct Tracking {
+    /// Those after this index…
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+    /// …up to this one.
+    #[prost(uint64, tag = "2")]
+    up_to: u64,
+}
+
+impl Tracking {
+    /// Of a store that has the entries up to `flushed`.
+    pub fn restore(store: &dyn Store, table: &'static str, flushed: u64) -> Self {
+        let row = store.get(table, KEY).ok().flatten();
+        let stored = row.and_then(|row| Self::decode(&row[..]).ok());
+        let unbroken = stored.filter(|stored| stored.up_to == flushed);
+        unbroken.unwrap_or(Self { after: flushed, up_to: flushed })
+    }
+
+    /// Adds the row to a flush of the entries up to `up_to`.
+    pub fn store(self, table: &'static str, up_to: u64, batch: &mut Batch) {
+        batch.put(table, KEY, Self { up_to, ..self }.encode_to_vec());
+    }
+}

@@ -1,0 +1,136 @@
+//! What Ozonide adds to Ozone's snapshots: restore and schedules.
+
+use std::time::Duration;
+
+use prost::Message;
+use serde::{Deserialize, Serialize};
+
+use crate::{EchoRpcResponse, OmRequest, OmResponse, Type};
+
+/// The name under which a bucket's snapshots appear at its root.
+pub const DIRECTORY: &str = ".snapshot";
+/// The property of a bucket that holds its [`Schedule`], as JSON; empty for none.
+pub const SCHEDULE_PROPERTY: &str = "Snapshot-Schedule";
+/// Names in one [`Restore`], at most.
+pub const RESTORE_NAMES_MAX: usize = 1000;
+
+/// Splits `.snapshot/<snapshot>/<key>`; the key may be empty.
+pub fn split(name: &str) -> Option<(&str, &str)> {
+    let rest = name.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
+    let (snapshot, key) = rest.split_once('/').unwrap_or((rest, ""));
+    (!snapshot.is_empty()).then_some((snapshot, key))
+}
+
+/// How often the Ozone Manager takes a snapshot of a bucket, and how many of those it retains.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Schedule {
+    /// The interval.
+    pub every_seconds: u64,
+    /// Older scheduled snapshots are deleted.
+    pub keep: u32,
+}
+
+impl Schedule {
+    /// The interval is rounded down to seconds.
+    pub fn new(every: Duration, keep: u32) -> Self {
+        Self { every_seconds: every.as_secs(), keep }
+    }
+
+    /// From the value of [`SCHEDULE_PROPERTY`]; `None` unless both numbers are at least 1.
+    pub fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok().filter(|it: &Self| it.every_seconds > 0 && it.keep > 0)
+    }
+
+    /// The value of [`SCHEDULE_PROPERTY`].
+    pub fn to_text(self) -> String {
+        serde_json::to_string(&self).unwrap_or_default()
+    }
+}
+
+/// Makes names of a bucket what they are in a snapshot. It travels in the field `agreed` of a `SetKeyProperties` without a
+/// body, which an Ozone Manager that does not know it rejects.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Restore {
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    #[prost(string, tag = "3")]
+    pub snapshot: String,
+    /// Full names of keys and directories.
+    #[prost(string, repeated, tag = "4")]
+    pub names: Vec<String>,
+    /// Instead of restoring the names, deletes those that the snapshot lacks.
+    #[prost(bool, tag = "5")]
+    pub deletes: bool,
+    /// In log entries only: the time of the leader.
+    #[prost(uint64, tag = "6")]
+    pub now: u64,
+}
+
+/// The field number follows those that log entries have in `agreed`.
+#[derive(Clone, PartialEq, Message)]
+struct Envelope {
+    #[prost(message, optional, tag = "105")]
+    restore: Option<Restore>,
+}
+
+impl Restore {
+    /// Without names.
+    pub fn new(volume: &str, bucket: &str, snapshot: &str) -> Self {
+        let (volume, bucket, snapshot) = (volume.into(), bucket.into(), snapshot.into());
+        Self { volume, bucket, snapshot, ..Self::default() }
+    }
+
+    /// For the field `agreed`.
+    pub fn encoded(self) -> bytes::Bytes {
+        Envelope { restore: Some(self) }.encode_to_vec().into()
+    }
+
+    /// The request that carries it.
+    pub fn into_request(self) -> OmRequest {
+        let (cmd_type, agreed) = (Type::SetKeyProperties.into(), Some(self.encoded()));
+        OmRequest { cmd_type, agreed, ..OmRequest::default() }
+    }
+
+    /// What a request restores; `None` for any other request.
+    pub fn from_request(request: &OmRequest) -> Option<Self> {
+        let has_no_body = request.cmd_type == i32::from(Type::SetKeyProperties)
+            && request.set_key_properties_request.is_none();
+        Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.restore
+    }
+}
+
+/// The response to a [`Restore`], as the payload of an `EchoRPCResponse`.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Restored {
+    /// So many of the names are done; the client sends the others again.
+    #[prost(uint32, tag = "1")]
+    pub processed: u32,
+    /// Keys and directories that were restored or deleted.
+    #[prost(uint32, tag = "2")]
+    pub changed: u32,
+    /// The size of the restored keys.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Nothing was done yet: the bucket's snapshots are being migrated from Java Ozone's format.
+    #[prost(bool, tag = "4")]
+    pub is_migrating: bool,
+}
+
+impl Restored {
+    /// Puts it into a response.
+    pub fn write_to(self, response: &mut OmResponse) {
+        let payload = Some(self.encode_to_vec().into());
+        response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
+    }
+
+    /// The inverse of [`Self::write_to`].
+    pub fn from_response(response: &OmResponse) -> Option<Self> {
+        Self::decode(response.echo_rpc_response.as_ref()?.payload.as_deref()?).ok()
+    }
+}

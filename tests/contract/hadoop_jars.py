@@ -1,0 +1,31 @@
+"""The jars of a Hadoop client with Ozone's file systems, as pom.xml names them."""
+
+import hashlib
+import os
+import pathlib
+import subprocess
+import sys
+import time
+
+HERE = pathlib.Path(__file__).resolve().parent
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-contract"
+
+
+def class_path() -> str | None:
+    """The jars, resolved once; nothing if they cannot be had."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    known = CACHE / f"classpath-{hashlib.sha256((HERE / 'pom.xml').read_bytes()).hexdigest()[:16]}"
+    for wait in (5, 10, 0):
+        if known.exists():
+            return known.read_text().strip()
+        done = subprocess.run(
+            ["mvn", "-q", "-B", "-f", str(HERE / "pom.xml"), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if done.returncode:
+            print(f"contract: the jars were not resolved:\n{(done.stdout + done.stderr)[-1500:]}", file=sys.stderr)
+            time.sleep(wait)
+    return None
