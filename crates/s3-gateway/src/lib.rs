@@ -17,6 +17,7 @@ mod audit;
 mod authn;
 mod authz;
 mod http;
+mod invocation;
 mod metrics;
 mod notify;
 mod pages;

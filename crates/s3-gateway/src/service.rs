@@ -1,24 +1,22 @@
 //! The calls that are served, each in the file of its noun; `http/adapter.rs` rejects the others.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use chrono::{DateTime, FixedOffset};
-use http::header::CONTENT_LENGTH;
 use ozone_client::OzoneClient;
-use ozone_daemon::audit::{AuditLog, Entry};
+use ozone_daemon::audit::AuditLog;
 use s3s::dto::*;
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::audit;
 use crate::authn::caller::Caller;
 use crate::authz::cache::KnownBuckets;
 use crate::http::context::RequestContext;
 use crate::http::memory_budget::Room;
 use crate::http::operation::Operation;
+use crate::invocation::{self, Output};
 use crate::metrics::Metrics;
-use crate::notify::events::{self, Origin};
 use crate::notify::webhooks::Webhooks;
 use crate::place::Place;
 use crate::settings::Settings;
@@ -31,7 +29,7 @@ pub struct Service {
     pub settings: Arc<Settings>,
     pub buckets: KnownBuckets,
     pub masters: Arc<Masters>,
-    audit: Option<Arc<AuditLog>>,
+    pub audit: Option<Arc<AuditLog>>,
     pub metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
     pub room: Room,
@@ -52,26 +50,6 @@ impl Service {
         let (settings, masters, webhooks) = (settings.into(), masters.into(), webhooks.into());
         let md5_lanes = md5_lanes::Lanes::default();
         Self { client, settings, buckets, masters, audit, metrics, webhooks, room, md5_lanes }
-    }
-
-    /// Notes a call that begins, where calls are noted.
-    fn begin<T>(
-        &self,
-        operation: Operation,
-        request: &S3Request<T>,
-        places: &[Place],
-    ) -> Option<Entry> {
-        self.audit.as_ref()?;
-        // A bucket that is yet to be made.
-        let named = [Place::of(&request.uri, &request.headers, &self.settings.domains)];
-        let places = if places.is_empty() { &named } else { places };
-        Some(RequestContext::of(&request.extensions).audit_entry(&audit::action(operation), places))
-    }
-
-    fn end(&self, entry: Option<Entry>, failure: Option<&S3Error>) {
-        if let Some((audit, entry)) = self.audit.as_ref().zip(entry) {
-            audit.note(audit::end(entry, failure));
-        }
     }
 
     /// The volume of all buckets.
@@ -128,25 +106,12 @@ pub fn date(time: &Timestamp) -> S3Result<DateTime<FixedOffset>> {
     DateTime::parse_from_rfc3339(&text).map_err(|_| S3Error::new(S3ErrorCode::InvalidArgument))
 }
 
-/// Where a request comes from.
-fn origin<T>(request: &S3Request<T>) -> Origin {
-    let length = request.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
-    let context = RequestContext::of(&request.extensions);
-    Origin {
-        caller: context.caller.clone(),
-        remote: context.remote,
-        id: Arc::clone(&context.id),
-        length: length.and_then(|length| length.parse().ok()),
-    }
-}
-
 /// What calls do. In brackets is what each is about; it must be what s3s has found in the request, so that nobody gets in with the
 /// rights for another bucket.
 macro_rules! serve {
-    (@places $input:ident) => {{
-        let _ = $input;
+    (@places $input:ident) => {
         Vec::new()
-    }};
+    };
     (@places $input:ident [bucket]) => {
         vec![Place { bucket: $input.bucket.clone(), key: String::new() }]
     };
@@ -164,37 +129,16 @@ macro_rules! serve {
             $(
                 async fn $name(
                     &self,
-                    mut request: S3Request<$input>,
+                    request: S3Request<$input>,
                 ) -> S3Result<S3Response<$output>> {
-                    let operation = Operation::$operation;
-                    RequestContext::begin(&mut request, operation)?;
-                    let id = RequestContext::id_of(&request.extensions);
-                    let input = &request.input;
-                    let places: Vec<Place> = serve!(@places input $([$($part),*])?);
-                    let entry = self.begin(operation, &request, &places);
-                    let begun = Instant::now();
-                    // Who did it, for those who want to know.
-                    let told = (!self.webhooks.is_empty()).then(|| (places.clone(), origin(&request)));
-                    let place = places.first().cloned();
-                    let mut admitted = self.admit(operation, &mut request, places).await;
-                    if admitted.is_ok() {
-                        admitted = self.check_object_name(operation, &request, place.as_ref()).await;
-                    }
-                    let answered = match admitted {
-                        Ok(()) => self.$name(request).await,
-                        Err(refusal) => Err(refusal),
-                    };
-                    self.metrics.ended(operation, begun.elapsed(), answered.is_err());
-                    self.end(entry, answered.as_ref().err());
-                    let done = told.as_ref().zip(answered.as_ref().ok());
-                    let events = done.map(|((places, _), answer)| events::of(places, &answer.output));
-                    if let Some(((places, origin), events)) = told.zip(events) {
-                        self.tell(&places, events, &origin).await;
-                    }
-                    answered.map_err(|mut error| {
-                        error.set_request_id(&*id);
-                        error
-                    })
+                    let (mut head, input) = invocation::split(request);
+                    let places = serve!(@places input $([$($part),*])?);
+                    let invocation =
+                        self.before_handler(Operation::$operation, &mut head, &input, places).await?;
+                    let mut result = self.$name(head.map_input(|()| input)).await;
+                    let outcome = result.as_mut().map(|response| &mut response.output as &mut Output);
+                    self.after_handler(invocation, outcome).await;
+                    result
                 }
             )*
         }

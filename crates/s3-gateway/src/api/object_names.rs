@@ -7,9 +7,10 @@
 use om_proto::BucketLayoutProto;
 use ozone_client::Bucket;
 use ozone_client::key::KeySummary;
-use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
+use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::http::operation::Operation;
+use crate::invocation::RequestHead;
 use crate::place::Place;
 use crate::service::Service;
 
@@ -74,10 +75,10 @@ impl Service {
     }
 
     /// Keeps an operation from reaching another object than the one that it names. Runs before every handler.
-    pub(crate) async fn check_object_name<T>(
+    pub(crate) async fn check_object_name(
         &self,
         operation: Operation,
-        request: &S3Request<T>,
+        request: &RequestHead,
         place: Option<&Place>,
     ) -> S3Result<()> {
         let Some(Place { bucket, key }) = place.filter(|place| !place.key.is_empty()) else {

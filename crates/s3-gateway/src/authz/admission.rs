@@ -29,6 +29,7 @@ use crate::authz::decision::{Access, Requester, access_denied, is_absent};
 use crate::authz::target::Target;
 use crate::http::context::RequestContext;
 use crate::http::operation::Operation;
+use crate::invocation::{Input, RequestHead};
 use crate::place::Place;
 use crate::service::Service;
 
@@ -71,11 +72,12 @@ fn source_of_tags(input: &dyn Any) -> Option<CopySource> {
 
 impl Service {
     /// Authorizes a request. The handler of `DeleteObjects` gets the result for each key as [`BatchAccess`].
-    pub(crate) async fn admit<T: 'static>(
+    pub(crate) async fn admit(
         &self,
         operation: Operation,
-        request: &mut S3Request<T>,
-        places: Vec<Place>,
+        request: &mut RequestHead,
+        input: &Input,
+        places: &[Place],
     ) -> S3Result<()> {
         if let (Some(expected), Some(place)) =
             (request.headers.remove("x-amz-expected-bucket-owner"), places.first())
@@ -90,14 +92,16 @@ impl Service {
         let requester = self.requester(RequestContext::of(&request.extensions));
         let action = actions::of_operation(operation);
         let Some(first) = places.first() else {
-            return Box::pin(self.admit_without_bucket(operation, action, request, &requester))
-                .await;
+            return Box::pin(
+                self.admit_without_bucket(operation, action, request, input, &requester),
+            )
+            .await;
         };
         let target = self.target(&requester, &first.bucket, action).await?;
         if requester.is_unrestricted(&target) {
             return Ok(());
         }
-        let admitted = self.admit_places(operation, request, &places, &requester, &target);
+        let admitted = self.admit_places(operation, request, input, places, &requester, &target);
         let run_as = Box::pin(admitted).await?;
         let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
         let takes = target.access.takes_ownership(acl.unwrap_or_default());
@@ -114,17 +118,18 @@ impl Service {
     }
 
     /// `None` if every key of a batch is denied.
-    async fn admit_places<T: 'static>(
+    async fn admit_places(
         &self,
         operation: Operation,
-        request: &mut S3Request<T>,
+        request: &mut RequestHead,
+        input: &Input,
         places: &[Place],
         requester: &Requester,
         target: &Target,
     ) -> S3Result<Option<RunAs>> {
         let (action, user) = (actions::of_operation(operation), requester.user.as_deref());
         let mut context = context_of(&request.headers, &request.uri, user, &request.extensions);
-        if let Some(source) = source_of_tags(&request.input) {
+        if let Some(source) = source_of_tags(input) {
             set_request_tags(&mut context, self.tags_of_source(request, &source).await?);
         }
         let has_tags = context.contains_key(REQUEST_TAG_KEYS);
@@ -133,11 +138,11 @@ impl Service {
         let takes_upload = action.is_for_initiator() || action == Action::PutObject && !creates;
         let upload_id = query(&request.uri).find(|(name, _)| name == "uploadId");
         let upload_id = upload_id.filter(|_| takes_upload).map(|(_, id)| id.into_owned());
-        let is_batch = (&request.input as &dyn Any).is::<DeleteObjectsInput>();
+        let is_batch = input.is::<DeleteObjectsInput>();
 
         let (mut run_as, mut batch) = (None, BatchAccess::default());
         for (at, place) in places.iter().enumerate() {
-            let context = with_body(context.clone(), &request.input, at);
+            let context = with_body(context.clone(), input, at);
             let version = context.get("s3:versionid").and_then(|ids| ids.first());
             let version = version.filter(|_| actions::takes_version(action)).cloned();
             check_version(version.as_deref())?;
@@ -189,11 +194,12 @@ impl Service {
     }
 
     /// `ListBuckets` and `CreateBucket`: a user's policies can deny them, and the Ozone Manager decides the rest.
-    async fn admit_without_bucket<T: 'static>(
+    async fn admit_without_bucket(
         &self,
         operation: Operation,
         action: Action,
-        request: &mut S3Request<T>,
+        request: &mut RequestHead,
+        input: &Input,
         requester: &Requester,
     ) -> S3Result<()> {
         let Some(user) = requester.user.as_deref() else {
@@ -208,7 +214,7 @@ impl Service {
             )?,
         };
         let context = context_of(&request.headers, &request.uri, Some(user), &request.extensions);
-        let access = Access::new(action, "", with_body(context, &request.input, 0));
+        let access = Access::new(action, "", with_body(context, input, 0));
         let has_tags = !tags_of_new_bucket(&request.extensions)?.is_empty();
         let required = actions::required(operation, action, &request.headers, has_tags);
         let requester = Requester { model: AccessModel::Ozone, ..requester.clone() };
@@ -216,9 +222,9 @@ impl Service {
     }
 
     /// The tags that a copy gets from its source, if the requester may read that.
-    async fn tags_of_source<T>(
+    async fn tags_of_source(
         &self,
-        request: &S3Request<T>,
+        request: &RequestHead,
         source: &CopySource,
     ) -> S3Result<BTreeMap<String, String>> {
         let CopySource::Bucket { bucket, key, version_id } = source else {

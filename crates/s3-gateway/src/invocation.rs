@@ -1,0 +1,123 @@
+//! What happens around the handler of every S3 operation: authorization, metrics, the audit log and
+//! event notifications.
+//!
+//! Nothing here is generic over the operation's input or output, so it is compiled once and not
+//! for each of the 60 operations.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Instant;
+
+use http::header::CONTENT_LENGTH;
+use ozone_daemon::audit::Entry;
+use s3s::{S3Error, S3Request, S3Result};
+
+use crate::audit;
+use crate::http::context::RequestContext;
+use crate::http::operation::Operation;
+use crate::notify::events::{self, Origin};
+use crate::place::Place;
+use crate::service::Service;
+
+/// A request without its parsed input.
+pub type RequestHead = S3Request<()>;
+
+/// The input of any operation.
+pub type Input = dyn Any + Send + Sync;
+
+/// The output of any operation. Some are not `Sync`, so a future can hold only a mutable reference.
+pub type Output = dyn Any + Send;
+
+/// A request whose handler is running.
+pub struct Invocation {
+    operation: Operation,
+    request_id: Arc<str>,
+    started: Instant,
+    audit_entry: Option<Entry>,
+    /// The subjects and the origin of its events, if any webhook is configured.
+    notification: Option<(Vec<Place>, Origin)>,
+}
+
+/// Separates a request's input from the rest.
+pub fn split<T>(request: S3Request<T>) -> (RequestHead, T) {
+    let mut input = None;
+    let head = request.map_input(|taken| input = Some(taken));
+    (head, input.expect("map_input calls its function"))
+}
+
+fn origin(head: &RequestHead) -> Origin {
+    let length = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
+    let context = RequestContext::of(&head.extensions);
+    Origin {
+        caller: context.caller.clone(),
+        remote: context.remote,
+        id: Arc::clone(&context.id),
+        length: length.and_then(|length| length.parse().ok()),
+    }
+}
+
+impl Service {
+    /// Authorizes a request for the buckets and keys in `places`. A rejected request is counted and
+    /// audited here.
+    pub(crate) async fn before_handler(
+        &self,
+        operation: Operation,
+        head: &mut RequestHead,
+        input: &Input,
+        places: Vec<Place>,
+    ) -> S3Result<Invocation> {
+        RequestContext::begin(head, operation)?;
+        let invocation = Invocation {
+            operation,
+            request_id: RequestContext::id_of(&head.extensions),
+            started: Instant::now(),
+            audit_entry: self.audit_entry(operation, head, &places),
+            notification: (!self.webhooks.is_empty()).then(|| (places.clone(), origin(head))),
+        };
+        let mut admitted = self.admit(operation, head, input, &places).await;
+        if admitted.is_ok() {
+            admitted = self.check_object_name(operation, head, places.first()).await;
+        }
+        match admitted {
+            Ok(()) => Ok(invocation),
+            Err(mut error) => {
+                self.after_handler(invocation, Err(&mut error)).await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Counts and audits a request and sends its events. An error gets the request's id.
+    pub(crate) async fn after_handler(
+        &self,
+        invocation: Invocation,
+        outcome: Result<&mut Output, &mut S3Error>,
+    ) {
+        let Invocation { operation, request_id, started, audit_entry, notification } = invocation;
+        self.metrics.ended(operation, started.elapsed(), outcome.is_err());
+        if let Some((log, entry)) = self.audit.as_ref().zip(audit_entry) {
+            log.note(audit::end(entry, outcome.as_ref().err().map(|error| &**error)));
+        }
+        match (outcome, notification) {
+            (Err(error), _) => error.set_request_id(&*request_id),
+            (Ok(output), Some((places, origin))) => {
+                self.tell(&places, events::of(&places, output), &origin).await;
+            }
+            (Ok(_), None) => {}
+        }
+    }
+
+    /// `None` without an audit log.
+    fn audit_entry(
+        &self,
+        operation: Operation,
+        head: &RequestHead,
+        places: &[Place],
+    ) -> Option<Entry> {
+        self.audit.as_ref()?;
+        // `CreateBucket` has no place, because its bucket does not exist yet.
+        let named = [Place::of(&head.uri, &head.headers, &self.settings.domains)];
+        let places = if places.is_empty() { &named } else { places };
+        Some(RequestContext::of(&head.extensions).audit_entry(&audit::action(operation), places))
+    }
+}
