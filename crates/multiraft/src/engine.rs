@@ -302,7 +302,7 @@ impl MultiRaft {
     /// Hands leadership to a member, which must have the highest priority; `None` only steps down.
     ///
     /// # Errors
-    /// Not the leader, or it took longer than `timeout`.
+    /// Not the leader, or the member is unreachable or did not take over within `timeout`.
     pub async fn transfer_leadership(
         &self,
         id: GroupId,

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use ratis_core::{PeerId, TransferFailure};
 use ratis_proto::common::{CommitInfoProto, RaftPeerProto, ReplicationLevel};
 use thiserror::Error;
 
@@ -31,6 +32,14 @@ pub enum RaftError {
     /// Another change of members or leadership is under way: try again shortly.
     #[error("{0}")]
     Busy(String),
+    /// The target of a leadership transfer did not become the leader.
+    #[error("failed to transfer leadership to {to}: {cause}")]
+    TransferFailed {
+        /// The target.
+        to: PeerId,
+        /// Why.
+        cause: TransferFailure,
+    },
     /// The state machine refused.
     #[error(transparent)]
     StateMachine(#[from] StateMachineError),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ratis_proto::common::RaftPeerRole;
 
-use crate::{GroupId, MultiRaft, PeerId, Role};
+use crate::{GroupId, MultiRaft, PeerId, RaftError, Role};
 
 /// How often a member is asked whether it can do its work.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -16,19 +16,43 @@ const ASKED_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 impl MultiRaft {
-    /// Lets the voter of this name lead; any other if it is empty.
+    /// Transfers leadership to the voter of this name; if it is empty, to any other that is up.
     ///
     /// # Errors
-    /// Why not, for an operator.
+    /// A message for an operator, with the target and the cause.
     pub async fn hand_over(&self, id: GroupId, to: &str) -> Result<(), String> {
-        let chosen = if to.is_empty() {
-            self.successor(id, 0).ok_or("Cannot find a new leader to transfer leadership.")?
+        let targets = if to.is_empty() {
+            self.successors(id, 0)
+        } else if self.voters(id).contains(&PeerId::from(to)) {
+            vec![PeerId::from(to)]
         } else {
-            let named = self.voters(id).into_iter().find(|voter| *voter == PeerId::from(to));
-            named.ok_or_else(|| format!("{to} is not a voting member of the Raft group"))?
+            return Err(format!("{to} is not a voting member of the Raft group"));
         };
-        let done = self.transfer_leadership(id, Some(chosen), ASKED_TIMEOUT).await;
-        done.map_err(|error| error.to_string())
+        self.transfer_to_any(id, targets, ASKED_TIMEOUT).await
+    }
+
+    /// Tries the targets in turn, as long as this member leads.
+    async fn transfer_to_any(
+        &self,
+        id: GroupId,
+        targets: Vec<PeerId>,
+        timeout: Duration,
+    ) -> Result<(), String> {
+        if targets.is_empty() {
+            return Err("Cannot find a new leader to transfer leadership.".to_owned());
+        }
+        let mut failures = Vec::new();
+        for to in targets {
+            match self.transfer_leadership(id, Some(to.clone()), timeout).await {
+                Ok(()) => return Ok(()),
+                Err(error @ RaftError::TransferFailed { .. }) => failures.push(error.to_string()),
+                Err(error) => {
+                    failures.push(format!("failed to transfer leadership to {to}: {error}"));
+                    break;
+                }
+            }
+        }
+        Err(failures.join("; "))
     }
 
     /// Hands leadership on whenever this member has it while `is_unfit` holds. Never ends.
@@ -40,9 +64,10 @@ impl MultiRaft {
                 (attempts, pause) = (0, PAUSE.0);
                 continue;
             }
-            let Some(to) = self.successor(id, attempts) else { continue };
+            let targets = self.successors(id, attempts);
+            let Some(to) = targets.first() else { continue };
             tracing::warn!(%to, "this member cannot serve as leader; transferring leadership");
-            if let Err(error) = self.transfer_leadership(id, Some(to), TRANSFER_TIMEOUT).await {
+            if let Err(error) = self.transfer_to_any(id, targets, TRANSFER_TIMEOUT).await {
                 tracing::warn!(%error, "leadership transfer failed");
             }
             tokio::time::sleep(pause).await;
@@ -55,15 +80,19 @@ impl MultiRaft {
         self.voters(id).iter().any(|voter| voter != self.id())
     }
 
-    /// If this member leads, another voter. They are taken in a circle, so that two that are unfit do not keep it from a third.
-    fn successor(&self, id: GroupId, attempts: usize) -> Option<PeerId> {
-        let info = self.info(id)?;
-        let leads = matches!(info.leadership.role, Role::Leader { .. });
-        let own = info.leadership.leader.filter(|_| leads)?;
-        let mut others = self.voters(id);
-        others.retain(|other| *other != own);
+    /// The other voters, if this member leads. Each attempt begins with the next one, so that two unfit
+    /// members do not keep leadership from a third.
+    fn successors(&self, id: GroupId, attempts: usize) -> Vec<PeerId> {
+        let role = self.info(id).map(|info| info.leadership.role);
+        if !matches!(role, Some(Role::Leader { .. })) {
+            return Vec::new();
+        }
+        let (own, mut others) = (self.id(), self.voters(id));
+        others.retain(|other| other != own);
         others.sort_by_key(|other| (other.0 < own.0, other.0.clone()));
-        others.get(attempts.checked_rem(others.len())?).cloned()
+        let first = attempts.checked_rem(others.len()).unwrap_or(0);
+        others.rotate_left(first);
+        others
     }
 
     fn voters(&self, id: GroupId) -> Vec<PeerId> {

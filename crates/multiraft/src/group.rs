@@ -426,8 +426,12 @@ impl Group {
     /// Hands leadership over; see [`crate::MultiRaft::transfer_leadership`].
     pub async fn transfer(&self, to: Option<PeerId>, timeout: Millis) -> Result<(), RaftError> {
         self.check_leader()?;
-        let outcome = self.ask(|waiter| Event::Transfer(to, timeout, waiter)).await??;
-        self.ended(outcome)
+        match (self.ask(|waiter| Event::Transfer(to.clone(), timeout, waiter)).await??, to) {
+            (CoreOutcome::TransferFailed(cause), Some(to)) => {
+                Err(RaftError::TransferFailed { to, cause })
+            }
+            (outcome, _) => self.ended(outcome),
+        }
     }
 
     /// Replaces the members; see [`crate::MultiRaft::set_configuration`].
@@ -447,10 +451,11 @@ impl Group {
         match outcome {
             CoreOutcome::Done => Ok(()),
             CoreOutcome::LeadershipLost => Err(self.not_leader()),
-            CoreOutcome::TimedOut => Err(RaftError::Log {
+            CoreOutcome::TimedOut | CoreOutcome::TransferFailed(_) => Err(RaftError::Log {
                 group: self.id,
-                message: "the change timed out; the previous configuration and leader remain"
-                    .to_owned(),
+                message:
+                    "a new member did not catch up in time; the previous configuration remains"
+                        .to_owned(),
             }),
         }
     }

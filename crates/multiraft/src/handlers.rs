@@ -50,6 +50,7 @@ fn to_exception(server: &Bytes, call: u64, error: RaftError) -> Exception {
             },
         },
         RaftError::SteppingDown(_) => Exception::SteppingDown(message),
+        RaftError::TransferFailed { .. } => Exception::TransferLeadership(message),
         RaftError::Busy(_) => Exception::Other { class: IN_PROGRESS.to_owned(), message },
         RaftError::StateMachine(error) => error.into(),
         RaftError::NotReplicated { index, level, commits } => {

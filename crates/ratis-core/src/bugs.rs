@@ -47,10 +47,12 @@ pub(crate) enum Bug {
     VoteIgnoresLease,
     /// A read under a lease does not wait for the commit index (planted in the engine).
     LeaseReadBeforeApply,
+    /// Only a reply to entries raises a follower's match index, so it can stay behind in an idle group.
+    CommitImpliesNoMatch,
 }
 
 impl Bug {
-    pub(crate) const ALL: [Self; 22] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::VoteTwice,
         Self::VoteNotSaved,
         Self::VoteForOldLog,
@@ -73,5 +75,6 @@ impl Bug {
         Self::LeaseEndsWhenRefused,
         Self::VoteIgnoresLease,
         Self::LeaseReadBeforeApply,
+        Self::CommitImpliesNoMatch,
     ];
 }

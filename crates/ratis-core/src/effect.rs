@@ -78,8 +78,31 @@ pub enum Outcome {
     Done,
     /// This node lost leadership first; ask the new leader.
     LeadershipLost,
-    /// It took too long, or a new peer did not catch up. The old state holds.
+    /// A new peer did not catch up. The old configuration holds.
     TimedOut,
+    /// The target of a transfer did not become the leader.
+    TransferFailed(TransferFailure),
+}
+
+/// Why the target of a leadership transfer did not become the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransferFailure {
+    /// Its requests fail, or it does not reply.
+    #[error("it is down or unreachable")]
+    Unreachable,
+    /// It did not get the whole log in time.
+    #[error("it did not catch up in time, and is {entries} log entries behind")]
+    Lagging {
+        /// The entries that it lacks.
+        entries: u64,
+    },
+    /// It has the log, but rejected the request to start an election.
+    #[error("it declined; it may still be applying its log, or its elections are paused")]
+    Declined,
+    /// It was asked to start an election, and did not win one in time.
+    #[error("it was not elected within the election timeout")]
+    NotElected,
 }
 
 /// Something for the engine to do, see the rules in the [module](self).

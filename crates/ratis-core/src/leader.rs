@@ -136,7 +136,7 @@ impl Core {
     /// See [`ProposeError`].
     pub fn check_leader(&self) -> Result<(), ProposeError> {
         let leading = self.leading().ok_or(ProposeError::NotLeader)?;
-        if leading.transfer.is_some() {
+        if leading.is_handing_over() {
             return Err(ProposeError::SteppingDown);
         }
         if !leading.ready && !planted!(self, UnreadyLeaderServes) {
@@ -184,7 +184,7 @@ impl Core {
         }
         self.report_slow_followers();
         self.check_staging();
-        self.tick_transfer();
+        self.advance_transfer();
         self.yield_to_higher_priority();
     }
 
@@ -250,7 +250,8 @@ impl Core {
     fn commit_news_at(&self, peer: &Progress) -> Option<Millis> {
         let idle = peer.in_flight.is_empty() && peer.loading.is_none();
         let tellable = self.commit.min(peer.next.checked_sub(1));
-        let is_news = idle && tellable > peer.commit_told && tellable > peer.commit;
+        let is_news =
+            idle && tellable > peer.commit_told && tellable > peer.commit.min(peer.matched);
         is_news.then(|| peer.sent_at.saturating_add(self.settings.commit_news_delay))
     }
 
@@ -398,7 +399,7 @@ impl Core {
             .or_else(|| self.snapshot.filter(|at| at.index == index))
     }
 
-    /// Whether a heartbeat is due, and why: for the clock, a commit to tell, or a read to confirm.
+    /// Whether a heartbeat is due, and why: for the clock, a commit to tell, a read to confirm, or a transfer.
     fn heartbeat_is_due(&self, id: &PeerId) -> bool {
         let Some(leading) = self.leading() else { return false };
         let Some(peer) = leading.progress.get(id) else { return false };
@@ -407,7 +408,7 @@ impl Core {
         let rested = peer
             .last_heartbeat
             .is_none_or(|at| self.now.saturating_sub(at) >= self.settings.heartbeat_interval());
-        if silent && rested {
+        if silent && rested || leading.must_probe(id, peer) {
             return true;
         }
         if peer.heartbeat.is_some() && !rested {
@@ -518,22 +519,25 @@ impl Core {
         }
         self.confirm_reads();
         self.check_staging();
+        self.transfer_saw_reply(from);
     }
 
     fn succeeded(&mut self, from: &PeerId, reply: &AppendEntriesReplyProto) {
         let last = self.log.last_index();
-        let Some(peer) = self.peer_mut(from) else { return };
         let commit = from_wire(reply.follower_commit);
+        // A follower commits only what it has synced, and committed entries are the same everywhere. In an idle
+        // group this is the only evidence after a lost reply or a snapshot: it rejects entries that it has committed.
+        let implied = commit.min(self.commit).filter(|_| !planted!(self, CommitImpliesNoMatch));
+        let Some(peer) = self.peer_mut(from) else { return };
         let mut news = commit > peer.commit;
         peer.commit = peer.commit.max(commit);
         let matched = from_wire(reply.match_index).filter(|_| !reply.is_hearbeat);
         // More than there is cannot be right: no number from a peer moves the commit index.
-        if let Some(index) = matched.filter(|index| Some(*index) <= last)
+        if let Some(index) = matched.filter(|index| Some(*index) <= last).max(implied)
             && peer.confirm(index)
         {
             news = true;
             self.update_commit();
-            self.push_transfer();
         }
         if news {
             self.progress_made();
@@ -554,6 +558,8 @@ impl Core {
         peer.in_flight.clear();
         peer.loading = None;
         peer.next = next;
+        // If it has the whole log after all, the reply to the next heartbeat shows that.
+        peer.commit_told = peer.commit_told.min(peer.matched);
     }
 
     /// A stream to the peer broke, or an append failed: what is in flight counts as lost. `call` is the
@@ -579,6 +585,7 @@ impl Core {
         }
         progress.rewind();
         progress.retry_at = retry_at.min(latest);
+        self.transfer_saw_failure(peer);
     }
 
     /// A follower's process is gone for certain, e.g. because its port refuses connections: until it answers again,

@@ -66,6 +66,6 @@ mod sim;
 mod tests;
 
 pub use crate::core::{Core, ProposeError, Recovered, Status};
-pub use effect::{Effect, Message, Outcome, Reply, ReplyTo, RequestId};
+pub use effect::{Effect, Message, Outcome, Reply, ReplyTo, RequestId, TransferFailure};
 pub use settings::Settings;
 pub use types::{HardState, Leadership, Millis, PeerId, Role, TermIndex};

@@ -61,6 +61,7 @@ impl Core {
         if unique != target.peers.len() + target.listeners.len() {
             return Err(ProposeError::Invalid("a peer is listed twice"));
         }
+        self.stop_yielding();
         if self.is_changing() {
             return Err(ProposeError::Busy);
         }
@@ -85,11 +86,11 @@ impl Core {
         Ok(())
     }
 
-    /// Whether a change of configuration is under way.
+    /// Whether a change of configuration or a leadership transfer is in progress.
     pub(crate) fn is_changing(&self) -> bool {
         let conf = self.conf();
-        let staging = self.leading().is_some_and(|leading| leading.staging.is_some());
-        conf.is_joint() || !self.is_settled(conf) || staging
+        let busy = self.leading().is_some_and(|it| it.staging.is_some() || it.transfer.is_some());
+        conf.is_joint() || !self.is_settled(conf) || busy
     }
 
     /// Looks how far the new peers are: all close enough, or one silent for too long.

@@ -97,6 +97,11 @@ impl Progress {
         }
     }
 
+    /// The last entry that it is known to have. Less than `matched` after it has lost its log.
+    pub(crate) fn held(&self) -> Option<u64> {
+        self.matched.min(self.next.checked_sub(1))
+    }
+
     /// Whether another request with entries may go out: one until the first success on a fresh
     /// stream, then as many as allowed.
     pub(crate) fn window_is_open(&self, outstanding_max: usize) -> bool {

@@ -5,6 +5,7 @@ mod following;
 mod leading;
 mod leases;
 mod members;
+mod transfers;
 
 use bytes::Bytes;
 use ratis_proto::common::append_entries_reply_proto::AppendResult;

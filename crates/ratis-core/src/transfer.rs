@@ -1,20 +1,60 @@
-//! Handing leadership over: on request, or to a follower of higher priority (`TransferLeadership`).
+//! Leadership transfer: on request, or to a follower of higher priority (`TransferLeadership`).
+//!
+//! ```text
+//!              the target replies and is close       it has the whole log, and leases have expired
+//!   catch-up ───────────────────────────────► hand-over ──────────────────► StartLeaderElection
+//!   (writes go on) ◄───────────────────────── (writes pause, for at most an election timeout)
+//!              it declines, or its stream fails
+//! ```
+//! The leader first probes the target with a heartbeat. What it knew before may be stale either way: the
+//! target may have just stopped, or just restarted.
 
 use ratis_proto::common::{StartLeaderElectionReplyProto, StartLeaderElectionRequestProto};
 
 use crate::core::{Core, ProposeError, RoleState};
-use crate::effect::{Effect, Message, Outcome, Reply, ReplyTo, RequestId};
+use crate::effect::{Effect, Message, Outcome, Reply, ReplyTo, RequestId, TransferFailure};
 use crate::leader::Leading;
-use crate::types::{Millis, PeerId, TermIndex, last_from_wire};
+use crate::progress::Progress;
+use crate::types::{Millis, PeerId, TermIndex, after, last_from_wire};
 
-/// A transfer under way on the leader; no proposals are taken meanwhile.
+/// The target is unreachable after this many failed requests in a row. One is no proof: the first request
+/// after its restart can meet the old connection.
+const FAILURES_MAX: u32 = 10;
+/// The pause after such a failure, as a divisor of the election timeout.
+const RETRY_DIVISOR: Millis = 50;
+/// The target is close if a round of catching up took at most the election timeout divided by this.
+const ROUND_DIVISOR: Millis = 5;
+
+/// A transfer in progress on the leader.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     /// `None` when the leader yields by itself.
     id: Option<RequestId>,
     to: PeerId,
     deadline: Millis,
-    asked_at: Option<Millis>,
+    phase: Phase,
+    /// Failed requests to the target since its last reply.
+    failures: u32,
+    /// How often the target has declined to start an election.
+    declined: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    CatchUp(CatchUp),
+    HandOver { deadline: Millis, asked_at: Option<Millis> },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct CatchUp {
+    since: Millis,
+    /// A reply to a later call than this one shows that the target is up.
+    probe_after: u64,
+    /// The round ends when the target has the log up to here, which was its end at `round_since`.
+    round_end: Option<u64>,
+    round_since: Millis,
+    /// After the target has declined, writes are not paused again before this time.
+    not_before: Millis,
 }
 
 /// A transfer whose leader stepped down: it is done once the wanted peer is seen leading.
@@ -23,6 +63,21 @@ pub(crate) struct HandingOver {
     id: RequestId,
     to: PeerId,
     pub(crate) deadline: Millis,
+}
+
+impl Leading {
+    /// Whether proposals are rejected because leadership is being handed over.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|it| matches!(it.phase, Phase::HandOver { .. }))
+    }
+
+    /// Whether a transfer waits for a sign of life from this follower, and no request is on its way.
+    pub(crate) fn must_probe(&self, id: &PeerId, peer: &Progress) -> bool {
+        let Some(Transfer { to, phase: Phase::CatchUp(catch_up), .. }) = &self.transfer else {
+            return false;
+        };
+        to == id && peer.acked_call <= catch_up.probe_after && peer.heartbeat.is_none()
+    }
 }
 
 impl Core {
@@ -50,6 +105,7 @@ impl Core {
             self.finish(id, Outcome::Done);
             return Ok(());
         }
+        self.stop_yielding();
         if self.is_changing() || self.handing_over.is_some() {
             return Err(ProposeError::Busy);
         }
@@ -67,60 +123,146 @@ impl Core {
         Ok(())
     }
 
-    fn start_transfer(&mut self, id: Option<RequestId>, to: PeerId, timeout: Millis) {
-        let deadline = self.now.saturating_add(timeout);
+    /// A request takes precedence over a transfer that the leader began by itself.
+    pub(crate) fn stop_yielding(&mut self) {
         if let Some(leading) = self.leading_mut() {
-            leading.transfer = Some(Transfer { id, to, deadline, asked_at: None });
+            leading.transfer.take_if(|transfer| transfer.id.is_none());
         }
-        self.push_transfer();
     }
 
-    /// Asks the chosen follower to campaign once it has everything, and the followers are free to vote.
-    pub(crate) fn push_transfer(&mut self) {
-        let now = self.now;
-        if self.leading().is_none_or(|leading| self.transfer_deadline(leading) != Millis::MAX) {
-            return;
-        }
-        let again = self.settings.heartbeat_interval();
-        let last = self.log.last();
+    fn start_transfer(&mut self, id: Option<RequestId>, to: PeerId, timeout: Millis) {
+        let (now, phase) = (self.now, self.catch_up_phase(self.now));
         let Some(leading) = self.leading_mut() else { return };
-        let Some(transfer) = &mut leading.transfer else { return };
-        let matched = leading.progress.get(&transfer.to).and_then(|peer| peer.matched);
-        let complete = matched >= last.map(|last| last.index);
-        let asked = transfer.asked_at.is_some_and(|at| now.saturating_sub(at) < again);
-        if !complete || asked {
-            return;
+        if let Some(peer) = leading.progress.get_mut(&to) {
+            // The back-off may date from before the target's restart.
+            peer.retry_at = now;
         }
-        transfer.asked_at = Some(now);
-        let to = transfer.to.clone();
-        let request = StartLeaderElectionRequestProto {
-            server_request: self.request_header(&to, 0),
-            leader_last_entry: last.map(Into::into),
+        let deadline = now.saturating_add(timeout);
+        leading.transfer = Some(Transfer { id, to, deadline, phase, failures: 0, declined: 0 });
+    }
+
+    fn catch_up_phase(&self, not_before: Millis) -> Phase {
+        Phase::CatchUp(CatchUp {
+            since: self.now,
+            probe_after: self.leading().map_or(0, |leading| leading.last_call),
+            round_end: self.log.last_index(),
+            round_since: self.now,
+            not_before,
+        })
+    }
+
+    fn transfer_to(&mut self, peer: &PeerId) -> Option<&mut Transfer> {
+        self.leading_mut()?.transfer.as_mut().filter(|transfer| transfer.to == *peer)
+    }
+
+    /// Takes every step of the transfer that is possible now.
+    pub(crate) fn advance_transfer(&mut self) {
+        let Some(mut transfer) = self.leading_mut().and_then(|leading| leading.transfer.take())
+        else {
+            return;
         };
-        self.push(Effect::Send(to, Message::StartElection(request)));
-    }
-
-    /// When a transfer that waits for leases to expire can go on; `Millis::MAX` if none waits.
-    pub(crate) fn transfer_deadline(&self, leading: &Leading) -> Millis {
-        let expiry = leading.transfer.as_ref().map(|_| self.grants_expired_at());
-        expiry.filter(|at| self.now < *at).unwrap_or(Millis::MAX)
-    }
-
-    pub(crate) fn tick_transfer(&mut self) {
-        let now = self.now;
-        let again = now.saturating_add(self.settings.election_timeout_max);
+        let outcome = self.catch_up(&mut transfer).and_then(|()| self.ask_target(&mut transfer));
+        let retry_at = self.now.saturating_add(self.settings.election_timeout_max);
         let Some(leading) = self.leading_mut() else { return };
-        if leading.transfer.as_ref().is_some_and(|transfer| now >= transfer.deadline) {
-            leading.yield_not_before = again;
-            if let Some(id) = leading.transfer.take().and_then(|transfer| transfer.id) {
-                self.finish(id, Outcome::TimedOut);
-            }
+        let Err(failure) = outcome else {
+            leading.transfer = Some(transfer);
             return;
+        };
+        leading.yield_not_before = retry_at;
+        if let Some(id) = transfer.id {
+            self.finish(id, Outcome::TransferFailed(failure));
         }
-        self.push_transfer();
     }
 
-    /// The leader stepped down while handing over.
+    /// Begins the hand-over once the target has replied and can get the rest of the log quickly.
+    fn catch_up(&self, transfer: &mut Transfer) -> Result<(), TransferFailure> {
+        let Phase::CatchUp(state) = &mut transfer.phase else { return Ok(()) };
+        let (now, last, settings) = (self.now, self.log.last_index(), &self.settings);
+        let peer = self.peer(&transfer.to).ok_or(TransferFailure::Unreachable)?;
+        let silence = now.saturating_sub(peer.last_reply.max(state.since));
+        if transfer.failures >= FAILURES_MAX || silence >= settings.election_timeout_max {
+            return Err(TransferFailure::Unreachable);
+        }
+        let is_up = peer.acked_call > state.probe_after;
+        if now >= transfer.deadline {
+            return Err(match (transfer.declined, is_up) {
+                (0, false) => TransferFailure::Unreachable,
+                (0, true) => self.lag_of(peer),
+                _ => TransferFailure::Declined,
+            });
+        }
+        if !is_up || now < state.not_before || peer.held() < state.round_end {
+            return Ok(());
+        }
+        let round = now.saturating_sub(state.round_since);
+        if peer.held() >= last || round <= settings.election_timeout_min / ROUND_DIVISOR {
+            let deadline = now.saturating_add(settings.election_timeout_min).min(transfer.deadline);
+            transfer.phase = Phase::HandOver { deadline, asked_at: None };
+        } else {
+            (state.round_end, state.round_since) = (last, now);
+        }
+        Ok(())
+    }
+
+    /// Asks the target to campaign once it has the whole log, and the followers are free to vote.
+    fn ask_target(&mut self, transfer: &mut Transfer) -> Result<(), TransferFailure> {
+        let Phase::HandOver { deadline, asked_at } = &mut transfer.phase else { return Ok(()) };
+        let peer = self.peer(&transfer.to).ok_or(TransferFailure::Unreachable)?;
+        let has_log = peer.held() >= self.log.last_index();
+        if self.now >= *deadline {
+            return Err(if has_log { TransferFailure::NotElected } else { self.lag_of(peer) });
+        }
+        let interval = self.settings.heartbeat_interval();
+        let just_asked = asked_at.is_some_and(|at| self.now.saturating_sub(at) < interval);
+        if has_log && !just_asked && self.now >= self.grants_expired_at() {
+            *asked_at = Some(self.now);
+            let request = StartLeaderElectionRequestProto {
+                server_request: self.request_header(&transfer.to, 0),
+                leader_last_entry: self.log.last().map(Into::into),
+            };
+            self.push(Effect::Send(transfer.to.clone(), Message::StartElection(request)));
+        }
+        Ok(())
+    }
+
+    fn lag_of(&self, peer: &Progress) -> TransferFailure {
+        TransferFailure::Lagging { entries: self.log.next().saturating_sub(after(peer.held())) }
+    }
+
+    /// When the transfer next needs a tick; `Millis::MAX` without one.
+    pub(crate) fn transfer_deadline(&self, leading: &Leading) -> Millis {
+        let Some(transfer) = &leading.transfer else { return Millis::MAX };
+        let times = match transfer.phase {
+            Phase::CatchUp(state) => [transfer.deadline, state.not_before],
+            Phase::HandOver { deadline, .. } => [deadline, self.grants_expired_at()],
+        };
+        times.into_iter().filter(|at| self.now < *at).min().unwrap_or(Millis::MAX)
+    }
+
+    /// A follower has replied to an append request.
+    pub(crate) fn transfer_saw_reply(&mut self, from: &PeerId) {
+        if let Some(transfer) = self.transfer_to(from) {
+            transfer.failures = 0;
+            self.advance_transfer();
+        }
+    }
+
+    /// A request to a follower has failed. If that is the target, writes go on and it is probed again soon.
+    pub(crate) fn transfer_saw_failure(&mut self, peer: &PeerId) {
+        let catch_up = self.catch_up_phase(self.now);
+        let retry_at = self.now + (self.settings.election_timeout_min / RETRY_DIVISOR).max(1);
+        let Some(transfer) = self.transfer_to(peer) else { return };
+        transfer.failures += 1;
+        if matches!(transfer.phase, Phase::HandOver { .. }) {
+            transfer.phase = catch_up;
+        }
+        if let Some(progress) = self.peer_mut(peer) {
+            progress.retry_at = retry_at;
+        }
+        self.advance_transfer();
+    }
+
+    /// The leader stepped down during a transfer.
     pub(crate) fn hand_over(&mut self, transfer: Transfer, now: Millis) {
         let Transfer { id: Some(id), to, deadline, .. } = transfer else { return };
         self.handing_over = Some(HandingOver { id, to, deadline: deadline.max(now) });
@@ -135,35 +277,30 @@ impl Core {
 
     pub(crate) fn tick_handing_over(&mut self) {
         if let Some(it) = self.handing_over.take_if(|it| self.now >= it.deadline) {
-            self.finish(it.id, Outcome::TimedOut);
+            self.finish(it.id, Outcome::TransferFailed(TransferFailure::NotElected));
         }
     }
 
-    /// A follower of higher priority that has everything and answers takes over.
+    /// Begins a transfer to a follower of the highest priority that is up, if this member's is lower.
     pub(crate) fn yield_to_higher_priority(&mut self) {
         let conf = self.conf();
-        let me = &self.settings.id;
-        let last = self.log.last_index();
         let Some(leading) = self.leading() else { return };
         let busy = leading.transfer.is_some() || leading.staging.is_some();
         if busy || self.now < leading.yield_not_before {
             return;
         }
-        let mine = conf.priority(me);
+        let mine = conf.priority(&self.settings.id);
         let highest = conf.voters.iter().map(|id| conf.priority(id)).max().flatten();
         if mine.is_none() || mine >= highest {
             return;
         }
-        let heir = conf.voters.iter().find(|id| {
-            let complete = leading.progress.get(id).is_some_and(|peer| {
-                let silence = self.now.saturating_sub(peer.last_reply);
-                peer.matched >= last && silence < self.settings.election_timeout_min
-            });
-            conf.priority(id) == highest && complete
+        let timeout = self.settings.election_timeout_min;
+        let candidates = leading.progress.iter().filter(|(id, peer)| {
+            let is_up = !peer.gone && self.now.saturating_sub(peer.last_reply) < timeout;
+            is_up && conf.priority(id) == highest
         });
-        if let Some(heir) = heir.cloned() {
-            let timeout = self.settings.election_timeout_min;
-            self.start_transfer(None, heir, timeout);
+        if let Some((target, _)) = candidates.max_by_key(|(_, peer)| peer.held()) {
+            self.start_transfer(None, target.clone(), timeout.saturating_mul(2));
         }
     }
 
@@ -182,7 +319,9 @@ impl Core {
             && matches!(self.role, RoleState::Follower(_))
             && self.may_campaign()
             && !self.is_bound_by_lease()
-            && self.log.last() >= theirs;
+            && self.log.last() >= theirs
+            // A leader serves nothing until it has applied its log.
+            && after(self.commit).saturating_sub(after(self.applied)) <= self.settings.staging_gap_max;
         let reply =
             StartLeaderElectionReplyProto { server_reply: self.reply_header(header, willing) };
         self.reply(to, Reply::StartElection(reply));
@@ -191,8 +330,8 @@ impl Core {
         }
     }
 
-    /// The chosen follower answered; whether it wins will show by itself. If it refuses, a leader that
-    /// yields of its own accord goes on leading for a while.
+    /// The target has answered; whether it wins will show by itself. If it declines, writes go on. A
+    /// requested transfer is tried again after a growing pause.
     pub fn start_election_reply(
         &mut self,
         now: Millis,
@@ -200,12 +339,22 @@ impl Core {
         reply: &StartLeaderElectionReplyProto,
     ) {
         self.advance_clock(now);
-        let willing = reply.server_reply.as_ref().is_some_and(|header| header.success);
-        let again = self.now.saturating_add(self.settings.election_timeout_max);
-        let Some(leading) = self.leading_mut() else { return };
-        let yielding = |it: &mut Transfer| it.id.is_none() && it.to == *from;
-        if !willing && leading.transfer.take_if(yielding).is_some() {
-            leading.yield_not_before = again;
+        if reply.server_reply.as_ref().is_some_and(|header| header.success) {
+            return;
         }
+        let Some(transfer) = self.transfer_to(from) else { return };
+        if !matches!(transfer.phase, Phase::HandOver { asked_at: Some(_), .. }) {
+            return;
+        }
+        let (is_requested, declined) = (transfer.id.is_some(), transfer.declined);
+        let pause = self.settings.heartbeat_interval().saturating_mul(1 << declined.min(16));
+        let catch_up = self.catch_up_phase(self.now.saturating_add(pause));
+        let now = self.now;
+        let Some(transfer) = self.transfer_to(from) else { return };
+        (transfer.phase, transfer.declined) = (catch_up, declined + 1);
+        if !is_requested {
+            transfer.deadline = now;
+        }
+        self.advance_transfer();
     }
 }

@@ -45,6 +45,22 @@ impl Script {
         ))
     }
 
+    fn adopt_matches_by_commit(&mut self, node: usize) {
+        let Member { core, twin, .. } = &mut self.members[node];
+        let mut adopted = false;
+        for (peer, progress) in core.leading().into_iter().flat_map(|leading| &leading.progress) {
+            let committed = progress.commit.min(core.commit);
+            let is_ahead = progress.matched > twin.matched(node_of(peer));
+            if let Some(index) = progress.matched.filter(|at| is_ahead && Some(*at) <= committed) {
+                twin.set_matched(node_of(peer), index);
+                adopted = true;
+            }
+        }
+        if adopted {
+            self.allow(Difference::MatchedByCommit);
+        }
+    }
+
     pub(super) fn compare(&mut self, node: usize) -> Result<(), String> {
         let member = &mut self.members[node];
         member.twin.settle();
@@ -55,6 +71,7 @@ impl Script {
             member.twin.step_down();
             self.allow(Difference::SteppedDown);
         }
+        self.adopt_matches_by_commit(node);
         self.tally.compared += 1;
         let Member { core, twin, log, .. } = &self.members[node];
         let role = match &core.role {

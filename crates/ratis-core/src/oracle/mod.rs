@@ -24,6 +24,7 @@
 //!   them, so Ratis goes back further; the oracle never does.
 //! * [`Difference::BackFromPreVote`]: whoever asks around and is asked for a real vote of the same term
 //!   stops asking.
+//! * [`Difference::MatchedByCommit`]: a follower has the entries that it reports as committed.
 //! * [`Difference::SteppedDown`]: a leader without a majority steps down by the clock.
 //!
 //! Not compared: priorities (refused by other rules), changes of members (in force when appended, not
@@ -59,6 +60,7 @@ enum Difference {
     BackFromPreVote,
     VoteForLeader,
     SteppedDown,
+    MatchedByCommit,
 }
 
 #[derive(Default)]

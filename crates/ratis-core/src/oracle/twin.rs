@@ -114,6 +114,12 @@ impl Twin {
         self.node.raft.raft_log.term(index + 1).ok()
     }
 
+    pub(super) fn set_matched(&mut self, peer: usize, index: u64) {
+        if let Some(progress) = self.node.raft.mut_prs().get_mut(number(peer)) {
+            progress.maybe_update(index + 1);
+        }
+    }
+
     pub(super) fn matched(&self, peer: usize) -> Option<u64> {
         self.node.raft.prs().get(number(peer))?.matched.checked_sub(1)
     }

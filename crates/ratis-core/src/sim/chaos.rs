@@ -120,13 +120,13 @@ impl Plan {
 }
 
 impl World {
-    fn request(&mut self) -> RequestId {
+    pub(crate) fn request(&mut self) -> RequestId {
         self.next_request += 1;
         RequestId(self.next_request)
     }
 
     /// Some node, and whether it believes to lead.
-    fn somebody(&mut self, leading: bool) -> Option<usize> {
+    pub(crate) fn somebody(&mut self, leading: bool) -> Option<usize> {
         let nodes: Vec<usize> = (0..self.nodes.len())
             .filter(|node| self.nodes[*node].core.is_some() && (!leading || self.leads(*node)))
             .collect();

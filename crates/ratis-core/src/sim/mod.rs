@@ -14,6 +14,7 @@ mod chaos;
 mod checks;
 mod describe;
 mod disk;
+mod idle;
 mod net;
 mod node;
 pub(crate) mod rng;
@@ -165,6 +166,12 @@ fn stale_reads_under_a_lease_are_found() {
         let (_, violation) = hunt(bug, RUNS).unwrap_or_else(|| panic!("{bug:?} was not found"));
         assert!(violation.starts_with("linearizable reads"), "{bug:?}: {violation}");
     }
+}
+
+#[test]
+fn a_match_index_that_stays_behind_in_an_idle_group_is_found() {
+    let (_, violation) = hunt(Bug::CommitImpliesNoMatch, RUNS).expect("it was not found");
+    assert!(violation.starts_with("idle group"), "{violation}");
 }
 
 /// Every planted mistake is found; how soon is printed. `RAFT_SIM_BUG=n` looks at one of them.

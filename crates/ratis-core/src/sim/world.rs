@@ -115,6 +115,8 @@ pub(crate) struct World {
     pub(crate) bug: Option<Bug>,
     /// Calls that clients wait for.
     pub(crate) unanswered: BTreeSet<u64>,
+    /// The last transfer or change of configuration that ended.
+    pub(crate) last_outcome: Option<(crate::RequestId, Outcome)>,
 }
 
 /// Virtual milliseconds after which a healed group is looked at again.
@@ -189,6 +191,7 @@ impl World {
             seq: 0,
             bug,
             unanswered: BTreeSet::new(),
+            last_outcome: None,
         }
     }
 
@@ -204,7 +207,8 @@ impl World {
         self.at(1, Event::Client);
         self.at(1, Event::Chaos);
         self.run_until(self.plan.duration)?;
-        if self.bug.is_some() {
+        // Only this bug needs a healed group to show.
+        if self.bug.is_some_and(|bug| bug != Bug::CommitImpliesNoMatch) {
             return Ok(());
         }
         self.heal()?;
@@ -215,7 +219,11 @@ impl World {
             waited += RECOVERY_STEP;
             stands_still += RECOVERY_STEP;
             self.run_until(self.plan.duration + waited)?;
-            let Err(violation) = self.check_recovered() else { return Ok(()) };
+            let Err(violation) = self.check_recovered() else {
+                return self
+                    .check_idle_group()
+                    .map_err(|violation| format!("{violation}\n{}", self.overview()));
+            };
             let applied = self.nodes.iter().filter_map(|node| node.applied).sum::<u64>();
             if applied > furthest {
                 (furthest, stands_still) = (applied, 0);
@@ -258,7 +266,7 @@ impl World {
         self.nodes.iter().enumerate().map(line).collect::<Vec<_>>().join("\n")
     }
 
-    fn run_until(&mut self, end: u64) -> Result<(), String> {
+    pub(crate) fn run_until(&mut self, end: u64) -> Result<(), String> {
         while let Some(next) = self.events.peek() {
             if next.at > end {
                 break;
@@ -511,7 +519,8 @@ impl World {
                     self.checks.serves_read(index);
                 }
             }
-            Effect::Finished(_, outcome) => {
+            Effect::Finished(request, outcome) => {
+                self.last_outcome = Some((request, outcome));
                 if outcome == Outcome::Done {
                     self.summary.changes += 1;
                 }

@@ -150,6 +150,7 @@ fn a_transfer_requests_no_more_leases_and_waits_until_the_granted_ones_have_expi
     };
     let to = Some(PeerId::from("b"));
     a.act(|core, now| core.transfer(now, RequestId(1), to, 1_000).unwrap());
+    a.takes("b");
     a.wait(54);
     assert!(!asks_to_campaign(&a));
     assert_eq!(a.appends_to("b")[0].0.lease_requested, 0);

@@ -157,6 +157,7 @@ fn leadership_goes_to_a_complete_follower_of_higher_priority() {
     a.takes("b");
     a.apply();
     a.wait(30);
+    a.takes("b");
     assert!(
         a.did.iter().any(|effect| matches!(effect, Effect::Send(_, Message::StartElection(_))))
     );
@@ -174,6 +175,7 @@ fn a_leader_goes_on_when_the_follower_of_higher_priority_refuses() {
     a.takes("b");
     a.apply();
     a.wait(30);
+    a.takes("b");
     let refusal = ratis_proto::common::StartLeaderElectionReplyProto::default();
     a.act(|core, now| core.start_election_reply(now, &PeerId::from("b"), &refusal));
     a.propose();
@@ -197,6 +199,7 @@ fn a_transfer_needs_a_voter_of_highest_priority_and_is_done_when_it_leads() {
     };
     assert!(matches!(ask(&mut a, "x"), Err(ProposeError::Invalid(_))));
     ask(&mut a, "b").unwrap();
+    a.takes("b");
     assert!(
         a.did.iter().any(|effect| matches!(effect, Effect::Send(_, Message::StartElection(_))))
     );

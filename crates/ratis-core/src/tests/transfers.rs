@@ -1,0 +1,228 @@
+//! Leadership transfers from "a" to "b". The election timeout is 100 to 200 ms.
+
+use ratis_proto::common::{
+    ReplicationLevel, StartLeaderElectionReplyProto, StartLeaderElectionRequestProto,
+};
+
+use super::*;
+use crate::{Outcome, ProposeError, TransferFailure};
+
+const TRANSFER: RequestId = RequestId(7);
+
+/// A ready leader whose followers have its log.
+fn leader() -> Member {
+    let mut a = Member::of(&["a", "b", "c"]).lead();
+    a.replicate(&["b", "c"]);
+    a.apply();
+    a
+}
+
+impl Member {
+    /// The leader syncs, and these followers take what it has just sent.
+    fn replicate(&mut self, followers: &[&str]) {
+        let mut sent = self.did.clone();
+        sent.extend_from_slice(self.flush());
+        let mut did = sent.clone();
+        for follower in followers {
+            self.did.clone_from(&sent);
+            self.takes(follower);
+            did.append(&mut self.did);
+        }
+        self.did = did;
+    }
+
+    fn start_transfer(&mut self) {
+        let to = Some(PeerId::from("b"));
+        self.act(|core, now| core.transfer(now, TRANSFER, to, 60_000).unwrap());
+    }
+
+    fn asks_b_to_campaign(&self) -> bool {
+        self.did.iter().any(|effect| matches!(effect, Effect::Send(_, Message::StartElection(_))))
+    }
+
+    fn failure(&self) -> Option<TransferFailure> {
+        self.did.iter().find_map(|effect| match effect {
+            Effect::Finished(TRANSFER, Outcome::TransferFailed(failure)) => Some(*failure),
+            _ => None,
+        })
+    }
+
+    fn fail_stream_to_b(&mut self, back_off: u64) {
+        self.act(|core, now| core.stream_failed(now, &PeerId::from("b"), None, now + back_off));
+    }
+
+    /// "b" answers a request as a follower that has committed the whole log.
+    fn answer_as_up_to_date(&mut self, request: &AppendEntriesRequestProto, has_entries: bool) {
+        let commit = self.commit();
+        let result = if has_entries { AppendResult::Inconsistency } else { AppendResult::Success };
+        let call_id = request.server_request.as_ref().unwrap().call_id;
+        let reply = AppendEntriesReplyProto {
+            server_reply: Some(RaftRpcReplyProto { call_id, ..RaftRpcReplyProto::default() }),
+            term: request.leader_term,
+            next_index: commit.unwrap() + 1,
+            result: result.into(),
+            follower_commit: to_wire(commit),
+            match_index: to_wire(None),
+            is_hearbeat: !has_entries,
+            lease_granted: 0,
+        };
+        self.act(|core, now| core.append_reply(now, &PeerId::from("b"), &reply));
+    }
+}
+
+#[test]
+fn a_target_that_is_down_is_rejected_soon_and_no_write_waits() {
+    let mut a = leader();
+    a.start_transfer();
+    let started = a.now;
+    let failure = loop {
+        assert_eq!(a.core.check_leader(), Ok(()));
+        assert!(!a.appends_to("b").is_empty(), "it is probed");
+        a.fail_stream_to_b(1_000);
+        if let Some(failure) = a.failure() {
+            break failure;
+        }
+        a.wait(a.core.deadline() - a.now);
+    };
+    assert_eq!(failure, TransferFailure::Unreachable);
+    assert!(a.now - started <= 20, "it took {} ms", a.now - started);
+}
+
+#[test]
+fn a_target_that_hangs_is_rejected_after_an_election_timeout_and_no_write_waits() {
+    let mut a = leader();
+    a.start_transfer();
+    for _ in 0..20 {
+        assert_eq!(a.failure(), None);
+        a.propose();
+        a.replicate(&["c"]);
+        a.wait(10);
+    }
+    assert_eq!(a.failure(), Some(TransferFailure::Unreachable));
+}
+
+#[test]
+fn a_restarted_target_is_probed_at_once_although_the_leader_backs_off() {
+    let mut a = leader();
+    a.fail_stream_to_b(900);
+    a.act(|core, now| core.follower_gone(now, &PeerId::from("b")));
+    a.start_transfer();
+    // The first request meets the old connection.
+    a.fail_stream_to_b(900);
+    a.wait(2);
+    a.takes("b");
+    assert!(a.asks_b_to_campaign());
+}
+
+#[test]
+fn a_target_whose_acknowledgment_was_lost_takes_over_an_idle_group() {
+    let mut a = leader();
+    let last = a.propose().index;
+    a.replicate(&["c"]);
+    a.fail_stream_to_b(0);
+    // It has committed the entry meanwhile, so it rejects the repetition.
+    let (repetition, entries) = a.appends_to("b").remove(0);
+    assert!(entries.contains(&last));
+    a.answer_as_up_to_date(&repetition, true);
+    let (heartbeat, _) = a.appends_to("b").remove(0);
+    a.answer_as_up_to_date(&heartbeat, false);
+    assert_eq!(a.core.level(ReplicationLevel::All), Some(last), "a watch completes too");
+
+    a.start_transfer();
+    a.takes("b");
+    assert!(a.asks_b_to_campaign());
+}
+
+#[test]
+fn a_lagging_target_catches_up_while_writes_go_on() {
+    let mut a = leader();
+    a.propose();
+    let first = a.did.clone();
+    a.replicate(&["c"]);
+    a.start_transfer();
+    a.takes("b");
+    a.wait(50);
+
+    // The first round was slow, so there is a second one.
+    a.propose();
+    let second = a.did.clone();
+    a.replicate(&["c"]);
+    a.did = first;
+    a.takes("b");
+    a.propose();
+    let third = a.did.clone();
+
+    a.did = second;
+    a.takes("b");
+    assert_eq!(a.core.check_leader(), Err(ProposeError::SteppingDown));
+    assert!(!a.asks_b_to_campaign(), "it lacks the third entry");
+    a.did = third;
+    a.takes("b");
+    assert!(a.asks_b_to_campaign());
+}
+
+#[test]
+fn writes_pause_for_at_most_an_election_timeout() {
+    let mut a = leader();
+    a.start_transfer();
+    a.takes("b");
+    a.wait(99);
+    assert_eq!(a.core.check_leader(), Err(ProposeError::SteppingDown));
+    a.wait(1);
+    assert_eq!(a.failure(), Some(TransferFailure::NotElected));
+    assert_eq!(a.core.check_leader(), Ok(()));
+}
+
+#[test]
+fn writes_resume_at_once_if_the_target_stops_during_the_hand_over() {
+    let mut a = leader();
+    a.start_transfer();
+    a.takes("b");
+    a.fail_stream_to_b(10);
+    assert_eq!(a.core.check_leader(), Ok(()));
+}
+
+#[test]
+fn a_target_that_declines_is_asked_again_less_and_less_often() {
+    let mut a = leader();
+    a.start_transfer();
+    let mut asked = 0;
+    while a.failure().is_none() {
+        a.replicate(&["b", "c"]);
+        if a.asks_b_to_campaign() {
+            asked += 1;
+            let declined = StartLeaderElectionReplyProto::default();
+            a.act(|core, now| core.start_election_reply(now, &PeerId::from("b"), &declined));
+            a.takes("b");
+        }
+        assert_eq!(a.core.check_leader(), Ok(()));
+        a.wait(25);
+    }
+    assert_eq!(a.failure(), Some(TransferFailure::Declined));
+    assert!((2..=12).contains(&asked), "{asked}");
+}
+
+#[test]
+fn a_follower_with_a_long_backlog_declines_until_it_has_applied_it() {
+    let mut a = Member::with_log(&["a", "b", "c"], &[1; 2_000]);
+    let last = Some(TermIndex::new(1, 1_999));
+    a.append("b", 1, last, vec![], Some(1_999));
+    let request = StartLeaderElectionRequestProto {
+        server_request: header("b", 0),
+        leader_last_entry: last.map(Into::into),
+    };
+    a.act(|core, now| core.start_election_request(now, ReplyTo(1), &request));
+    assert!(a.asks().is_empty());
+    a.apply();
+    a.act(|core, now| core.start_election_request(now, ReplyTo(1), &request));
+    assert_eq!(a.asks().len(), 2);
+}
+
+#[test]
+fn no_other_change_begins_during_a_transfer() {
+    let mut a = leader();
+    a.start_transfer();
+    let change = a.core.set_configuration(a.now, RequestId(8), peers(&["a", "c"]), Vec::new());
+    let transfer = a.core.transfer(a.now, RequestId(9), Some(PeerId::from("c")), 1_000);
+    assert_eq!((change, transfer), (Err(ProposeError::Busy), Err(ProposeError::Busy)));
+}
