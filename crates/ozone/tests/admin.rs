@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use ozone_config::{Configuration, Sources};
 use serde_json::Value;
+use test_support::{Daemon, reserve_port};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -23,15 +24,10 @@ impl Drop for Process {
     }
 }
 
-fn local_cluster(home: &Path, options: &str) -> Process {
+fn local_cluster(home: &Path, options: &str) -> Daemon {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
     command.args("local run --scm-port 0 --om-port 0 --data-dir".split(' ')).arg(home);
-    let command = command.args(options.split(' ')).stdout(Stdio::piped());
-    let mut process = Process(command.spawn().unwrap());
-    let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines().map_while(Result::ok);
-    assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "the cluster failed to start");
-    std::thread::spawn(move || lines.for_each(drop));
-    process
+    Daemon::start_cluster(command.args(options.split(' ')))
 }
 
 fn admin(home: &Path, words: &str) -> Command {
@@ -73,7 +69,7 @@ fn roles_reports_members_that_are_down_and_a_missing_leader() {
     ] {
         let status: Value = serde_json::from_str(&until(home, "status --json", "OK")).unwrap();
         let service = conf.get(&format!("ozone.{kind}.service.ids")).unwrap().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind(("127.0.0.1", reserve_port())).unwrap();
         let address = listener.local_addr().unwrap();
         // The option that gives a member this address, and what `roles` says once the port is closed.
         let moved = |role: &str| {

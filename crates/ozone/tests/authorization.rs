@@ -3,10 +3,9 @@
 
 #![cfg(feature = "daemons")]
 
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -29,6 +28,7 @@ use prost::Message;
 use ratis::data_stream::Relay;
 use ratis::data_stream::packet::Packet;
 use ratis_proto::common as raft;
+use test_support::Daemon;
 
 const MANUAL: &str = include_str!("../../../docs/security.md");
 const TOKEN_DENIED: &str = "BLOCK_TOKEN_VERIFICATION_FAILED";
@@ -83,15 +83,8 @@ fn all<T: TryFrom<i32>>() -> impl Iterator<Item = T> {
 }
 
 struct Cluster {
-    process: Child,
+    _daemon: Daemon,
     home: PathBuf,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Cluster {
@@ -100,14 +93,8 @@ impl Cluster {
         command.args("local run --secure --datanodes 1 --scm-port 0 --om-port 0".split(' '));
         command.args(["-Dozone.administrators=admin", "-Dozone.readonly.administrators=auditor"]);
         command.arg("-Dhdds.container.ratis.datastream.enabled=true");
-        let mut process =
-            command.arg("--data-dir").arg(&home).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(process.stdout.take().unwrap());
-        let cluster = Self { process, home };
-        let mut lines = output.lines().map_while(Result::ok);
-        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "the cluster failed to start");
-        std::thread::spawn(move || lines.for_each(drop));
-        cluster
+        let _daemon = Daemon::start_cluster(command.arg("--data-dir").arg(&home));
+        Self { _daemon, home }
     }
 
     fn conf(&self, principal: &str) -> Configuration {

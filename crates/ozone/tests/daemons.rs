@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-/// Nothing that is waited for takes as long, on the slowest machine.
-const LIMIT: Duration = Duration::from_secs(120);
+use test_support::{TIMEOUT, print_log_tail, reserve_port};
+
 const DAEMONS: [&str; 3] = ["datanode", "om", "scm"];
 const ADMINS: &str = "ozone.administrators";
 
@@ -39,21 +39,23 @@ impl Drop for Host {
         for daemon in DAEMONS {
             self.run("cluster", &format!("--daemon stop {daemon}"));
         }
+        if std::thread::panicking() {
+            let logs = fs::read_dir(self.path("logs")).into_iter().flatten().flatten();
+            logs.for_each(|log| print_log_tail(&log.path()));
+        }
     }
 }
 
 impl Host {
     fn new() -> Self {
         let mut host = Self { home: tempfile::tempdir().unwrap(), site: BTreeMap::new() };
-        let (home, mut listeners) = (host.home.path().display().to_string(), Vec::new());
+        let home = host.home.path().display().to_string();
         let script =
             format!("export OZONE_PID_DIR={home}/pids\nOZONE_LOG_DIR=$OZONE_PID_DIR/../logs\n");
         fs::write(host.path("ozone-env.sh"), script).unwrap();
         for (keys, prefix) in [(ADDRESSES, "127.0.0.1:"), (PORTS, "")] {
             for key in keys.split(' ') {
-                let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-                host.site.insert(key, format!("{prefix}{}", listener.local_addr().unwrap().port()));
-                listeners.push(listener);
+                host.site.insert(key, format!("{prefix}{}", reserve_port()));
             }
         }
         host.site.extend(HOSTS.split(' ').map(|key| (key, "127.0.0.1".to_owned())));
@@ -61,6 +63,7 @@ impl Host {
             ("ozone.metadata.dirs", &format!("{home}/metadata")),
             ("hdds.datanode.dir", &format!("{home}/data")),
             ("hdds.heartbeat.interval", "1s"),
+            ("hdds.heartbeat.initial-interval", "200ms"),
             ("hdds.scm.safemode.min.datanode", "1"),
             ("ozone.replication", "ONE"),
             ("ozone.replication.type", "RATIS"),
@@ -172,13 +175,19 @@ impl Host {
     fn log(&self, daemon: &str) -> String {
         fs::read_to_string(self.path(&format!("logs/ozone-test-{daemon}-host.log"))).unwrap()
     }
-}
 
-fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let end = Instant::now() + LIMIT;
-    while !done() {
-        assert!(Instant::now() < end, "{what} did not happen in {LIMIT:?}");
-        std::thread::sleep(Duration::from_millis(100));
+    /// Fails at once if a daemon that was started has exited: its pid file is then stale.
+    #[track_caller]
+    fn wait_until(&self, what: &str, mut done: impl FnMut() -> bool) {
+        let end = Instant::now() + TIMEOUT;
+        while !done() {
+            for daemon in DAEMONS {
+                let status = self.code(&format!("--daemon status {daemon}"));
+                assert_ne!(status, 1, "the {daemon} exited before {what}");
+            }
+            assert!(Instant::now() < end, "{what} did not happen in {TIMEOUT:?}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
     }
 }
 
@@ -206,7 +215,7 @@ fn a_daemon_is_started_once_and_stopped_and_a_failed_start_is_reported() {
     assert_eq!((host.code("--daemon status om"), host.code("--daemon stop om")), (1, 0));
     assert_eq!(host.code("--daemon status scm"), 0);
 
-    wait_until("the start", || host.log("scm").contains("SCM is running"));
+    host.wait_until("the start", || host.log("scm").contains("SCM is running"));
     host.ok("cluster", "--daemon stop scm");
     assert!(host.log("scm").contains("SCM stopped"));
     assert_eq!(host.code("--daemon status scm"), 3);
@@ -236,7 +245,7 @@ fn a_running_cluster_is_reconfigured_by_its_administrators_only() {
         ("ozone.key.deleting.limit.per.task", "0"),
         ("hdds.scm.safemode.log.interval", "1h"),
     ]);
-    wait_until("the OM's start", || host.may("admin", "sh volume create /vol"));
+    host.wait_until("the OM's start", || host.may("admin", "sh volume create /vol"));
     let status = host.ok("admin", &host.reconfig("OM", "status"));
     assert!(
         status.starts_with("OM: Reconfiguring status") && status.ends_with("no task was found.\n")
@@ -245,7 +254,7 @@ fn a_running_cluster_is_reconfigured_by_its_administrators_only() {
     scm_follows_its_new_settings(&mut host);
     host.ok("cluster", "--daemon start datanode");
     let batch = "admin reconfig --service DATANODE --in-service-datanodes properties";
-    wait_until("the registration", || {
+    host.wait_until("the registration", || {
         host.ok("admin", batch).ends_with("1 nodes, failure 0 nodes.\n")
     });
     for service in ["OM", "SCM", "DATANODE"] {
@@ -265,7 +274,7 @@ fn scm_follows_its_new_settings(host: &mut Host) {
     assert!(!is_logged(host));
     let samples = ("hdds.scm.replication.container.sample.limit", "7");
     host.reconfigure("SCM", &[("hdds.scm.safemode.log.interval", "200ms"), samples]);
-    wait_until("the safe mode message", || is_logged(host));
+    host.wait_until("the safe mode message", || is_logged(host));
     let report = host.ok("admin", "admin container report --json");
     assert!(report.contains("\"sampleLimit\" : 7"), "{report}");
 
@@ -343,10 +352,10 @@ fn om_deletion_follows_its_new_settings(host: &mut Host) {
     let (directories, keys) = ("purged deleted directories", "to SCM for deletion");
     assert!(!host.log("om").contains(directories));
     host.reconfigure("OM", &[("ozone.directory.deleting.service.interval", "100ms")]);
-    wait_until("directory deletion", || host.log("om").contains(directories));
+    host.wait_until("directory deletion", || host.log("om").contains(directories));
     assert!(!host.log("om").contains(keys));
     host.reconfigure("OM", &[("ozone.key.deleting.limit.per.task", "1")]);
-    wait_until("two runs of one key", || {
+    host.wait_until("two runs of one key", || {
         host.log("om").matches(&format!("{keys} keys=1")).count() == 2
     });
 }
@@ -357,7 +366,7 @@ fn certificates_are_listed_and_keys_rotated(host: &Host) {
         let list: Vec<serde_json::Value> = serde_json::from_str(&list).unwrap();
         list.iter().map(|it| it["serialNumber"].as_u64().unwrap()).collect()
     };
-    wait_until("certificates of the root, SCM, OM and datanode", || serials("").len() == 4);
+    host.wait_until("certificates of the root, SCM, OM and datanode", || serials("").len() == 4);
     let all = serials("");
     assert_eq!(serials(" --role scm"), all[..2]);
     assert_eq!(serials(&format!(" --start {} --count 2", all[1])), all[1..3]);

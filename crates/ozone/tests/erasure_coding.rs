@@ -2,9 +2,8 @@
 
 #![cfg(feature = "daemons")]
 
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,6 +14,7 @@ use ozone_client::volume::NewVolume;
 use ozone_client::{ClientError, OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
 use tempfile::TempDir;
+use test_support::Daemon;
 
 const OZONE: &str = env!("CARGO_BIN_EXE_ozone");
 const DEADLINE: Duration = Duration::from_secs(180);
@@ -37,16 +37,9 @@ fn content(size: usize) -> Bytes {
 
 /// With the bucket `/vol/coded` of rs-3-2-1024k.
 struct Cluster {
-    process: Child,
+    _daemon: Daemon,
     home: TempDir,
     client: OzoneClient,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Cluster {
@@ -63,15 +56,11 @@ impl Cluster {
             "ozone.client.read.max.retries=1",
         ];
         command.args(usual.iter().chain(settings).map(|setting| format!("-D{setting}")));
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines =
-            BufReader::new(process.stdout.take().unwrap()).lines().map_while(Result::ok);
-        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "it does not start");
-        std::thread::spawn(move || lines.for_each(drop));
+        let _daemon = Daemon::start_cluster(&mut command);
         let sources = Sources { directory: Some(home.path().join("conf")), ..Sources::default() };
         let conf = Configuration::load(&sources).unwrap();
         let client = OzoneClient::new(&conf, &OmAddress::Configured).unwrap();
-        let cluster = Self { process, home, client };
+        let cluster = Self { _daemon, home, client };
         cluster.client.create_volume("vol", NewVolume::default()).await.unwrap();
         let new = NewBucket { replication: ec("rs-3-2-1024k"), ..NewBucket::default() };
         cluster.client.create_bucket("vol", "coded", new).await.unwrap();

@@ -3,12 +3,12 @@
 #![cfg(feature = "daemons")]
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use test_support::Daemon;
 use walkdir::WalkDir;
 
 const OZONE: &str = env!("CARGO_BIN_EXE_ozone");
@@ -23,17 +23,10 @@ const QUICK_DELETION: [&str; 5] = [
     "-Dhdds.datanode.block.deleting.service.interval=1s",
 ];
 
-/// A cluster under test; a test that fails leaves none behind.
+/// A cluster under test.
 struct Cluster {
-    process: Child,
+    _daemon: Daemon,
     home: PathBuf,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Cluster {
@@ -41,13 +34,8 @@ impl Cluster {
         let mut command = Command::new(OZONE);
         command.args(["local", "run", "--scm-port", "0", "--om-port", "0"]).args(options);
         command.arg("--data-dir").arg(home.join("cluster"));
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(process.stdout.take().unwrap());
-        let cluster = Self { process, home: home.to_owned() };
-        let mut lines = output.lines().map_while(Result::ok);
-        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "it does not start");
-        std::thread::spawn(move || lines.for_each(drop));
-        cluster
+        let _daemon = Daemon::start_cluster(&mut command);
+        Self { _daemon, home: home.to_owned() }
     }
 
     fn command(&self, words: &str) -> Command {

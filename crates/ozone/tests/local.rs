@@ -4,10 +4,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,74 +13,22 @@ use hdds_client::{BlockLocation, BlockWriter};
 use om_proto::{CommitKeyRequest, CreateFileRequest, KeyArgs, KeyLocation, OmRequest, Type};
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
+use test_support::{Daemon, TIMEOUT};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ozone");
 
-/// Nothing that is waited for takes as long, on the slowest machine.
-const LIMIT: Duration = Duration::from_secs(120);
-
-/// A cluster under test; a test that fails leaves none behind.
-struct Running {
-    child: Child,
-    lines: Receiver<String>,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Running {
-    fn start(data: &Path, options: &[&str]) -> Self {
-        let mut command = Command::new(PROGRAM);
-        command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(data);
-        let mut child = command.args(options).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let (sender, lines) = mpsc::channel();
-        std::thread::spawn(move || {
-            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
-        });
-        Self { child, lines }
-    }
-
-    /// What it prints from here up to a line that begins so.
-    fn until(&mut self, beginning: &str) -> Vec<String> {
-        let mut found = Vec::new();
-        loop {
-            match self.lines.recv_timeout(LIMIT) {
-                Ok(line) if line.starts_with(beginning) => return found,
-                Ok(line) => found.push(line),
-                Err(RecvTimeoutError::Timeout) => panic!("no {beginning:?} comes: {found:#?}"),
-                Err(RecvTimeoutError::Disconnected) => {
-                    panic!("the cluster ended before it printed {beginning:?}: {found:#?}")
-                }
-            }
-        }
-    }
-
-    /// Asks it to stop, and waits for the end.
-    fn stop(mut self) -> Option<i32> {
-        let asked = Command::new("kill").arg(self.child.id().to_string()).status().unwrap();
-        assert!(asked.success());
-        let asked = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(asked.elapsed() < LIMIT, "it goes on, though asked to stop");
-            std::thread::sleep(Duration::from_millis(5));
-        }
-    }
+fn start(data: &Path, options: &[&str]) -> Daemon {
+    let mut command = Command::new(PROGRAM);
+    command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(data);
+    Daemon::spawn(command.args(options))
 }
 
 #[test]
 fn a_new_cluster_stores_an_object_reads_it_and_ends_without_a_trace_when_asked() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("cluster");
-    let mut cluster = Running::start(&data, &["--try", "--ephemeral"]);
-    cluster.until("Stored ");
+    let mut cluster = start(&data, &["--try", "--ephemeral"]);
+    cluster.wait_for_line("Stored ");
     assert_eq!(cluster.stop(), Some(0));
     assert!(!data.exists(), "an ephemeral cluster leaves its directory behind");
 }
@@ -96,9 +42,9 @@ fn a_signal_counts_whenever_it_comes() {
         .enumerate()
     {
         let data = home.path().join(n.to_string());
-        let mut cluster = Running::start(&data, &["--datanodes", "1", "--try", "--ephemeral"]);
+        let mut cluster = start(&data, &["--datanodes", "1", "--try", "--ephemeral"]);
         match line {
-            Some(line) => drop(cluster.until(line)),
+            Some(line) => drop(cluster.wait_for_line(line)),
             None => appears(&mut cluster, &data.join("scm/scm.db")),
         }
         let code = cluster.stop();
@@ -111,8 +57,8 @@ fn a_signal_counts_whenever_it_comes() {
 fn a_decommission_that_starts_nothing_says_so() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("cluster");
-    let mut cluster = Running::start(&data, &["--datanodes", "1"]);
-    cluster.until("Press Ctrl-C");
+    let mut cluster = start(&data, &["--datanodes", "1"]);
+    cluster.banner();
     let decommission = |input: &str| {
         let hosts = home.path().join("hosts");
         fs::write(&hosts, input).unwrap();
@@ -140,11 +86,11 @@ fn a_decommission_that_starts_nothing_says_so() {
 }
 
 /// Waits for a file that a start makes.
-fn appears(cluster: &mut Running, path: &Path) {
+fn appears(cluster: &mut Daemon, path: &Path) {
     let started = Instant::now();
     while !path.exists() {
-        assert!(started.elapsed() < LIMIT, "{} never appears", path.display());
-        assert!(cluster.child.try_wait().unwrap().is_none(), "ended before {}", path.display());
+        assert!(started.elapsed() < TIMEOUT, "{} never appears", path.display());
+        assert!(cluster.is_running(), "ended before {}", path.display());
         std::thread::sleep(Duration::from_millis(1));
     }
 }
@@ -192,9 +138,8 @@ fn leader(data: &Path) -> String {
 fn keys_are_written_and_read_while_the_leaders_are_away() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("cluster");
-    let mut cluster =
-        Running::start(&data, &["--om", "3", "--scm", "3", "--datanodes", "1", "--try"]);
-    cluster.until("Stored ");
+    let mut cluster = start(&data, &["--om", "3", "--scm", "3", "--datanodes", "1", "--try"]);
+    cluster.wait_for_line("Stored ");
     let file = home.path().join("file");
     fs::write(&file, "text").unwrap();
     let file = file.to_str().unwrap();
@@ -207,6 +152,13 @@ fn keys_are_written_and_read_while_the_leaders_are_away() {
     assert_eq!(ozone(&data, &["sh", "key", "cat", "/away/bucket/before"]), "text");
     ozone(&data, &["sh", "key", "put", "/away/bucket/meanwhile", file]);
     assert_ne!(leader(&data), first);
+
+    let mut transfer = Command::new(PROGRAM);
+    transfer
+        .args(["admin", "om", "transfer", "-n", &first])
+        .env("OZONE_CONF_DIR", data.join("conf"));
+    let error = String::from_utf8(transfer.output().unwrap().stderr).unwrap();
+    assert!(error.contains(&format!("leadership to {first}: it is down")), "{error}");
 
     ozone(&data, &["local", "start", &first]);
     let second = leader(&data);
@@ -223,8 +175,8 @@ fn keys_are_written_and_read_while_the_leaders_are_away() {
     assert_eq!(cluster.stop(), Some(0));
 
     // Next time all members come up together, however they were called for.
-    let mut cluster = Running::start(&data, &["--datanodes", "1"]);
-    cluster.until("Press Ctrl-C");
+    let mut cluster = start(&data, &["--datanodes", "1"]);
+    cluster.banner();
     assert_eq!(ozone(&data, &["sh", "key", "cat", "/away/bucket/last"]), "text");
     assert_eq!(ozone(&data, &["admin", "scm", "roles"]).lines().count(), 3);
     assert_eq!(cluster.stop(), Some(0));
@@ -237,9 +189,9 @@ fn every_port_of_every_daemon_is_on_the_host_alone() {
         [("127.0.0.1", "0100007F:", "1"), ("127.0.0.9", "0900007F:", "3")]
     {
         let options = ["--host", host, "--om", members, "--scm", members];
-        let mut cluster = Running::start(&home.path().join(host), &options);
-        cluster.until("Press Ctrl-C");
-        let found = listening(cluster.child.id());
+        let mut cluster = start(&home.path().join(host), &options);
+        cluster.banner();
+        let found = listening(cluster.pid());
         assert!(found.len() >= 3 * 5, "only {found:?}");
         let elsewhere: Vec<_> =
             found.iter().filter(|address| !address.starts_with(hexadecimal)).collect();
@@ -253,9 +205,9 @@ fn what_it_prints_works_copied_as_it_is_on_every_start() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("a cluster");
     for options in [&["--try"][..], &[]] {
-        let mut cluster = Running::start(&data, options);
-        cluster.until("Make a bucket");
-        let commands = cluster.until("Press Ctrl-C").join("\n");
+        let mut cluster = start(&data, options);
+        cluster.wait_for_line("Make a bucket");
+        let commands = cluster.banner().join("\n");
         let mut shell = Command::new("sh");
         shell.args(["-e", "-c", &commands]).current_dir(home.path()).env("PATH", "/usr/bin:/bin");
         let done = shell.env_remove("OZONE_CONF_DIR").output().unwrap();
@@ -274,11 +226,11 @@ fn a_first_start_that_was_killed_is_gone_on_with() {
     let stages = ["ports", "conf/core-site.xml", "scm/scm.db", "om/om.db", "dn1/data", "dn1/ratis"];
     for stage in stages {
         let data = home.path().join(stage.replace('/', "-"));
-        let mut interrupted = Running::start(&data, &["--datanodes", "1"]);
+        let mut interrupted = start(&data, &["--datanodes", "1"]);
         appears(&mut interrupted, &data.join(stage));
         drop(interrupted);
-        let mut cluster = Running::start(&data, &["--datanodes", "1", "--try"]);
-        cluster.until("Stored ");
+        let mut cluster = start(&data, &["--datanodes", "1", "--try"]);
+        cluster.wait_for_line("Stored ");
         assert_eq!(cluster.stop(), Some(0));
     }
 }
@@ -286,8 +238,8 @@ fn a_first_start_that_was_killed_is_gone_on_with() {
 #[test]
 fn a_second_cluster_on_the_same_directory_is_refused_by_name() {
     let home = tempfile::tempdir().unwrap();
-    let mut first = Running::start(home.path(), &[]);
-    first.until("Press Ctrl-C");
+    let mut first = start(home.path(), &[]);
+    first.banner();
     for format in ["if-needed", "always"] {
         let second = Command::new(PROGRAM)
             .args([
@@ -306,7 +258,7 @@ fn a_second_cluster_on_the_same_directory_is_refused_by_name() {
             .unwrap();
         let said = String::from_utf8_lossy(&second.stderr);
         assert!(!second.status.success());
-        assert!(said.contains(&format!("process {}", first.child.id())), "{said}");
+        assert!(said.contains(&format!("process {}", first.pid())), "{said}");
     }
     assert_eq!(first.stop(), Some(0));
 }
@@ -321,8 +273,8 @@ async fn a_file_whose_writer_is_gone_is_closed_with_everything_that_datanodes_ha
         "ozone.om.lease.soft.limit=0s",
     ];
     let settings: Vec<&str> = settings.iter().flat_map(|setting| ["-D", setting]).collect();
-    let mut cluster = Running::start(&data, &settings);
-    cluster.until("Press Ctrl-C");
+    let mut cluster = start(&data, &settings);
+    cluster.banner();
     ozone(&data, &["sh", "volume", "create", "/vol"]);
     ozone(&data, &["sh", "bucket", "create", "/vol/tree"]);
 

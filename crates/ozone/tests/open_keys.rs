@@ -2,10 +2,10 @@
 
 #![cfg(feature = "daemons")]
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,23 +15,17 @@ use ozone_client::key::{Condition, NewKey};
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
 use tempfile::TempDir;
+use test_support::Daemon;
 
 /// Nothing that is waited for takes as long, on the slowest machine.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// A cluster under test; a test that fails leaves none behind.
+/// A cluster under test.
 struct Cluster {
-    child: Child,
+    _daemon: Daemon,
     home: TempDir,
     /// Host and port of its S3 gateway.
     s3: String,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Cluster {
@@ -41,12 +35,9 @@ impl Cluster {
         command.args("local run --scm-port 0 --om-port 0 --data-dir".split(' '));
         command.arg(home.path().join("data"));
         command.args(settings.iter().flat_map(|setting| ["-D", setting]));
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let said: Vec<_> =
-            lines.by_ref().take_while(|line| !line.starts_with("Press Ctrl-C")).collect();
-        std::thread::spawn(move || lines.for_each(drop));
-        let mut cluster = Self { child, home, s3: String::new() };
+        let mut daemon = Daemon::spawn(&mut command);
+        let said = daemon.banner();
+        let mut cluster = Self { _daemon: daemon, home, s3: String::new() };
         let s3 = said.iter().filter(|line| line.contains("S3"));
         let s3 = s3.filter_map(|line| line.split_once("http://")).next();
         let (_, s3) = s3.unwrap_or_else(|| panic!("no S3 endpoint in {said:#?}"));

@@ -3,9 +3,8 @@
 #![cfg(feature = "daemons")]
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use bytes::Bytes;
 use om_proto::Status;
@@ -14,28 +13,12 @@ use ozone_client::key::{Condition, NewKey};
 use ozone_client::volume::NewVolume;
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::{Configuration, Sources};
+use test_support::Daemon;
 
-/// A cluster under test; a test that fails leaves none behind.
-struct Cluster(Child);
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Cluster {
-    fn start(data: &Path) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-        command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(data);
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let mut lines = output.lines().map_while(Result::ok);
-        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "it does not start");
-        std::thread::spawn(move || lines.for_each(drop));
-        Self(child)
-    }
+fn start_cluster(data: &Path) -> Daemon {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
+    command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(data);
+    Daemon::start_cluster(&mut command)
 }
 
 fn client(data: &Path) -> OzoneClient {
@@ -71,7 +54,7 @@ async fn read(client: &OzoneClient, key: &str) -> Bytes {
 async fn keys_that_come_with_one_request_are_as_others() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("cluster");
-    let cluster = Cluster::start(&data);
+    let cluster = start_cluster(&data);
     let client = client(&data);
     client.create_volume("vol", NewVolume::default()).await.unwrap();
     client.create_bucket("vol", "buck", NewBucket::default()).await.unwrap();
@@ -110,7 +93,7 @@ async fn keys_that_come_with_one_request_are_as_others() {
 
     // The Ozone Manager that comes back knows nothing of the blocks that are out.
     drop(cluster);
-    let _cluster = Cluster::start(&data);
+    let _cluster = start_cluster(&data);
     let client = self::client(&data);
     for key in 40..60 {
         put(&client, &format!("k{key}"), content(key)).await.unwrap();
@@ -142,7 +125,7 @@ fn files_below(root: &Path) -> BTreeMap<String, Vec<u8>> {
 fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
-    let _cluster = Cluster::start(&home.join("cluster"));
+    let _cluster = start_cluster(&home.join("cluster"));
     let done = |words: &str| assert_eq!(ozone(home, words), (true, String::new()), "{words}");
     // Files stand before and behind a folder with files of its own.
     std::fs::create_dir_all(home.join("tree/m/deep")).unwrap();
@@ -191,7 +174,7 @@ fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
 fn files_of_many_folders_are_moved_but_for_those_that_fail() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
-    let _cluster = Cluster::start(&home.join("cluster"));
+    let _cluster = start_cluster(&home.join("cluster"));
     let done = |words: &str| assert_eq!(ozone(home, words), (true, String::new()), "{words}");
     for number in 0..150 {
         std::fs::create_dir_all(home.join(format!("tree/{number}/empty"))).unwrap();

@@ -2,12 +2,13 @@
 
 #![cfg(feature = "daemons")]
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use test_support::Daemon;
 use walkdir::WalkDir;
 
 const OZONE: &str = env!("CARGO_BIN_EXE_ozone");
@@ -17,16 +18,9 @@ const HSYNC: [&str; 2] =
 
 /// A cluster under test; it is killed when it is dropped.
 struct Cluster {
-    process: Child,
+    _daemon: Daemon,
     home: PathBuf,
     s3: String,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 /// Whether a command succeeded, and all its output. It gets `input`.
@@ -60,15 +54,10 @@ impl Cluster {
         let mut command = Command::new(OZONE);
         command.args(["local", "run", "--scm-port", "0", "--om-port", "0"]).args(HSYNC);
         command.arg("--data-dir").arg(home.join("cluster"));
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines =
-            BufReader::new(process.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let mut cluster = Self { process, home: home.to_owned(), s3: String::new() };
-        let s3 = lines.find(|line| line.starts_with("  S3 ")).expect("it does not start");
-        s3.split_whitespace().nth(1).unwrap().clone_into(&mut cluster.s3);
-        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "it does not start");
-        std::thread::spawn(move || lines.for_each(drop));
-        cluster
+        let mut daemon = Daemon::spawn(&mut command);
+        let s3 = daemon.banner().into_iter().find(|line| line.starts_with("  S3 ")).unwrap();
+        let s3 = s3.split_whitespace().nth(1).unwrap().to_owned();
+        Self { _daemon: daemon, home: home.to_owned(), s3 }
     }
 
     /// Runs a load, and checks the count of its timer.

@@ -11,6 +11,7 @@ use serde_json::Value;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("proto-build", &[]),
     ("tidy", &[]),
+    ("workspace-features", &[]),
     ("benches", &[]),
     ("torture", &["hdds-types", "ozone-client", "hdds-client", "om-proto", "ozone-config"]),
     // frame
@@ -268,6 +269,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     // build and test only
     ("test-kms", &["hadoop-kms"]),
+    ("test-support", &[]),
     (
         "hdds-sim",
         &[

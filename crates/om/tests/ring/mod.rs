@@ -4,9 +4,7 @@ mod diverged;
 mod snapshots;
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use hadoop_rpc::client::CallError;
 use om::Start;
@@ -15,6 +13,7 @@ use ozone_db::digest::Digests;
 use ozone_db::{Range, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use tempfile::TempDir;
+use test_support::reserve_port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -35,18 +34,6 @@ struct Node {
     om: Option<Om>,
 }
 
-/// Below those that the system gives to outgoing connections, so that none takes it before its server.
-fn free_port() -> u16 {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let seed = std::process::id().wrapping_mul(61) + TRIED.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(20_000 + seed % 12_000).unwrap();
-        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
-            return port;
-        }
-    }
-}
-
 impl Ring {
     /// `count` nodes that are configured; none runs.
     async fn of(count: usize, settings: &[(&str, &str)]) -> Self {
@@ -58,10 +45,10 @@ impl Ring {
             ("ozone.om.ratis.minimum.timeout".to_owned(), "400ms".to_owned()),
         ];
         for id in &ids {
-            let address = || format!("127.0.0.1:{}", free_port());
+            let address = || format!("127.0.0.1:{}", reserve_port());
             all.push((format!("ozone.om.address.ring.{id}"), address()));
             all.push((format!("ozone.om.http-address.ring.{id}"), address()));
-            all.push((format!("ozone.om.ratis.port.ring.{id}"), free_port().to_string()));
+            all.push((format!("ozone.om.ratis.port.ring.{id}"), reserve_port().to_string()));
         }
         all.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
         let node = |id| Node { id, directory: tempfile::tempdir().unwrap(), om: None };

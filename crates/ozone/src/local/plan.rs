@@ -158,7 +158,7 @@ impl Plan {
     fn is_free(&self, port: u16) -> bool {
         !self.ports.values().any(|taken| *taken == port)
             && !self.asked.values().any(|(taken, _)| *taken == port)
-            && TcpListener::bind((self.host, port)).is_ok()
+            && probe((self.host, port).into()).is_ok()
     }
 
     /// False if a cluster that is starting at the same time has chosen the port.
@@ -175,8 +175,8 @@ impl Plan {
 
     fn check(&self, port: u16, option: &str) -> anyhow::Result<()> {
         let address = SocketAddr::from((self.host, port));
-        match TcpListener::bind(address) {
-            Ok(_) => Ok(()),
+        match probe(address) {
+            Ok(()) => Ok(()),
             Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(
                 "port {port} of {} is already in use, perhaps by another cluster; stop that one, or choose \
                  another port with {option} (0: any free port)",
@@ -230,6 +230,14 @@ impl Plan {
         let path = self.directory.ports_file();
         properties::write(&path, &ports.collect()).with_context(|| cannot_write(&path))
     }
+}
+
+/// Fails if a server could not bind the address. The probe does not listen: a child process that inherits it for a
+/// moment must not keep the daemon off the port.
+fn probe(address: SocketAddr) -> std::io::Result<()> {
+    let socket = tokio::net::TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 /// Keeps other local clusters off a port until its daemon listens. An abstract socket name belongs to the network namespace, as the

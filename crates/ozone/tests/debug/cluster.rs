@@ -1,12 +1,12 @@
 //! `ozone debug` beside the daemons of a running cluster.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::Daemon;
 
 use crate::{OZONE, Outcome, contents, files, keys, ozone};
 
@@ -18,15 +18,8 @@ const CONTAINERS: &str = "debug -Dhdds.datanode.dir=cluster/dn1/data datanode co
 
 /// Three datanodes, with `/vol/fso/dir/sub/large` and `/vol/obs/small`.
 struct Cluster {
-    process: Child,
+    daemon: Daemon,
     home: TempDir,
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Cluster {
@@ -37,12 +30,8 @@ impl Cluster {
         command.arg("-Dozone.scm.close.container.wait.duration=1s");
         command.args(options).env("OZONE_LOG_DIR", home.path().join("logs"));
         command.arg("--data-dir").arg(home.path().join("cluster"));
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines =
-            BufReader::new(process.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let cluster = Self { process, home };
-        assert!(lines.any(|line| line.starts_with("Press Ctrl-C")), "it does not start");
-        std::thread::spawn(move || lines.for_each(drop));
+        let daemon = Daemon::start_cluster(&mut command);
+        let cluster = Self { daemon, home };
         fs::write(cluster.home.path().join("large"), vec![7; LARGE_BYTES]).unwrap();
         fs::write(cluster.home.path().join("small"), "confidential").unwrap();
         for words in [
@@ -130,8 +119,7 @@ fn a_dry_run_of_unpack_writes_nothing_and_counts_as_the_real_run() {
     let expected = format!("container {id} [dry run] has 1 blocks\n1 containers had packs\n");
     assert_eq!(cluster.run(&dry_run).ok(), expected);
 
-    cluster.process.kill().unwrap();
-    cluster.process.wait().unwrap();
+    cluster.daemon.kill();
     let datanode = cluster.home.path().join("cluster/dn1");
     let before = contents(&datanode);
     assert_eq!(cluster.run(&dry_run).ok(), expected);

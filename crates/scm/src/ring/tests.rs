@@ -1,8 +1,6 @@
 //! Several SCMs on loopback.
 
-use std::net::TcpListener;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -10,6 +8,7 @@ use hdds_client::scm::{ScmClient, ScmClientSettings};
 use ozone_config::Configuration;
 use scm_core::Call;
 use tempfile::TempDir;
+use test_support::reserve_port;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::watch;
 
@@ -17,18 +16,6 @@ use crate::replicate::{RaftReplicator, Replicator};
 use crate::{Scm, begins_service, bootstrap, init, tests};
 
 const DEADLINE: Duration = Duration::from_secs(30);
-
-/// Below those that the system gives to outgoing connections, so that none takes it before its server.
-fn free_port() -> u16 {
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let seed = std::process::id().wrapping_mul(61) + TRIED.fetch_add(1, Ordering::Relaxed);
-        let port = u16::try_from(20_000 + seed % 12_000).unwrap();
-        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
-            return port;
-        }
-    }
-}
 
 struct Service {
     settings: Vec<(String, String)>,
@@ -51,7 +38,8 @@ impl Service {
             settings.push((format!("ozone.scm.address.s.{node}"), "127.0.0.1".to_owned()));
             for port in ["client", "datanode", "block.client", "security.service", "ratis", "grpc"]
             {
-                settings.push((format!("ozone.scm.{port}.port.s.{node}"), free_port().to_string()));
+                settings
+                    .push((format!("ozone.scm.{port}.port.s.{node}"), reserve_port().to_string()));
             }
         }
         Self { settings, directories: [(); 3].map(|()| tempfile::tempdir().unwrap()) }
@@ -247,7 +235,7 @@ async fn an_scm_does_not_act_as_leader_while_it_differs_and_no_majority_agrees()
     let second = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut conf = service.conf(0);
     conf.set("ozone.scm.http-address.s.scm2", second.local_addr().unwrap().to_string());
-    conf.set("ozone.scm.http-address.s.scm3", format!("127.0.0.1:{}", free_port()));
+    conf.set("ozone.scm.http-address.s.scm3", format!("127.0.0.1:{}", reserve_port()));
     let (shown, text) = watch::channel(String::new());
     tokio::spawn(show_digests(second, text));
     init(&conf).unwrap();
