@@ -12,10 +12,12 @@ pub struct FeatureLevel(u32);
 impl FeatureLevel {
     /// Members that report no level: Java Ozone, and Ozonide up to data format 2.
     pub const BASE: Self = Self(1);
-    /// The rules of the object model, retention in calendar years, parts in rows of their own, conversions and snapshots.
+    /// The rules of the object model, retention in calendar years, parts in rows of their own, and conversions.
     pub const OBJECT_MODEL: Self = Self(2);
+    /// Snapshots as copy-on-write rows.
+    pub const SNAPSHOTS: Self = Self(3);
     /// The highest level that this release applies.
-    pub const CURRENT: Self = Self::OBJECT_MODEL;
+    pub const CURRENT: Self = Self::SNAPSHOTS;
 
     /// The level that a member reports or an entry carries; 0 stands for none.
     pub fn from_number(number: u32) -> Self {

@@ -90,7 +90,12 @@ impl<'a> Namespace<'a> {
 
     /// Whether all members apply [`FeatureLevel::OBJECT_MODEL`].
     pub fn has_object_model(&self) -> bool {
-        self.agreed.level >= FeatureLevel::OBJECT_MODEL
+        self.has_level(FeatureLevel::OBJECT_MODEL)
+    }
+
+    /// Whether all members apply the rules of this level.
+    pub fn has_level(&self, level: FeatureLevel) -> bool {
+        self.agreed.level >= level
     }
 
     /// The rows before this transaction.

@@ -2,7 +2,7 @@
 //!
 //! A member that is down counts with its last report, which is kept on disk: neither its failure nor a restart of the
 //! leader lowers the level. A member that has never reported, or has no such page, counts as [`FeatureLevel::BASE`].
-//! An OM that has seen a member without the page reports that level too, until the upgrade is finalized.
+//! An OM that has seen a member of an older release reports that member's level too, until the upgrade is finalized.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -27,6 +27,9 @@ use crate::settings::Settings;
 use crate::upgrade::Upgrade;
 
 const PATH: &str = "/featureLevel";
+/// The response header with the highest level of the member's release, whatever it reports. Releases up to
+/// [`FeatureLevel::OBJECT_MODEL`] lack it.
+const RELEASE_LEVEL: &str = "x-ozonide-release-level";
 /// The last reports as JSON, beside `om.db`.
 const FILE: &str = "om.feature-levels";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -81,6 +84,8 @@ struct Members {
     /// Nodes that are being added to the group.
     joining: Vec<String>,
     reports: BTreeMap<String, Report>,
+    /// The members that have responded as an older release when they were last asked.
+    older: BTreeSet<String>,
 }
 
 impl Members {
@@ -100,14 +105,30 @@ impl Members {
         levels.fold(self.own, Ord::min)
     }
 
-    fn has_older_release(&self) -> bool {
-        self.others.iter().any(|node| self.reports.get(node) == Some(&Report::OlderRelease))
+    fn is_older(&self, node: &str) -> bool {
+        self.older.contains(node) || self.reports.get(node) == Some(&Report::OlderRelease)
+    }
+
+    /// The lowest level of the members that run an older release.
+    fn level_of_older_releases(&self) -> Option<FeatureLevel> {
+        let older = self.others.iter().filter(|node| self.is_older(node));
+        older.map(|node| self.level_of(node)).min()
+    }
+
+    fn record(&mut self, node: String, report: Report, is_older: bool) {
+        if is_older {
+            self.older.insert(node.clone());
+        } else {
+            self.older.remove(&node);
+        }
+        self.reports.insert(node, report);
     }
 
     fn awaits_finalization(&self) -> bool {
-        let has_page = |node: &String| self.reported_level(node).is_some();
+        let is_upgraded =
+            |node: &String| self.reported_level(node).is_some() && !self.is_older(node);
         self.level() < FeatureLevel::CURRENT
-            && self.others.iter().chain(&self.joining).all(has_page)
+            && self.others.iter().chain(&self.joining).all(is_upgraded)
     }
 }
 
@@ -139,6 +160,7 @@ impl FeatureLevels {
                 .flatten()
                 .map(|(node, number)| (node, Report::from_number(number)))
                 .collect(),
+            older: BTreeSet::new(),
         };
         let agreed = Agreed { level: members.level(), ..settings.rules.agreed };
         Self {
@@ -164,6 +186,7 @@ impl FeatureLevels {
     pub fn joining(&self, node: &str) -> Joining<'_> {
         self.update(|members| {
             members.reports.remove(node);
+            members.older.remove(node);
             members.joining.push(node.to_owned());
         });
         Joining(self, node.to_owned())
@@ -198,13 +221,13 @@ impl FeatureLevels {
     }
 
     async fn hold_beside_older_release(&self) -> anyhow::Result<()> {
-        let is_needed = {
+        let needed = {
             let members = self.members.lock();
-            members.has_older_release() && members.own == FeatureLevel::CURRENT
+            members.level_of_older_releases().filter(|level| *level < members.own)
         };
-        if is_needed {
+        if let Some(level) = needed {
             let upgrade = self.upgrade.clone();
-            tokio::task::spawn_blocking(move || upgrade.finalization.hold.hold()).await??;
+            tokio::task::spawn_blocking(move || upgrade.finalization.hold.hold(level)).await??;
         }
         Ok(())
     }
@@ -224,7 +247,10 @@ fn others(settings: &Settings, peers: Vec<String>) -> BTreeSet<String> {
 
 /// The page that reports the level of this member.
 pub(crate) fn route(upgrade: Arc<Upgrade>) -> Router {
-    let page = move || std::future::ready(upgrade.finalization.hold.level().to_string());
+    let page = move || {
+        let header = [(RELEASE_LEVEL, FeatureLevel::CURRENT.to_string())];
+        std::future::ready((header, upgrade.finalization.hold.level().to_string()))
+    };
     Router::new().route(PATH, get(page))
 }
 
@@ -272,23 +298,23 @@ async fn poll(membership: &Membership) {
     .await;
     membership.raft.levels.update(|members| {
         members.others = current();
-        members.reports.extend(reports.into_iter().flatten());
+        for (node, (report, is_older)) in reports.into_iter().flatten() {
+            members.record(node, report, is_older);
+        }
     });
 }
 
-/// The member's report; `None` if it does not respond.
-async fn ask(pages: &PageClient, address: &str) -> Option<Report> {
+/// The member's report, and whether it runs an older release; `None` if it does not respond.
+async fn ask(pages: &PageClient, address: &str) -> Option<(Report, bool)> {
     let response = pages.send(address, PATH, Request::default()).await.ok()?;
     match response.status() {
         StatusCode::OK => {}
-        StatusCode::NOT_FOUND => return Some(Report::OlderRelease),
-        _ => return Some(Report::Rejected),
+        StatusCode::NOT_FOUND => return Some((Report::OlderRelease, true)),
+        _ => return Some((Report::Rejected, false)),
     }
+    let number = |text: &[u8]| String::from_utf8_lossy(text).trim().parse::<u32>().ok();
+    let release = response.headers().get(RELEASE_LEVEL).and_then(|value| number(value.as_bytes()));
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.ok()?;
-    Some(
-        String::from_utf8_lossy(&body.to_bytes())
-            .trim()
-            .parse()
-            .map_or(Report::OlderRelease, Report::from_number),
-    )
+    let report = number(&body.to_bytes()).map_or(Report::OlderRelease, Report::from_number);
+    Some((report, release < Some(FeatureLevel::CURRENT.number())))
 }

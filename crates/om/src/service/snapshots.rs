@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use om_core::FeatureLevel;
 use om_core::layout::Bucket;
 use om_core::snapshots::migration::Migration;
 use om_core::snapshots::schedule::{self, Scheduled};
@@ -69,9 +70,9 @@ async fn next_round(
 
 /// The buckets that have snapshots in Ozonide's format, if all members can apply entries about those.
 fn buckets(context: &Context) -> Result<Vec<BucketState>, Stopped> {
-    Ok(context
-        .tables
-        .look(|ns| if ns.has_object_model() { snapshots::buckets(ns) } else { Ok(Vec::new()) })?)
+    Ok(context.tables.look(|ns| {
+        if ns.has_level(FeatureLevel::SNAPSHOTS) { snapshots::buckets(ns) } else { Ok(Vec::new()) }
+    })?)
 }
 
 /// `None` if the bucket is deleted, and only the rows of its deleted directories are left.
@@ -141,7 +142,7 @@ impl Plan {
         let BucketState { volume, bucket: name, .. } = &self.state;
         loop {
             match &mut self.work {
-                _ if !ns.has_object_model() => return Ok(None),
+                _ if !ns.has_level(FeatureLevel::SNAPSHOTS) => return Ok(None),
                 Some(Work::Purge(bucket, cursor)) => {
                     return Ok(cursor.next(ns, bucket, ROWS_PER_STEP_MAX)?);
                 }

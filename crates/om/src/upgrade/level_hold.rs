@@ -3,48 +3,62 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use om_core::FeatureLevel;
 use ozone_daemon::durable;
 use parking_lot::Mutex;
 
-/// Beside `om.db`, while the level is held.
-const FILE: &str = "om.not-finalized";
+/// Beside `om.db`, while the level is held at [`FeatureLevel::BASE`].
+const BASE_FILE: &str = "om.not-finalized";
+const EXPLANATION: &[u8] = b"ozone admin om finalizeupgrade removes this file\n";
 
 #[derive(Debug)]
 pub(crate) struct LevelHold {
-    file: PathBuf,
-    /// Serializes changes of the file.
+    directory: PathBuf,
+    /// Serializes changes of the files.
     changing: Mutex<()>,
-    is_held: AtomicBool,
+    level: AtomicU32,
     /// Every member runs this release, and one of them holds the level.
     awaits_finalization: AtomicBool,
+}
+
+/// The levels that can be held, lowest first, each with its file. After a rollback, the older release must not take a hold at
+/// its own level for one at [`FeatureLevel::BASE`], so the level is in the name.
+fn files(directory: &Path) -> impl Iterator<Item = (FeatureLevel, PathBuf)> {
+    let levels = FeatureLevel::BASE.number()..FeatureLevel::CURRENT.number();
+    levels.map(FeatureLevel::from_number).map(|level| match level {
+        FeatureLevel::BASE => (level, directory.join(BASE_FILE)),
+        _ => (level, directory.join(format!("{BASE_FILE}.{level}"))),
+    })
 }
 
 impl LevelHold {
     /// As the last run left it.
     pub fn restore(directory: &Path) -> Self {
-        let file = directory.join(FILE);
-        let is_held = AtomicBool::new(file.try_exists().unwrap_or(true));
-        Self { file, changing: Mutex::new(()), is_held, awaits_finalization: false.into() }
+        let held = files(directory).find(|(_, file)| file.try_exists().unwrap_or(true));
+        Self {
+            directory: directory.to_owned(),
+            changing: Mutex::new(()),
+            level: held.map_or(FeatureLevel::CURRENT, |(level, _)| level).number().into(),
+            awaits_finalization: false.into(),
+        }
     }
 
     /// The highest level that this member accepts.
     pub fn level(&self) -> FeatureLevel {
-        if self.is_held.load(Ordering::Acquire) {
-            FeatureLevel::BASE
-        } else {
-            FeatureLevel::CURRENT
-        }
+        FeatureLevel::from_number(self.level.load(Ordering::Acquire))
     }
 
+    /// Accepts no higher level than this until the upgrade is finalized.
+    ///
     /// # Errors
     /// The file cannot be written; the level is then held until a restart.
-    pub fn hold(&self) -> io::Result<()> {
+    pub fn hold(&self, level: FeatureLevel) -> io::Result<()> {
         let _changing = self.changing.lock();
-        self.is_held.store(true, Ordering::Release);
-        durable::replace(&self.file, b"ozone admin om finalizeupgrade removes this file\n")
+        self.level.fetch_min(level.number(), Ordering::AcqRel);
+        let file = files(&self.directory).find(|(of_file, _)| *of_file == level);
+        file.map_or(Ok(()), |(_, file)| durable::replace(&file, EXPLANATION))
     }
 
     /// Returns whether the group has waited for this.
@@ -53,10 +67,12 @@ impl LevelHold {
     /// The file cannot be removed; the level stays held.
     pub fn release(&self) -> io::Result<bool> {
         let _changing = self.changing.lock();
-        if self.is_held.load(Ordering::Acquire) {
-            durable::remove(&self.file)?;
-            self.is_held.store(false, Ordering::Release);
+        for (_, file) in files(&self.directory) {
+            if file.try_exists()? {
+                durable::remove(&file)?;
+            }
         }
+        self.level.store(FeatureLevel::CURRENT.number(), Ordering::Release);
         Ok(self.awaits_finalization.swap(false, Ordering::AcqRel))
     }
 

@@ -449,6 +449,18 @@ async fn a_new_leader_deletes_the_reserved_blocks_that_no_key_has() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_feature_level_is_the_lowest_of_all_members_and_rises_after_an_upgrade_only_by_finalization()
  {
+    let without_page = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+    upgrade_from(without_page, FeatureLevel::BASE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgrade_from_level_2_stays_at_level_2_until_it_is_finalized() {
+    let level_2 = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nConnection: close\r\n\r\n2";
+    upgrade_from(level_2, FeatureLevel::OBJECT_MODEL).await;
+}
+
+/// `response` is what the older release answers when it is asked for its level.
+async fn upgrade_from(response: &'static str, level: FeatureLevel) {
     let mut ring = Ring::of(3, &[]).await;
     ring.start(0).await;
     ring.start(1).await;
@@ -461,19 +473,17 @@ async fn the_feature_level_is_the_lowest_of_all_members_and_rises_after_an_upgra
     ring.start(0).await;
     assert_eq!(ring.level(0).await, FeatureLevel::CURRENT);
 
-    // An older release takes the place of om3: it has no such page.
+    // An older release takes the place of om3.
     let listener = tokio::net::TcpListener::bind(address).await.unwrap();
     let older = tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let response =
-                "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
             if stream.read(&mut [0; 1024]).await.is_ok() {
                 let _ = stream.write_all(response.as_bytes()).await;
             }
         }
     });
-    ring.await_level(0, FeatureLevel::BASE).await;
-    ring.await_level(1, FeatureLevel::BASE).await;
+    ring.await_level(0, level).await;
+    ring.await_level(1, level).await;
 
     // It is upgraded. The way back stays open, also after a restart, until the operator finalizes.
     older.abort();
@@ -487,7 +497,7 @@ async fn the_feature_level_is_the_lowest_of_all_members_and_rises_after_an_upgra
             assert!(Instant::now() < end, "om{} does not ask for finalization", node + 1);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        assert_eq!(ring.level(node).await, FeatureLevel::BASE);
+        assert_eq!(ring.level(node).await, level);
     }
     let body = om_proto::FinalizeUpgradeRequest { upgrade_client_id: "operator".to_owned() };
     let finalize = OmRequest {

@@ -5,6 +5,7 @@
 
 use om_proto::{PurgeDirectoriesRequest, PurgeDirectoriesResponse};
 
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::key;
@@ -84,7 +85,7 @@ fn note_orphan(
     (volume, bucket): (u64, u64),
     child: &mut om_proto::KeyInfo,
 ) {
-    if !tx.ns.has_object_model() {
+    if !tx.ns.has_level(FeatureLevel::SNAPSHOTS) {
         child.update_id = Some(tx.at.index);
     }
     let row = tables::path_key(volume, bucket, child.parent_id(), names::leaf(&child.key_name));

@@ -8,6 +8,7 @@ use om_proto::{
 };
 
 use super::{bucket_to_change, real_names};
+use crate::FeatureLevel;
 use crate::cache::Applied;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
@@ -70,7 +71,9 @@ impl Write for CreateSnapshotRequest {
             );
             return Err(Failure::new(Status::InvalidSnapshotError, message));
         }
-        if tx.ns.has_object_model() || snapshots::state_of(tx.ns, &bucket)?.is_some() {
+        if tx.ns.has_level(FeatureLevel::SNAPSHOTS)
+            || snapshots::state_of(tx.ns, &bucket)?.is_some()
+        {
             migration::begin(tx, &bucket)?;
         } else {
             checkpoints::create(tx, &bucket, &info)?;

@@ -3,6 +3,7 @@
 use om_proto::{DeleteSnapshotRequest, SnapshotStatusProto, Status};
 
 use super::{bucket_to_change, real_names};
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -29,7 +30,7 @@ impl Write for DeleteSnapshotRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let bucket = tx.ns.bucket(self.volume_name(), self.bucket_name())?;
-        if tx.ns.has_object_model() {
+        if tx.ns.has_level(FeatureLevel::SNAPSHOTS) {
             // A rejection below takes this back.
             migration::begin(tx, &bucket)?;
         }

@@ -65,7 +65,7 @@ fn names_limits_and_older_members_reject_a_snapshot_before_it_is_logged() {
     assert_eq!(om.refused(create_snapshot("a/b")).0, Status::InvalidSnapshotError);
     om.rules.snapshots_max = 1;
     assert_eq!(om.refused(create_snapshot("two")).0, Status::TooManySnapshots);
-    om.rules.agreed.level = FeatureLevel::BASE;
+    om.rules.agreed.level = FeatureLevel::OBJECT_MODEL;
     for (request, name) in [
         (create_snapshot("two"), "CreateSnapshot"),
         (delete_snapshot("one"), "DeleteSnapshot"),
