@@ -108,7 +108,7 @@ impl Core {
             targets: targets.iter().map(details).collect::<Option<_>>()?,
             missing_container_indexes: wanted.missing.iter().copied().take(targets.len()).collect(),
             ec_replication_config: ec?,
-            cmd_id: 0,
+            ..Default::default()
         })))
     }
 }
