@@ -40,7 +40,7 @@ REQUIRED = [
     Step("licenses", needs("command -v cargo-deny >/dev/null", "cargo-deny") + "cargo-deny --locked check licenses sources"),
     Step("advisories", needs("timeout 60 cargo-deny fetch db 2>/dev/null", "the advisory database") + "cargo-deny --locked check advisories"),
     Step("clippy", "cargo clippy --release --locked --workspace --all-targets -- -D warnings"),
-    Step("build", "cargo build --release --locked"),
+    Step("build", "cargo build --release --locked --bins"),
     Step("build-tests", "cargo test --release --locked --no-run"),
     Step("tests", "cargo test --release --locked"),
     Step("released-data", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/check {OZONE}"),

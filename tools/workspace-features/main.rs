@@ -1,0 +1,3 @@
+//! Does nothing: see the manifest.
+
+fn main() {}
