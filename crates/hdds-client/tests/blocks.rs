@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fake::{Failure, FakeCluster};
-use hdds_client::{BlockError, BlockReader, BlockWriter, Datanodes, Exclude};
+use hdds_client::{BlockError, BlockReader, BlockWriter, Datanodes, Exclude, StripeWriter};
 use hdds_proto::datanode::Result as Code;
+use hdds_types::{Ec, EcCodec};
 
 const CHUNK: usize = 64 << 10;
 const MB: u64 = 1 << 20;
@@ -58,6 +59,26 @@ async fn what_is_written_is_read_back_whole_and_in_parts() {
         let end = (from + length).min(data.len() as u64) as usize;
         let found = read(&cluster.datanodes, &cluster, from, length).await.unwrap();
         assert_eq!(found, data[from as usize..end], "{from}+{length}");
+    }
+}
+
+#[tokio::test]
+async fn a_stripe_takes_bulk_memory_only_once_much_of_it_has_arrived() {
+    let cluster = FakeCluster::start(5).await;
+    let ec = Ec { codec: EcCodec::Rs, data: 3, parity: 2, chunk_bytes: 1 << 20 };
+    for (length, expected, is_bulk) in
+        [(1000, 70_000, false), (1000, 0, false), (300_000, 400_000, true), (700_000, 1, true)]
+    {
+        let mut writer = StripeWriter::new(&cluster.datanodes, &cluster.location(MB), ec).unwrap();
+        writer.expect(expected);
+        let data = text(length);
+        for piece in data.chunks(50_001) {
+            writer.write(data.slice_ref(piece)).await.unwrap();
+        }
+        let (_, mut held) = writer.abandon();
+        assert!(held.concat() == data, "{length} of {expected} bytes");
+        // Only an ordinary allocation converts back.
+        assert_eq!(held.remove(0).try_into_mut().is_err(), is_bulk, "{length} of {expected} bytes");
     }
 }
 

@@ -9,6 +9,8 @@
 //! of the clients busy and no more, and this before anybody has noticed; where only such pipelines are
 //! at hand, SCM is asked for others ([`LATE`]). Within a pipeline a key gets the container with the fewest such blocks,
 //! so that disks have equal numbers of writers. Among equals, blocks go out in the order in which SCM chose them.
+//!
+//! A block group needs all its datanodes, so one that a writer has excluded is avoided for other erasure-coded keys too ([`SUSPECT`]).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use hdds_client::scm::{ScmBlockClient, ScmError};
 use hdds_proto::block::AllocateScmBlockRequestProto;
 use hdds_proto::convert;
 use hdds_proto::hdds::{BlockId, ContainerBlockId, ExcludeListProto};
-use hdds_types::{PipelineId, ReplicationConfig};
+use hdds_types::{DatanodeId, PipelineId, ReplicationConfig};
 use om_core::command::BlocksWanted;
 use om_proto::KeyLocation;
 use parking_lot::Mutex;
@@ -40,6 +42,10 @@ const COMPARED_MAX: usize = 16;
 const LATE: Duration = Duration::from_millis(500);
 /// When SCM had no other pipeline, it is not asked again for this long.
 const NO_OTHER: Duration = Duration::from_secs(1);
+/// How long block groups avoid a datanode that a writer has excluded, where SCM has others.
+const SUSPECT: Duration = Duration::from_secs(60);
+/// Of so many datanodes, the latest are avoided.
+const SUSPECTS_MAX: usize = 32;
 
 /// A block as SCM gave it. Its pipeline is most of it, and is shared.
 #[derive(Clone, PartialEq, Debug)]
@@ -75,6 +81,8 @@ struct Shelf {
     no_other_since: Option<Instant>,
     /// Open blocks at the latest take.
     open: usize,
+    /// Datanodes by their UUIDs, oldest first.
+    suspects: VecDeque<(Instant, String)>,
 }
 
 /// How much a taker wants blocks.
@@ -107,7 +115,11 @@ impl BlockPool {
         let blocks = if is_empty(&wanted.exclude) {
             self.take_pooled(wanted.replication, wanted.count, session).await?
         } else {
-            self.pool(wanted.replication).drop_excluded(&wanted.exclude);
+            let pool = self.pool(wanted.replication);
+            if matches!(wanted.replication, ReplicationConfig::Ec(_)) {
+                pool.suspect(&wanted.exclude.datanodes, Instant::now());
+            }
+            pool.drop_excluded(&wanted.exclude);
             let exclude = wanted.exclude.clone();
             let blocks = self.ask(wanted.replication, wanted.count, Some(exclude)).await?;
             let mut outstanding = self.outstanding.lock();
@@ -217,7 +229,7 @@ impl BlockPool {
         });
     }
 
-    /// Puts more on the shelf: of pipelines that are not late, if SCM has any.
+    /// Puts more on the shelf: of pipelines that are not late and have no suspect, if SCM has any.
     async fn fetch(
         &self,
         replication: ReplicationConfig,
@@ -226,11 +238,7 @@ impl BlockPool {
     ) -> Result<(), ScmError> {
         let now = Instant::now();
         let late = self.outstanding.lock().late(now, LATE);
-        if !late.is_empty() && pool.may_have_other(now) {
-            let exclude = ExcludeListProto {
-                pipeline_ids: late.iter().copied().map(convert::pipeline_id_proto).collect(),
-                ..ExcludeListProto::default()
-            };
+        if let Some(exclude) = pool.avoided(&late, now) {
             match self.ask(replication, count, Some(exclude)).await {
                 Ok(blocks) if !blocks.is_empty() => {
                     // SCM gives an excluded pipeline rather than none.
@@ -365,8 +373,27 @@ impl Pool {
         taken.max(2 * shelf.open).clamp(AHEAD_MIN, AHEAD_MAX)
     }
 
-    fn may_have_other(&self, now: Instant) -> bool {
-        self.shelf.lock().may_have_other(now)
+    fn suspect(&self, datanodes: &[String], now: Instant) {
+        let suspects = &mut self.shelf.lock().suspects;
+        let ids = datanodes.iter().filter(|id| id.parse::<DatanodeId>().is_ok());
+        for id in ids.take(SUSPECTS_MAX) {
+            suspects.retain(|(_, other)| other != id);
+            suspects.push_back((now, id.clone()));
+        }
+        suspects.drain(..suspects.len().saturating_sub(SUSPECTS_MAX));
+    }
+
+    /// What SCM should avoid. Suspects go alone: if all pipelines are excluded, SCM chooses any.
+    fn avoided(&self, late: &[PipelineId], now: Instant) -> Option<ExcludeListProto> {
+        let mut shelf = self.shelf.lock();
+        shelf.suspects.retain(|(since, _)| now - *since < SUSPECT);
+        let datanodes: Vec<_> = shelf.suspects.iter().map(|(_, id)| id.clone()).collect();
+        if !datanodes.is_empty() {
+            return Some(ExcludeListProto { datanodes, ..ExcludeListProto::default() });
+        }
+        let pipeline_ids = late.iter().copied().map(convert::pipeline_id_proto).collect();
+        (!late.is_empty() && shelf.may_have_other(now))
+            .then(|| ExcludeListProto { pipeline_ids, ..ExcludeListProto::default() })
     }
 
     fn drop_excluded(&self, exclude: &ExcludeListProto) {
@@ -545,6 +572,17 @@ mod tests {
             ..ExcludeListProto::default()
         });
         assert_eq!(take(&pool, 5), [block(2)]);
+    }
+
+    #[test]
+    fn a_datanode_that_a_writer_excluded_is_avoided_for_a_while() {
+        let (pool, then, late) = (Pool::default(), Instant::now(), [PipelineId::random()]);
+        let hung = DatanodeId::random().to_string();
+        pool.suspect(&[hung.clone(), "no UUID".to_owned(), hung.clone()], then);
+        let avoided = pool.avoided(&late, then + SUSPECT / 2).unwrap();
+        assert_eq!((avoided.datanodes, avoided.pipeline_ids), (vec![hung], Vec::new()));
+        assert_eq!(pool.avoided(&[], then + SUSPECT), None);
+        assert_eq!(pool.avoided(&late, then + SUSPECT).unwrap().pipeline_ids.len(), 1);
     }
 
     #[test]

@@ -10,6 +10,8 @@ mod listings;
 mod old_servers;
 #[path = "om/small_keys.rs"]
 mod small_keys;
+#[path = "om/striped.rs"]
+mod striped;
 
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@ use hdds_proto::datanode::ChunkInfo;
 use hdds_types::ReplicationConfig;
 
 use super::{
-    BlockGroup, BlockLocation, BlockReader, BlockWriter, Exclude, StripeReader, StripeWriter,
-    Written, block_chunks,
+    BlockGroup, BlockLocation, BlockReader, BlockWriter, Exclude, ExcludeList, StripeReader,
+    StripeWriter, Written, block_chunks,
 };
 use crate::{BlockError, Datanodes};
 
@@ -37,6 +37,32 @@ impl Writer {
             }
             _ => Self::Replicated(BlockWriter::new(datanodes, location)?.into()),
         })
+    }
+
+    /// See [`StripeWriter::expect`].
+    #[must_use]
+    pub fn expecting(mut self, bytes: u64) -> Self {
+        if let Self::Striped(writer) = &mut self {
+            writer.expect(bytes);
+        }
+        self
+    }
+
+    /// See [`StripeWriter::leave_lagging`]. A Raft pipeline goes on with a majority instead.
+    #[must_use]
+    pub fn leaving_lagging(mut self, exclude: &ExcludeList) -> Self {
+        if let Self::Striped(writer) = &mut self {
+            writer.leave_lagging(exclude);
+        }
+        self
+    }
+
+    /// See [`StripeWriter::lagging_node`].
+    pub fn lagging_node(&self) -> Option<String> {
+        match self {
+            Self::Replicated(_) => None,
+            Self::Striped(writer) => writer.lagging_node(),
+        }
     }
 
     /// Data bytes that still fit.

@@ -11,9 +11,16 @@ use hdds_proto::datanode::ContainerCommandRequestProto;
 use crate::command::ratis_message;
 
 /// Fewer bytes stay in ordinary memory: a slow writer holds little more than what it has sent.
-const BULK_BYTES_MIN: usize = 256 << 10;
+pub(super) const BULK_BYTES_MIN: usize = 256 << 10;
+/// Bulk buffers are made in multiples of this.
+const BULK_STEP_BYTES: u64 = 1 << 20;
 /// Room for the command, in bytes.
 const ROOM_BYTES: usize = 32 << 10;
+
+/// The memory that `bytes` of data take.
+pub(super) fn capacity_for(bytes: u64) -> u64 {
+    if bytes < BULK_BYTES_MIN as u64 { bytes } else { bytes.next_multiple_of(BULK_STEP_BYTES) }
+}
 
 /// Data for [`crate::BlockWriter::write_chunk`].
 #[derive(Default)]
@@ -45,6 +52,14 @@ impl Chunk {
                 *length = after;
             }
             None => self.few.extend_from_slice(more),
+        }
+    }
+
+    /// The data alone.
+    pub(super) fn into_bytes(self) -> Bytes {
+        match self.bulk {
+            Some((buffer, length)) => buffer.freeze().slice(ROOM_BYTES..ROOM_BYTES + length),
+            None => self.few.into(),
         }
     }
 

@@ -7,6 +7,7 @@ pub mod exclude;
 mod finalize;
 mod length;
 pub mod location;
+mod memory;
 mod reader;
 mod source;
 mod striped;

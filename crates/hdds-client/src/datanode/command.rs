@@ -5,9 +5,10 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 use hadoop_rpc::trace;
 use hdds_proto::datanode::{
-    BlockData, ChunkInfo, ContainerCommandRequestProto, DatanodeBlockId, FinalizeBlockRequestProto,
-    GetBlockRequestProto, GetSmallFileRequestProto, KeyValue, PutBlockRequestProto,
-    ReadBlockRequestProto, ReadChunkRequestProto, ReadChunkVersion, Type, WriteChunkRequestProto,
+    BlockData, ChunkInfo, ContainerCommandRequestProto, DatanodeBlockId, EchoRequestProto,
+    FinalizeBlockRequestProto, GetBlockRequestProto, GetSmallFileRequestProto, KeyValue,
+    PutBlockRequestProto, ReadBlockRequestProto, ReadChunkRequestProto, ReadChunkVersion, Type,
+    WriteChunkRequestProto,
 };
 use hdds_types::BlockId;
 use prost::Message;
@@ -153,6 +154,12 @@ impl BlockCommands {
             write.data = Some(data);
         }
         request
+    }
+
+    /// An Echo that changes nothing. Any response shows that the datanode is alive.
+    pub(crate) fn probe(&self) -> ContainerCommandRequestProto {
+        let echo = EchoRequestProto { read_only: Some(true), ..Default::default() };
+        ContainerCommandRequestProto { echo: Some(Box::new(echo)), ..self.envelope(Type::Echo) }
     }
 
     /// FinalizeBlock: nothing more is written to it.

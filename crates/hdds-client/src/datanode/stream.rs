@@ -49,6 +49,11 @@ impl CommandStream {
         let _ = self.requests.send(request);
     }
 
+    /// How many responses have arrived and were not taken yet.
+    pub(crate) fn arrived(&self) -> usize {
+        self.responses.len()
+    }
+
     /// The response to the oldest outstanding command. Cancel-safe.
     ///
     /// # Errors

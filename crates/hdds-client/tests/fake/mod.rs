@@ -70,6 +70,7 @@ struct NodeState {
     calls: AtomicUsize,
     streams: AtomicUsize,
     mood: Mutex<Mood>,
+    delays: Mutex<HashMap<Type, Duration>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -89,6 +90,7 @@ impl FakeNode {
             calls: AtomicUsize::new(0),
             streams: AtomicUsize::new(0),
             mood: Mutex::default(),
+            delays: Mutex::default(),
         });
         let service = XceiverClientProtocolServiceServer::new(Service(Arc::clone(&shared)));
         let server = tonic::transport::Server::builder()
@@ -122,6 +124,12 @@ impl FakeNode {
         self.shared.mood.lock().refuse = Some(code);
     }
 
+    /// From now on commands of this type take so long.
+    #[allow(dead_code)] // the key tests of ozone-client use it
+    pub fn delay(&self, kind: Type, delay: Duration) {
+        self.shared.delays.lock().insert(kind, delay);
+    }
+
     pub fn streams(&self) -> usize {
         self.shared.streams.load(Ordering::Relaxed)
     }
@@ -147,10 +155,17 @@ impl XceiverClientProtocolService for Service {
         let node = Arc::clone(&self.0);
         node.streams.fetch_add(1, Ordering::Relaxed);
         // A datanode may end a stream at any time.
-        let answers = request.into_inner().take(3).map(move |request| {
-            let request = request?;
-            node.calls.fetch_add(1, Ordering::Relaxed);
-            Ok(node.answer(&request))
+        let answers = request.into_inner().take(3).then(move |request| {
+            let node = Arc::clone(&node);
+            async move {
+                let request = request?;
+                node.calls.fetch_add(1, Ordering::Relaxed);
+                let delay = node.delays.lock().get(&request.cmd_type()).copied();
+                if let Some(delay) = delay {
+                    tokio::time::sleep(delay).await;
+                }
+                Ok(node.answer(&request))
+            }
         });
         Ok(Response::new(Box::pin(answers)))
     }

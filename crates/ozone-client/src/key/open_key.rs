@@ -308,7 +308,10 @@ impl OpenKey {
     async fn current_block(&mut self) -> Result<&mut Writer, ClientError> {
         if self.current.is_none() {
             let location = Box::pin(self.next_location()).await?;
-            let writer = Writer::new(&self.client.blocks, &location, self.replication)?;
+            let written: u64 = self.done.iter().map(|(_, length)| length).sum();
+            let writer = Writer::new(&self.client.blocks, &location, self.replication)?
+                .expecting(self.args.data_size().saturating_sub(written))
+                .leaving_lagging(&self.exclude);
             return Ok(self.current.insert(writer));
         }
         self.current.as_mut().ok_or(ClientError::Malformed("a block"))
@@ -316,14 +319,24 @@ impl OpenKey {
 
     async fn next_location(&mut self) -> Result<BlockLocation, ClientError> {
         while let Some(location) = self.reserved.pop_front() {
-            let excluded = location
-                .pipeline
-                .as_ref()
-                .is_some_and(|pipeline| self.exclude.covers(pipeline.id, location.block.container));
+            let excluded = location.pipeline.as_ref().is_some_and(|pipeline| {
+                // A block group needs all its datanodes.
+                self.exclude.covers(pipeline.id, location.block.container)
+                    || self.is_striped()
+                        && pipeline.nodes.iter().any(|node| self.exclude.has_node(&node.uuid))
+            });
             if !excluded {
                 return Ok(location);
             }
         }
+        match self.allocate().await {
+            // A Java SCM fails rather than allocate an excluded datanode.
+            Err(_) if self.exclude.tolerate_lag() => self.allocate().await,
+            allocated => allocated,
+        }
+    }
+
+    async fn allocate(&mut self) -> Result<BlockLocation, ClientError> {
         let allocate = AllocateBlockRequest {
             key_args: KeyArgs::clone(&self.args),
             client_id: self.session,
@@ -380,16 +393,21 @@ impl OpenKey {
         loop {
             let lacks_members = self.current.as_ref().is_some_and(|it| it.lacks_members(&error));
             let is_repeat = self.is_striped() && !self.exclude.is_empty();
+            let lagging = self.current.as_ref().and_then(Writer::lagging_node);
             again = self.leave_block(&error, again);
-            let settings = &self.client.settings;
-            let patience = lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
-            let retries = self.retries.count(patience, Instant::now());
-            if retries > settings.write_retries_max {
-                return Err(error.into());
+            tracing::debug!(%error, "failed to write a block");
+            if let Some(node) = lagging {
+                // This uses up no retry: a key leaves each datanode for its lag at most once.
+                self.exclude.add_lagging(node);
+            } else {
+                let settings = &self.client.settings;
+                let patience = lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
+                if self.retries.count(patience, Instant::now()) > settings.write_retries_max {
+                    return Err(error.into());
+                }
+                let least = if is_repeat { STRIPED_RETRY_PAUSE } else { Duration::ZERO };
+                tokio::time::sleep(settings.write_retry_interval.max(least)).await;
             }
-            tracing::debug!(%error, retries, "failed to write a block; retrying with a new block");
-            let least = if is_repeat { STRIPED_RETRY_PAUSE } else { Duration::ZERO };
-            tokio::time::sleep(settings.write_retry_interval.max(least)).await;
             match self.send_all(&mut again).await? {
                 None => return Ok(()),
                 Some(next) => error = next,

@@ -269,14 +269,18 @@ impl Service {
         }
         let checksum = target.checksum.or_else(|| part_checksums::algorithm_of(&key.metadata));
         let sums = checksum.map_or_else(|| Sums::new(&HeaderMap::new(), None), Sums::of);
-        let _share = self.room.for_copying(&client.settings().blocks, size).await?;
+        let blocks = &client.settings().blocks;
+        let share = self.room.for_copying(blocks, size).await?;
         let reader = source.object.read(&source.client, 0..size).await?;
         let Target { new, tags, condition, secret, .. } = target;
         let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
-        let writer = self.object_writer(opened.await.map_err(errors::of)?, sums, secret, 0)?;
+        let writer = opened.await.map_err(errors::of)?;
         self.metrics.copies.metadata.took(start.elapsed());
+        let (replication, length) = (writer.replication(), Some(size.cast_signed()));
+        let _share = self.room.for_replication(share, blocks, replication, length).await?;
+        let writer = self.object_writer(writer, sums, secret, 0)?;
         let bucket = self.bucket_of_request(&request, &input.bucket).await;
         let is_unversioned = bucket.is_ok_and(|bucket| !bucket.metadata.contains_key(VERSIONING));
         let delay = if is_unversioned { keep_alive::INTERVAL } else { VERSION_ID_WAIT };
@@ -314,10 +318,13 @@ impl Service {
         };
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
         let length = range.end - range.start;
-        let _share = self.room.for_copying(&client.settings().blocks, length).await?;
+        let blocks = &client.settings().blocks;
+        let share = self.room.for_copying(blocks, length).await?;
         let start = Instant::now();
         let writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
         self.metrics.copies.metadata.took(start.elapsed());
+        let (replication, declared) = (writer.replication(), Some(length.cast_signed()));
+        let _share = self.room.for_replication(share, blocks, replication, declared).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let headers = source.headers(writer.upload_properties(), customer.as_ref());
         let sums = Wanted::of_upload(writer.upload_properties())

@@ -74,7 +74,8 @@ impl Service {
             let e_tag = Some(ETag::Strong(etag));
             return Ok(S3Response::new(PutObjectOutput { e_tag, ..PutObjectOutput::default() }));
         }
-        let _share = self.room.for_writing(&client.settings().blocks, input.content_length).await?;
+        let (blocks, length) = (&client.settings().blocks, input.content_length);
+        let share = self.room.for_writing(blocks, length).await?;
         let object = (&*input.key, new.size, &tags);
         let expiration =
             self.expiration(&input.bucket, object, Utc::now().timestamp_millis()).await;
@@ -83,8 +84,10 @@ impl Service {
         let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
-        let writer = self.object_writer(opened.await.map_err(errors::of)?, sums, secret, 0)?;
+        let writer = opened.await.map_err(errors::of)?;
         self.metrics.puts.metadata.took(start.elapsed());
+        let _share = self.room.for_replication(share, blocks, writer.replication(), length).await?;
+        let writer = self.object_writer(writer, sums, secret, 0)?;
         let (summed, version_id) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         let sums = summed.checksums;

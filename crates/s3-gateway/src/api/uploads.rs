@@ -141,10 +141,12 @@ impl Service {
         let number = number(input.part_number)?;
         let size = input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0);
         let part = self.upload(&input.bucket, &input.key, &input.upload_id);
-        let _share = self.room.for_writing(&client.settings().blocks, input.content_length).await?;
+        let (blocks, length) = (&client.settings().blocks, input.content_length);
+        let share = self.room.for_writing(blocks, length).await?;
         let start = Instant::now();
         let writer = client.create_part(part, number, size).await.map_err(errors::of)?;
         self.metrics.puts.metadata.took(start.elapsed());
+        let _share = self.room.for_replication(share, blocks, writer.replication(), length).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         if let Some(wanted) = Wanted::of_upload(writer.upload_properties()) {
             check_algorithm(&request.headers, wanted)?;

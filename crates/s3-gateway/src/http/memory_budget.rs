@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hdds_client::BlockSettings;
+use hdds_types::ReplicationConfig;
 use ozone_client::key::{KeyReader, SMALL_BYTES_MAX};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -68,12 +69,37 @@ impl Room {
         blocks: &BlockSettings,
         length: Option<i64>,
     ) -> S3Result<Share> {
-        self.take(held_by_writer(blocks).min(length.map_or(u64::MAX, i64::cast_unsigned))).await
+        self.take(held_by_writer(blocks, length.map_or(u64::MAX, i64::cast_unsigned))).await
     }
 
     /// For a copy of this length.
     pub async fn for_copying(&self, blocks: &BlockSettings, length: u64) -> S3Result<Share> {
-        self.take(held_by_writer(blocks).min(length) + held_by_reader(blocks).min(length)).await
+        self.take(held_by_writer(blocks, length) + held_by_reader(blocks).min(length)).await
+    }
+
+    /// Enlarges the share of an upload or a copy by what its replication config needs, which is known only once its key is open.
+    pub async fn for_replication(
+        &self,
+        share: Share,
+        blocks: &BlockSettings,
+        replication: ReplicationConfig,
+        length: Option<i64>,
+    ) -> S3Result<Share> {
+        let Some(mut share) = share else { return Ok(None) };
+        let length = length.map_or(u64::MAX, i64::cast_unsigned);
+        let needed = blocks.writer_bytes_max(replication, length);
+        let held = share.num_permits() as u64 * UNIT;
+        let more = needed.saturating_sub(held_by_writer(blocks, length));
+        match self.try_take(more.min(u64::from(self.units) * UNIT - held)) {
+            Some(more) => {
+                share.merge(more);
+                Ok(Some(share))
+            }
+            None => {
+                drop(share);
+                self.take(held + more).await
+            }
+        }
     }
 
     /// For a download that has not begun.
@@ -91,9 +117,9 @@ impl Room {
     }
 }
 
-/// What is not acknowledged, and the chunk that is being gathered.
-fn held_by_writer(blocks: &BlockSettings) -> u64 {
-    blocks.unacknowledged_bytes_max + blocks.chunk_bytes as u64
+/// For a replicated key.
+fn held_by_writer(blocks: &BlockSettings, length: u64) -> u64 {
+    blocks.writer_bytes_max(ReplicationConfig::DEFAULT, length)
 }
 
 /// What is read ahead, and the chunk that is being sent.
@@ -103,6 +129,8 @@ fn held_by_reader(blocks: &BlockSettings) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use hdds_types::{Ec, EcCodec};
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -117,5 +145,21 @@ mod tests {
         });
         let _all = room.for_copying(&blocks, 1 << 40).await.unwrap();
         assert!(room.for_writing(&blocks, Some(10_000)).await.is_ok(), "small objects pass");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_erasure_coded_upload_is_charged_for_its_stripes_and_parity() {
+        let (room, blocks) = (Room::new(64 << 20), BlockSettings::default());
+        let upload = async |data, parity, length| {
+            let ec = Ec { codec: EcCodec::Rs, data, parity, chunk_bytes: 4 << 20 };
+            let share = room.for_writing(&blocks, length).await?;
+            room.for_replication(share, &blocks, ReplicationConfig::Ec(ec), length).await
+        };
+        let first = upload(3, 2, Some(12 << 20)).await.unwrap();
+        assert_eq!(room.free.available_permits() as u64 * UNIT, 44 << 20);
+        assert_eq!(*upload(10, 4, None).await.unwrap_err().code(), S3ErrorCode::SlowDown);
+        drop(first);
+        let _all = upload(10, 4, None).await.unwrap();
+        assert_eq!(room.free.available_permits(), 0);
     }
 }

@@ -78,7 +78,8 @@ impl Core {
             }
             kept += 1;
         }
-        let may_add = kept < 2 * self.ec_pipeline_limit(replication);
+        // As in Java Ozone there may be as many as datanodes, so that any one of those can be avoided.
+        let may_add = kept < self.nodes.len().max(2 * self.ec_pipeline_limit(replication));
         if is_coming || may_add && self.add_ec_pipeline(request, now) {
             return Err(Allocation::Wait(format!("creating a {replication} pipeline")));
         }

@@ -5,6 +5,7 @@
 
 mod checksums;
 mod group;
+mod lag;
 mod reader;
 mod writer;
 
@@ -18,6 +19,7 @@ use crate::BlockError;
 use crate::command::GROUP_LENGTH;
 pub use group::BlockGroup;
 pub use reader::StripeReader;
+pub(super) use writer::STRIPES_IN_FLIGHT_MAX;
 pub use writer::StripeWriter;
 
 /// The data bytes of the whole group, as far as this replica has committed them.
