@@ -238,4 +238,18 @@ def conversion(options: Options) -> str:
         return reconstruct_and_depend_on_it(daemons, objects, ["dn6", "dn7"])
 
 
-ALL = (power_cut, conversion, secure, s3, java_datanodes, java_scm)
+def conversion_without_sync(options: Options) -> str:
+    """Datanodes do not sync chunks. Keys that became replicated survive a power cut right afterwards, as they did before."""
+    with machines(options, SETTINGS | {"hdds.container.chunk.write.sync": "false"}, DATANODES) as daemons:
+        objects = begin(daemons)
+        objects.put(SIZES)
+        replicated = ("--type", "RATIS", "--replication", "THREE")
+        daemons.admin.run("sh", "bucket", "convert", BUCKET, *replicated, "--wait")
+        daemons.cut_power(*daemons.processes)
+        daemons.up(*daemons.managers, *daemons.datanodes)
+        objects.start_gateway()
+        daemons.until("SCM leaves safe mode", daemons.is_out_of_safe_mode)
+        return objects.verify()
+
+
+ALL = (power_cut, conversion, conversion_without_sync, secure, s3, java_datanodes, java_scm)

@@ -136,6 +136,19 @@ impl ContainerStore {
         container.rows()?.database.write(Batch::default(), Durability::Synced)
     }
 
+    /// Makes the blocks that a container has committed survive a power failure, also with `hdds.container.chunk.write.sync=false`.
+    /// That takes its rows too: the replay of the Raft log stops at another block whose chunks were lost.
+    ///
+    /// # Errors
+    /// I/O failed, now or earlier.
+    pub fn sync_committed(&self, container: &Container) -> Result<(), StoreError> {
+        if self.settings.sync_chunks {
+            return Ok(());
+        }
+        self.sync_data(container)?;
+        self.sync_rows(container)
+    }
+
     /// Makes everything durable that a pipeline has written so far. Blocks on the disks.
     ///
     /// # Errors

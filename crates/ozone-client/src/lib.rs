@@ -149,6 +149,12 @@ impl OzoneClient {
         Self { writer: Some(owner.into()), ..self.clone() }
     }
 
+    /// The same, for reading data that will be stored again: see [`hdds_client::Datanodes::verifying`].
+    #[must_use]
+    pub fn verifying(&self) -> Self {
+        Self { blocks: self.blocks.verifying(), ..self.clone() }
+    }
+
     /// Who owns what is written.
     pub fn writer(&self) -> String {
         self.writer.as_deref().unwrap_or(&self.user).to_owned()

@@ -2,11 +2,14 @@
 
 #![cfg(feature = "daemons")]
 
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hdds_client::block::any::data_chunks;
 use hdds_types::ReplicationConfig;
 use ozone_client::bucket::NewBucket;
 use ozone_client::key::{Combine, Key, KeySummary, KeyWriter, NewKey};
@@ -374,4 +377,59 @@ async fn a_conversion_keeps_the_key_yields_to_an_overwrite_and_lets_readers_go_o
     for size in SIZES {
         cluster.check(size).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_are_verified_keep_their_checksum_type_and_pass_a_paced_job() {
+    let cluster = Cluster::start(5, &["ozone.client.verify.checksum=false"]).await;
+    let source = cluster.home.path().join("source");
+    std::fs::write(&source, content(STRIPE + 1)).unwrap();
+    let put = |path: &str| {
+        let checksums = "-Dozone.client.checksum.type=CRC32C -Dozone.client.bytes.per.checksum=1MB";
+        assert_eq!(cluster.run(&format!("fs {checksums} -put {} {path}", source.display())), "");
+    };
+    let convert = |options: &str| cluster.run(&format!("sh bucket convert {options}"));
+    let to_ec = "-t EC -r rs-3-2-1024k";
+
+    cluster.run("sh bucket create /vol/paced -t RATIS -r THREE");
+    (0..5).for_each(|key| put(&format!("/vol/paced/{key}")));
+    convert(&format!("/vol/paced {to_ec} --bandwidth 1KB"));
+    cluster
+        .until("the paced job runs", || convert("/vol/paced --status").contains("RUNNING"))
+        .await;
+
+    cluster.run("sh bucket set-replication-config /vol/coded -t RATIS -r THREE");
+    ["converted", "rewritten", "corrupt"].iter().for_each(|key| put(&format!("/vol/coded/{key}")));
+    let name = format!("{}.block", cluster.key("corrupt").await.locations[0].block.local);
+    for file in (1..=5).filter_map(|n| find(&cluster.home.path().join(format!("dn{n}")), &name)) {
+        File::options().write(true).open(file).unwrap().write_all(b"corrupt").unwrap();
+    }
+    for command in [format!("rewrite {to_ec} /vol/coded/corrupt"), "cp /vol/coded corrupt c".into()]
+    {
+        let output = cluster.run(&format!("sh key {command}"));
+        assert!(output.to_lowercase().contains("checksum"), "{command}: {output}");
+    }
+
+    let check = async |name: &str, replication| {
+        let key = cluster.key(name).await;
+        assert_eq!(key.summary.replication, replication, "{name}");
+        let chunks = data_chunks(cluster.client.datanodes(), &key.locations[0], replication).await;
+        let sums = chunks.unwrap().remove(0).checksum_data;
+        assert_eq!((sums.r#type().as_str_name(), sums.bytes_per_checksum), ("CRC32C", 1 << 20));
+        assert!(cluster.read(key, 0, 2 * STRIPE).await.unwrap() == content(STRIPE + 1));
+    };
+    cluster.run(&format!("sh key rewrite {to_ec} /vol/coded/rewritten"));
+    check("rewritten", ec("rs-3-2-1024k")).await;
+    convert(&format!("/vol/coded {to_ec}"));
+    let has_ended = || convert("/vol/coded --status").contains("INCOMPLETE");
+    cluster.until("the job ends without the corrupt key", has_ended).await;
+    check("converted", ec("rs-3-2-1024k")).await;
+    assert_eq!(cluster.key("corrupt").await.summary.replication, Some(ReplicationConfig::DEFAULT));
+
+    cluster.run("sh key rewrite -t RATIS -r THREE /vol/coded/rewritten");
+    convert("/vol/coded -t RATIS -r THREE --bandwidth 2MB --wait");
+    for name in ["converted", "rewritten"] {
+        check(name, Some(ReplicationConfig::DEFAULT)).await;
+    }
+    assert!(convert("/vol/paced --status").contains("converted 0 keys"));
 }

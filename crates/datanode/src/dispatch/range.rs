@@ -3,6 +3,7 @@
 //! | Beside `getBlock` | Response |
 //! |---|---|
 //! | `readChunk` | The chunks that overlap its range. |
+//! | `readChunk` with the metadata `sync` | The same, once the block is durable. |
 //! | `readBlock`, too | Their parts in the range, widened to whole checksums, and in `readChunk` the data of these parts. |
 
 use std::collections::VecDeque;
@@ -33,6 +34,9 @@ pub(super) fn get_block(
     };
     let range = chunk_data.offset..chunk_data.offset.saturating_add(chunk_data.len);
     let block = store.get_block_range(container, id, &range)?;
+    if chunk_data.metadata.iter().any(|pair| pair.key == hdds_client::command::SYNC) {
+        store.sync_committed(container)?;
+    }
     let Some(parts) = request.read_block.as_ref().and_then(|_| parts(&block.chunks, &range)) else {
         return Ok((block, None));
     };

@@ -10,7 +10,10 @@ use super::{
     BlockGroup, BlockLocation, BlockReader, BlockWriter, Exclude, ExcludeList, StripeReader,
     StripeWriter, Written, block_chunks,
 };
-use crate::{BlockError, Datanodes};
+use crate::{BlockError, BlockSettings, Datanodes};
+
+/// A copy takes no smaller checksum pieces from its source (`OZONE_CLIENT_BYTES_PER_CHECKSUM_MIN_SIZE`).
+const BYTES_PER_CHECKSUM_MIN: u32 = 8 << 10;
 
 /// Writes a block or a block group.
 #[non_exhaustive]
@@ -81,6 +84,17 @@ impl Writer {
         match self {
             Self::Replicated(writer) => writer.write(data, false).await,
             Self::Striped(writer) => writer.write(data).await,
+        }
+    }
+
+    /// Waits until what was sent is acknowledged, which frees its memory. More may be written afterwards.
+    ///
+    /// # Errors
+    /// The block failed; see [`Self::abandon`].
+    pub async fn flush(&mut self) -> Result<(), BlockError> {
+        match self {
+            Self::Replicated(writer) => writer.sync().await.map(drop),
+            Self::Striped(writer) => writer.flush().await,
         }
     }
 
@@ -170,6 +184,31 @@ impl Reader {
             Self::Striped(reader) => reader.next().await,
         }
     }
+}
+
+/// The same connections, for writing a copy of a block with data: with the block's checksum type and bytes per checksum.
+///
+/// # Errors
+/// Too few replicas are readable.
+pub async fn checksumming_like(
+    datanodes: &Datanodes,
+    location: &BlockLocation,
+    replication: Option<ReplicationConfig>,
+) -> Result<Datanodes, BlockError> {
+    let first = match replication {
+        Some(ReplicationConfig::Ec(ec)) => {
+            Some(BlockGroup::new(datanodes, location, ec)?.first_chunk().await?)
+        }
+        _ => block_chunks(datanodes, location).await?.into_iter().next(),
+    };
+    let unusable = |message| BlockError::Location { block: location.block, message };
+    let like = first.ok_or_else(|| unusable("it has no chunks"))?.checksum_data;
+    let checksum = chunk_checksum::algorithm_of(&like);
+    Ok(datanodes.with_settings(BlockSettings {
+        checksum: checksum.map_err(|_| unusable("its checksum type is unknown"))?,
+        bytes_per_checksum: like.bytes_per_checksum.max(BYTES_PER_CHECKSUM_MIN),
+        ..datanodes.settings().clone()
+    }))
 }
 
 /// The checksums of a block's data, in the order of the bytes.

@@ -3,6 +3,7 @@
 pub mod any;
 mod chunk;
 mod chunk_lists;
+mod durable;
 pub mod exclude;
 mod finalize;
 mod length;
@@ -16,6 +17,7 @@ mod writer;
 
 pub use chunk::Chunk;
 pub(crate) use chunk_lists::ChunkLists;
+pub use durable::sync_block;
 pub use exclude::{Exclude, ExcludeList};
 pub use finalize::{finalize_block, finalize_in_pipeline};
 pub use length::{BlockLength, Replicas, longest_replica};

@@ -17,6 +17,8 @@ use prost::Message;
 const CLIENT_VERSION: u32 = 3;
 /// Metadata of an erasure-coded block: the data bytes of its whole group.
 pub(crate) const GROUP_LENGTH: &str = "blockGroupLen";
+/// Metadata of the range of a GetBlock: Ozonide's datanodes sync the block's container before they respond.
+pub const SYNC: &str = "sync";
 
 /// What all commands about one block share.
 #[derive(Clone, Debug)]
@@ -83,6 +85,16 @@ impl BlockCommands {
         ContainerCommandRequestProto {
             read_block: Some(Box::new(read)),
             ..self.get_block_range(range)
+        }
+    }
+
+    /// GetBlock with [`SYNC`].
+    pub(crate) fn sync_block(&self) -> ContainerCommandRequestProto {
+        let metadata = vec![KeyValue { key: SYNC.to_owned(), value: None }];
+        let range = ChunkInfo { len: 1, metadata, ..ChunkInfo::default() };
+        ContainerCommandRequestProto {
+            read_chunk: self.read_chunk(range).read_chunk,
+            ..self.get_block()
         }
     }
 

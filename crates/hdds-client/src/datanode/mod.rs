@@ -29,11 +29,11 @@ const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// The datanodes of a cluster: connections are made on first use and kept. Clones share them.
 #[derive(Clone)]
 pub struct Datanodes {
+    settings: Arc<BlockSettings>,
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    settings: BlockSettings,
     channels: Mutex<HashMap<String, Arc<Line>>>,
     rings: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
     /// Rings that are no connections of ours, and are never forgotten.
@@ -52,8 +52,8 @@ impl Datanodes {
     /// As [`Self::new`], with connections that are made so: with TLS in a secure cluster.
     pub fn dialled_by(settings: BlockSettings, dialer: Dialer) -> Self {
         Self {
+            settings: Arc::new(settings),
             inner: Arc::new(Inner {
-                settings,
                 channels: Mutex::default(),
                 rings: Mutex::default(),
                 installed: Mutex::default(),
@@ -64,25 +64,36 @@ impl Datanodes {
         }
     }
 
+    /// The same connections, for data that are read to be stored again: their checksums are verified whatever the settings say,
+    /// because new checksums would hide a corruption for good.
+    #[must_use]
+    pub fn verifying(&self) -> Self {
+        self.with_settings(BlockSettings { verify_checksum: true, ..self.settings().clone() })
+    }
+
+    pub(crate) fn with_settings(&self, settings: BlockSettings) -> Self {
+        Self { settings: Arc::new(settings), inner: Arc::clone(&self.inner) }
+    }
+
     pub(crate) fn chunk_lists(&self) -> &ChunkLists {
         &self.inner.chunk_lists
     }
 
     /// Settings in force.
     pub fn settings(&self) -> &BlockSettings {
-        &self.inner.settings
+        &self.settings
     }
 
     /// Host and port of a node's command service.
     pub fn address(&self, node: &Node) -> String {
-        let settings = &self.inner.settings;
+        let settings = &self.settings;
         let host = if settings.use_hostname { &node.host } else { &node.ip };
         join(host, node.standalone_port.unwrap_or(settings.standalone_port))
     }
 
     /// Host and port of a node's Raft client service.
     pub fn ratis_address(&self, node: &Node) -> String {
-        let settings = &self.inner.settings;
+        let settings = &self.settings;
         let host = if settings.use_hostname { &node.host } else { &node.ip };
         join(host, node.ratis_port.unwrap_or(settings.ratis_port))
     }
@@ -118,7 +129,7 @@ impl Datanodes {
             |message: String| BlockError::Unreachable { node: address.clone(), message };
         let line = self.line(&address)?;
         let _slot = line.slots.acquire().await.map_err(|error| unreachable(error.to_string()))?;
-        let timeout = self.inner.settings.read_timeout;
+        let timeout = self.settings.read_timeout;
         match tokio::time::timeout(timeout, line.exchange(request)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(status)) => Err(unreachable(status_text(&status))),
@@ -165,7 +176,7 @@ impl Datanodes {
         if let Some(line) = channels.get(address) {
             return Ok(line.clone());
         }
-        let settings = &self.inner.settings;
+        let settings = &self.settings;
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| BlockError::Unreachable {
                 node: address.to_owned(),

@@ -76,9 +76,11 @@ struct Report {
     error: Option<String>,
 }
 
-/// The open key of a slot. No volume has such a name, so no client can commit its blocks to a key of its own.
+/// Of the open keys of slots. No volume has such a name, so no client can commit their blocks to a key of its own.
+const ROW_PREFIX: &str = "/.conversion/";
+
 fn row_of(slot: u32) -> Vec<u8> {
-    format!("/.conversion/{slot}").into_bytes()
+    format!("{ROW_PREFIX}{slot}").into_bytes()
 }
 
 fn conflict(cause: &str) -> Failure {
@@ -96,6 +98,15 @@ impl Step {
     fn of_key(key: &KeyInfo, slot: u32, now: u64, action: Action) -> Self {
         let (volume, bucket) = (key.volume_name.clone(), key.bucket_name.clone());
         Self { volume, bucket, slot, job: 0, now, action: Some(action) }
+    }
+
+    /// The slots that have blocks.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn used_slots(ns: &Namespace<'_>) -> Result<Vec<u32>, Failure> {
+        let rows = ns.rows_with_prefix(&tables::OPEN_KEY, ROW_PREFIX)?;
+        Ok(rows.iter().filter_map(|(row, _)| row.strip_prefix(ROW_PREFIX)?.parse().ok()).collect())
     }
 
     /// Frees the blocks that an unfinished conversion has left in a slot; `None` if there are none.

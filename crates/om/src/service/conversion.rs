@@ -6,6 +6,7 @@
 mod converter;
 mod copy;
 mod metrics;
+mod turn;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +16,6 @@ use hdds_types::{Ec, EcCodec, ReplicationConfig};
 use om_core::conversion::{self, Candidate, Selection, Step, Work};
 use om_core::lifecycle::{self, Governed};
 use om_proto::conversion::Count;
-use ozone_daemon::pace::Pace;
 use parking_lot::Mutex;
 use s3_lifecycle::Rules;
 use tokio::sync::Notify;
@@ -26,8 +26,9 @@ use super::Stopped;
 use super::lifecycle::look_interval;
 use crate::ids::now_ms;
 pub(crate) use converter::Converter;
-use converter::{Failed, Order, SLOTS};
+use converter::{Failed, KEYS_MAX, Order};
 pub(crate) use metrics::ConversionMetrics;
+use turn::JobPace;
 
 /// What `STANDARD_IA` stands for.
 const STANDARD_IA: ReplicationConfig =
@@ -88,8 +89,12 @@ async fn perform(converter: Arc<Converter>, work: Work) {
         Work::Transitions(rules) => (&rules.volume, &rules.bucket, STANDARD_IA, None, 0),
     };
     let started = job.map_or(0, |job| job.started);
-    let order =
-        Order { bucket: (volume, bucket), target, job: started, pace: Pace::new(bandwidth) };
+    let order = Order {
+        bucket: (volume, bucket),
+        target,
+        job: started,
+        pace: JobPace::new(bandwidth, target),
+    };
     let task = Task { converter: &converter, order, job, error: Mutex::default() };
     let outcome = match &work {
         Work::Job(job, _) => task.run_job(job).await,
@@ -182,7 +187,7 @@ impl Task<'_> {
     }
 
     async fn convert_all(&self, candidates: Vec<Candidate>) {
-        stream::iter(candidates).for_each_concurrent(SLOTS, |key| self.convert(key)).await;
+        stream::iter(candidates).for_each_concurrent(KEYS_MAX, |key| self.convert(key)).await;
     }
 
     /// Waits for as long as the cluster takes no blocks: the next key would fail in the same way.

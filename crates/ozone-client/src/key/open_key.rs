@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdds_client::block::any::Writer;
+use hdds_client::block::sync_block;
 use hdds_client::{BlockError, BlockLocation, Chunk, Exclude, ExcludeList};
 use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
@@ -47,6 +48,8 @@ pub(super) struct OpenKey {
     reserved: VecDeque<BlockLocation>,
     current: Option<Writer>,
     done: Vec<(BlockId, u64)>,
+    /// Where the blocks were written, if they must be synced before the commit.
+    to_sync: Option<Vec<BlockLocation>>,
     /// Bytes that do not fill a chunk yet.
     buffer: Chunk,
     /// Of the upload, if this is a part.
@@ -154,6 +157,7 @@ impl OzoneClient {
             metadata,
             current: None,
             done: Vec::new(),
+            to_sync: None,
             buffer: Chunk::default(),
             upload_properties: BTreeMap::new(),
             exclude: ExcludeList::default(),
@@ -172,6 +176,11 @@ impl OpenKey {
             Secret::Bucket(cipher) => cipher.apply(data),
         };
         self.append(data).await
+    }
+
+    /// For a key that replaces durable data with the same.
+    pub fn sync_before_commit(&mut self) {
+        self.to_sync = Some(Vec::new());
     }
 
     fn is_striped(&self) -> bool {
@@ -209,6 +218,13 @@ impl OpenKey {
             Box::pin(self.append(last)).await?;
         }
         self.send_rest().await?;
+        for mut location in self.to_sync.take().unwrap_or_default() {
+            if let Some((block, _)) = self.done.iter().find(|it| it.0.local == location.block.local)
+            {
+                location.block = *block;
+                Box::pin(sync_block(&self.client.blocks, &location)).await?;
+            }
+        }
         match self.abort.take() {
             Some(abort) => abort.unless_committed(self.commit()).await,
             None => self.commit().await,
@@ -312,6 +328,9 @@ impl OpenKey {
             let writer = Writer::new(&self.client.blocks, &location, self.replication)?
                 .expecting(self.args.data_size().saturating_sub(written))
                 .leaving_lagging(&self.exclude);
+            if let Some(locations) = &mut self.to_sync {
+                locations.push(location);
+            }
             return Ok(self.current.insert(writer));
         }
         self.current.as_mut().ok_or(ClientError::Malformed("a block"))

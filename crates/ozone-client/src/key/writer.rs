@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hdds_client::block::any::checksumming_like;
 use hdds_types::ReplicationConfig;
 use om_proto::{CreateFileRequest, KeyArgs};
 
@@ -134,8 +135,9 @@ impl OzoneClient {
         Ok(Box::pin(self.open_key(args, create, metadata, gdpr)).await?.into())
     }
 
-    /// Opens a key for rewriting its data with another replication. Its properties, tags and parts stay; the writer
-    /// fails to close if somebody else wrote the key meanwhile.
+    /// Opens a key for rewriting its data with another replication. Its properties, tags, parts and checksum type stay. The writer
+    /// syncs the new blocks before it commits, and fails to close if another client wrote the key meanwhile. Read the data with
+    /// [`Self::verifying`].
     ///
     /// # Errors
     /// The Ozone Manager is too old to guard that, the key is open after an hsync, or see [`ClientError`].
@@ -164,7 +166,14 @@ impl OzoneClient {
         let KeySummary { volume, bucket, name, .. } = &key.summary;
         let (args, create) = self.opening(volume, bucket, name, &new)?;
         let create = KeyArgs { tags: pairs(key.tags.clone()), ..create };
-        self.create(args, create, new.metadata, gdpr).await
+        let mut client = self.clone();
+        if let Some(first) = key.locations.iter().find(|block| block.length > 0) {
+            let like = checksumming_like(&self.blocks, first, key.summary.replication);
+            client.blocks = Box::pin(like).await?;
+        }
+        let mut open = Box::pin(client.open_key(args, create, new.metadata, gdpr)).await?;
+        open.sync_before_commit();
+        Ok(open.into())
     }
 
     /// Opens a file for writing: as [`Self::create_key`], with the rules of a file system.

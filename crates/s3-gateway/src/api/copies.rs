@@ -271,7 +271,7 @@ impl Service {
         let sums = checksum.map_or_else(|| Sums::new(&HeaderMap::new(), None), Sums::of);
         let blocks = &client.settings().blocks;
         let share = self.room.for_copying(blocks, size).await?;
-        let reader = source.object.read(&source.client, 0..size).await?;
+        let reader = source.object.read(&source.client.verifying(), 0..size).await?;
         let Target { new, tags, condition, secret, .. } = target;
         let start = Instant::now();
         let opened =
@@ -330,7 +330,7 @@ impl Service {
         let sums = Wanted::of_upload(writer.upload_properties())
             .map_or_else(|| Sums::new(&HeaderMap::new(), None), |wanted| Sums::of(wanted.name));
         let writer = self.object_writer(writer, sums, secret, number)?;
-        let reader = source.object.read(&source.client, range).await?;
+        let reader = source.object.read(&source.client.verifying(), range).await?;
         keep_alive(&request.extensions, length, keep_alive::INTERVAL, &headers);
         let (summed, _) = Box::pin(writer.copy(reader)).await?;
         self.metrics.copies.bytes.add(length);

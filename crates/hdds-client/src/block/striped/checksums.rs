@@ -44,6 +44,11 @@ impl BlockGroup {
         Ok(chunks)
     }
 
+    /// A chunk of the first stripe with the checksum type of the group's writer.
+    pub(crate) async fn first_chunk(&self) -> Result<ChunkInfo, BlockError> {
+        Ok(self.recorded(0).await?.chunk)
+    }
+
     /// Decodes the cells that the replicas with these indexes (from 1) have in a stripe, and verifies them against the stripe checksum.
     /// Returns a chunk with its data for each index; `None` where the stripe has no such cell.
     ///

@@ -164,6 +164,19 @@ impl StripeWriter {
         Ok(self.written())
     }
 
+    /// Waits until all datanodes have committed the full stripes, which frees their memory.
+    ///
+    /// # Errors
+    /// The group failed; see [`Self::abandon`].
+    pub async fn flush(&mut self) -> Result<(), BlockError> {
+        self.send_full_stripes().await?;
+        if self.flushed < self.sent {
+            self.put_block(self.sent >= self.capacity).await?;
+        }
+        while self.take_response().await? {}
+        Ok(())
+    }
+
     /// Gives up: what is acknowledged (if anything), and the data that are not.
     pub fn abandon(self) -> (Option<Written>, Vec<Bytes>) {
         let written = (self.acknowledged > 0).then(|| self.written());

@@ -1,5 +1,6 @@
 //! Converts one key, within the limits that all conversions share.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +11,10 @@ use om_core::{Failure, Namespace};
 use om_proto::Status;
 use ozone_daemon::pace::Pace;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
 use super::copy::Copy;
+use super::turn::{JobPace, Turn};
 use crate::blocks::BlockPool;
 use crate::ids::now_ms;
 use crate::locations::Locations;
@@ -20,8 +22,8 @@ use crate::parts::Service;
 use crate::security::AccessControl;
 use crate::service::{Context, Stopped};
 
-/// Keys that are converted at a time.
-pub(super) const SLOTS: usize = 4;
+/// Keys whose data are copied at a time, and keys that one job has under way.
+pub(super) const KEYS_MAX: usize = 4;
 
 /// Why a key was not converted.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +49,7 @@ pub(super) struct Order<'a> {
     pub target: ReplicationConfig,
     /// When the job started; 0 for transitions.
     pub job: u64,
-    pub pace: Pace,
+    pub pace: JobPace,
 }
 
 /// What it takes to copy the data of keys.
@@ -58,8 +60,8 @@ pub(crate) struct Converter {
     pub(super) datanodes: Datanodes,
     pub(super) access: Arc<AccessControl>,
     pub(super) pace: Pace,
-    free_slots: Mutex<Vec<u32>>,
-    /// One for each free slot.
+    taken_slots: Mutex<HashSet<u32>>,
+    /// For moving data: see [`Turn`].
     permits: Semaphore,
     /// All buckets with transitions are due at midnight.
     scanning: tokio::sync::Mutex<()>,
@@ -68,13 +70,12 @@ pub(crate) struct Converter {
 /// The exclusive use of one open key.
 struct Slot<'a> {
     number: u32,
-    free: &'a Mutex<Vec<u32>>,
-    _permit: SemaphorePermit<'a>,
+    taken: &'a Mutex<HashSet<u32>>,
 }
 
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        self.free.lock().push(self.number);
+        self.taken.lock().remove(&self.number);
     }
 }
 
@@ -83,12 +84,12 @@ impl Converter {
         Self {
             context: service.context(),
             pool: service.blocks.pool.clone(),
-            locations: Locations::new(service.scm.clone(), SLOTS, Duration::ZERO),
-            datanodes,
+            locations: Locations::new(service.scm.clone(), KEYS_MAX, Duration::ZERO),
+            datanodes: datanodes.verifying(),
             access: service.access.clone(),
             pace: Pace::new(service.settings.conversion_bandwidth),
-            free_slots: Mutex::new((0..).take(SLOTS).collect()),
-            permits: Semaphore::new(SLOTS),
+            taken_slots: Mutex::default(),
+            permits: Semaphore::new(KEYS_MAX),
             scanning: tokio::sync::Mutex::default(),
         }
     }
@@ -102,9 +103,10 @@ impl Converter {
         Ok(self.context.tables.plan(|ns| Ok(scan(ns))).await??)
     }
 
-    fn slot<'a>(&'a self, permit: SemaphorePermit<'a>) -> Option<Slot<'a>> {
-        let number = self.free_slots.lock().pop()?;
-        Some(Slot { number, free: &self.free_slots, _permit: permit })
+    /// `None` if a conversion has it.
+    fn slot(&self, number: u32) -> Option<Slot<'_>> {
+        let is_free = self.taken_slots.lock().insert(number);
+        is_free.then(|| Slot { number, taken: &self.taken_slots })
     }
 
     async fn discard(&self, slot: &Slot<'_>) -> Result<(), Stopped> {
@@ -116,22 +118,24 @@ impl Converter {
 
     /// Frees the blocks of conversions that failed, were cancelled, or ended with an earlier leader.
     pub(super) async fn discard_unfinished(&self) -> Result<(), Stopped> {
-        let next = || self.slot(self.permits.try_acquire().ok()?);
-        for slot in std::iter::from_fn(next).collect::<Vec<_>>() {
-            self.discard(&slot).await?;
+        for number in self.context.tables.plan(|ns| Ok(Step::used_slots(ns))).await?? {
+            if let Some(slot) = self.slot(number) {
+                self.discard(&slot).await?;
+            }
         }
         Ok(())
     }
 
     /// A key that has changed since its scan, or changes meanwhile, is left as it is.
     pub(super) async fn convert(&self, order: &Order<'_>, key: &Candidate) -> Result<(), Failed> {
-        let slot = self.permits.acquire().await.ok().and_then(|permit| self.slot(permit));
-        let Some(slot) = slot else { return Ok(()) };
+        let mut turn = Turn::new(&self.permits, &order.pace);
+        turn.wait(key.size).await;
+        let Some(slot) = (0..=u32::MAX).find_map(|number| self.slot(number)) else { return Ok(()) };
         let (bytes, metrics) = (key.size, &self.context.metrics.conversions);
         let key = self.context.tables.look(|ns| key.find(ns, order.bucket, order.target));
         let Some(key) = key.map_err(|error| Failed::Key(error.to_string()))? else { return Ok(()) };
         self.discard(&slot).await?;
-        let blocks = Copy::new(self, order, &key, slot.number).run().await?;
+        let blocks = Copy::new(self, order, &key, slot.number, turn).run().await?;
         let swap = Step::swap(&key, (slot.number, now_ms()), blocks, order.job);
         let reply =
             self.context.raft.write_own(swap.into_request()).await.map_err(Stopped::from)?;

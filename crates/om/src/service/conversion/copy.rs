@@ -1,17 +1,18 @@
-//! Copies the stored bytes of a key into new blocks. Encrypted data stay encrypted.
+//! Copies the stored bytes of a key into new blocks. Encrypted data stay encrypted, and each part keeps its checksum type.
 
 use std::time::Duration;
 
-use hdds_client::block::Written;
-use hdds_client::block::any::{Reader, Writer};
+use hdds_client::block::any::{Reader, Writer, checksumming_like};
+use hdds_client::block::{Written, sync_block};
 use hdds_client::scm::ScmError;
-use hdds_client::{BlockError, BlockLocation, Exclude, ExcludeList};
+use hdds_client::{BlockError, BlockLocation, Datanodes, Exclude, ExcludeList};
 use om_core::command::BlocksWanted;
 use om_core::conversion::Step;
 use om_core::{key, replication};
 use om_proto::{KeyInfo, KeyLocation};
 
 use super::converter::{Converter, Failed, Order};
+use super::turn::Turn;
 use crate::ids::now_ms;
 use crate::users::process_user;
 
@@ -31,6 +32,7 @@ pub(super) struct Copy<'a> {
     order: &'a Order<'a>,
     key: &'a KeyInfo,
     slot: u32,
+    turn: Turn<'a>,
     exclude: ExcludeList,
     copied: Vec<KeyLocation>,
 }
@@ -46,8 +48,17 @@ impl<'a> Copy<'a> {
         order: &'a Order<'a>,
         key: &'a KeyInfo,
         slot: u32,
+        turn: Turn<'a>,
     ) -> Self {
-        Self { converter, order, key, slot, exclude: ExcludeList::default(), copied: Vec::new() }
+        Self {
+            converter,
+            order,
+            key,
+            slot,
+            turn,
+            exclude: ExcludeList::default(),
+            copied: Vec::new(),
+        }
     }
 
     /// The new blocks, once they are durable. No block spans two parts: clients decrypt and read by part.
@@ -60,21 +71,27 @@ impl<'a> Copy<'a> {
     }
 
     async fn copy_part(&mut self, part: &[KeyLocation]) -> Result<(), Failed> {
-        let datanodes = &self.converter.datanodes;
         let failed = |error| Failed::Cluster(format!("failed to write a block: {error}"));
+        let unreadable = |error| Failed::Key(format!("failed to read a block: {error}"));
+        let Some(first) = part.iter().find(|block| block.length > 0) else { return Ok(()) };
+        let datanodes = &self.checksumming_like(first).await.map_err(unreadable)?;
         let size: u64 = part.iter().map(|block| block.length).sum();
         let (mut done, mut failures) = (0, 0);
         while done < size {
-            let mut block = self.allocate().await?;
+            self.turn.wait(size - done).await;
+            let mut block = match self.allocate().await {
+                // A Java SCM fails rather than allocate an excluded datanode.
+                Err(_) if self.exclude.tolerate_lag() => continue,
+                allocated => allocated?,
+            };
+            let writer = Writer::new(datanodes, &located(&block), self.order.target);
             let mut writer =
-                Writer::new(datanodes, &located(&block), self.order.target).map_err(failed)?;
-            let end = size.min(done + writer.remaining());
-            let written = match self.fill(&mut writer, part, done, end).await {
+                writer.map_err(failed)?.expecting(size - done).leaving_lagging(&self.exclude);
+            let written = match self.fill(&mut writer, part, done, size).await {
                 Ok(written) => Some(written),
-                Err(Fault::Read(error)) => {
-                    return Err(Failed::Key(format!("failed to read a block: {error}")));
-                }
+                Err(Fault::Read(error)) => return Err(unreadable(error)),
                 Err(Fault::Write(error)) => {
+                    writer.lagging_node().into_iter().for_each(|it| self.exclude.add_lagging(it));
                     let (exclusions, (written, _)) = writer.abandon(datanodes, &error);
                     exclusions.into_iter().for_each(|item| self.exclude.add(item));
                     failures = if written.is_some() { 0 } else { failures + 1 };
@@ -90,6 +107,9 @@ impl<'a> Copy<'a> {
             done += written.length;
             block.block_id.block_commit_sequence_id = Some(written.block.bcsid);
             (block.length, block.part_number) = (written.length, part[0].part_number);
+            // A paced block may have outlived its token.
+            self.converter.access.let_write(&process_user(), std::slice::from_mut(&mut block));
+            sync_block(datanodes, &located(&block)).await.map_err(failed)?;
             key::compact(&mut block);
             self.copied.push(block);
         }
@@ -115,44 +135,63 @@ impl<'a> Copy<'a> {
         Ok(block)
     }
 
-    /// Writes the bytes from `start` to `end` of a part.
+    /// Where a block of the key is now, with a token.
+    async fn source(&self, block: &KeyLocation) -> Result<BlockLocation, String> {
+        let (Converter { locations, access, .. }, mut block) = (self.converter, block.clone());
+        locations.fill_blocks(vec![&mut block], true).await.map_err(|error| error.to_string())?;
+        access.let_write(&process_user(), std::slice::from_mut(&mut block));
+        Ok(located(&block))
+    }
+
+    async fn checksumming_like(&self, block: &KeyLocation) -> Result<Datanodes, String> {
+        let (location, stored) = (self.source(block).await?, replication::of_stored(self.key));
+        let like = checksumming_like(&self.converter.datanodes, &location, Some(stored));
+        like.await.map_err(|error| error.to_string())
+    }
+
+    /// Writes as much of a part of `size` bytes as fits, from `start`.
     async fn fill(
-        &self,
+        &mut self,
         writer: &mut Writer,
         part: &[KeyLocation],
-        start: u64,
-        end: u64,
+        mut start: u64,
+        size: u64,
     ) -> Result<Written, Fault> {
-        let mut at = 0;
-        for block in part {
-            let (from, until) = (start.max(at), end.min(at + block.length));
-            if from < until {
-                self.transfer(writer, block.clone(), from - at, until - from).await?;
+        loop {
+            let end = start + self.turn.wait(size - start).await.min(writer.remaining());
+            self.turn.spend(end - start);
+            let mut at = 0;
+            for block in part {
+                let (from, until) = (start.max(at), end.min(at + block.length));
+                if from < until {
+                    self.transfer(writer, block, from - at, until - from).await?;
+                }
+                at += block.length;
             }
-            at += block.length;
+            if end == size || writer.remaining() == 0 {
+                return writer.finish().await.map_err(Fault::Write);
+            }
+            writer.flush().await.map_err(Fault::Write)?;
+            start = end;
         }
-        writer.finish().await.map_err(Fault::Write)
     }
 
     async fn transfer(
         &self,
         writer: &mut Writer,
-        mut block: KeyLocation,
+        block: &KeyLocation,
         offset: u64,
         length: u64,
     ) -> Result<(), Fault> {
-        let Converter { locations, access, datanodes, pace, .. } = self.converter;
-        let found = locations.fill_blocks(vec![&mut block], true).await;
-        found.map_err(|error| Fault::Read(error.to_string()))?;
-        access.let_write(&process_user(), std::slice::from_mut(&mut block));
+        let Converter { datanodes, pace, .. } = self.converter;
+        let location = self.source(block).await.map_err(Fault::Read)?;
         let unreadable = |error: BlockError| Fault::Read(error.to_string());
-        let (location, stored) = (located(&block), Some(replication::of_stored(self.key)));
+        let stored = Some(replication::of_stored(self.key));
         let reader = Reader::open(datanodes, &location, stored, block.offset + offset, length);
         let (mut reader, mut read) = (reader.await.map_err(unreadable)?, 0);
         while let Some(data) = reader.next().await.map_err(unreadable)? {
             read += data.len() as u64;
             for piece in data.chunks(PIECE_BYTES_MAX) {
-                self.order.pace.take(piece.len()).await;
                 pace.take(piece.len()).await;
                 writer.write(data.slice_ref(piece)).await.map_err(Fault::Write)?;
             }

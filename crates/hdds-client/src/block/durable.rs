@@ -1,0 +1,60 @@
+//! Making a replicated block durable whatever `hdds.container.chunk.write.sync` says, before it replaces data that are.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use hdds_proto::datanode::Result as Code;
+use hdds_proto::hdds::ReplicationType;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{BlockLocation, Node};
+use crate::command::BlockCommands;
+use crate::{BlockError, Datanodes};
+
+/// The pause before a follower that has not applied the block's PutBlock is asked again.
+const APPLY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Has the replicas of a written block sync it. `location` has its BCSID. As with a write, a majority must succeed, and the others are
+/// waited for briefly. A Java datanode syncs nothing on request, and a block group is synced already.
+///
+/// # Errors
+/// Too many replicas failed.
+pub async fn sync_block(datanodes: &Datanodes, location: &BlockLocation) -> Result<(), BlockError> {
+    let unknown = BlockError::Location { block: location.block, message: "no pipeline" };
+    let pipeline = location.pipeline.as_ref().ok_or_else(|| unknown.clone())?;
+    if pipeline.kind == ReplicationType::Ec {
+        return Ok(());
+    }
+    let mut syncs: FuturesUnordered<_> =
+        pipeline.nodes.iter().map(|node| sync_replica(datanodes, location, node)).collect();
+    let (mut synced, mut last_error) = (0, unknown);
+    while synced <= pipeline.nodes.len() / 2 {
+        match syncs.next().await {
+            Some(Ok(())) => synced += 1,
+            Some(Err(error)) => last_error = error,
+            None => return Err(last_error),
+        }
+    }
+    let _ = timeout(datanodes.settings().watch_all_wait, syncs.count()).await;
+    Ok(())
+}
+
+async fn sync_replica(
+    datanodes: &Datanodes,
+    location: &BlockLocation,
+    node: &Node,
+) -> Result<(), BlockError> {
+    let (block, token) = (location.block, location.token.clone());
+    let commands = BlockCommands { block, replica_index: 0, node: node.uuid.clone(), token };
+    let began = Instant::now();
+    loop {
+        match datanodes.send(node, commands.sync_block()).await {
+            Err(BlockError::Refused {
+                code: Code::UnknownBcsid | Code::BcsidMismatch | Code::ContainerNotFound,
+                ..
+            }) if began.elapsed() < datanodes.settings().read_timeout => sleep(APPLY_PAUSE).await,
+            outcome => return outcome.map(drop),
+        }
+    }
+}
