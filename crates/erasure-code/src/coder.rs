@@ -1,4 +1,4 @@
-//! Parity as Hadoop's `RSRawEncoder` and `XORRawEncoder` compute it. `rusty_erasure` chooses the vector instructions at run time.
+//! Parity as Hadoop's `RSRawEncoder` and `XORRawEncoder` compute it.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -6,6 +6,7 @@ use std::fmt::Display;
 use hdds_types::EcCodec;
 use rusty_erasure::Matrix;
 
+use crate::kernels::kernels;
 use crate::{CodingError, Layout};
 
 /// Encodes and decodes the stripes of one replication config.
@@ -26,7 +27,8 @@ impl Coder {
                 Matrix::from_bytes(units, data, (0..units).flat_map(row).collect())
             }
         };
-        Ok(Self { layout, inner: matrix.and_then(rusty_erasure::coder).map_err(failed)? })
+        let inner = matrix.and_then(|matrix| rusty_erasure::Coder::with_kernels(matrix, kernels()));
+        Ok(Self { layout, inner: inner.map_err(failed)? })
     }
 
     /// Computes the parity cells, which have one length, from all data cells, which may be shorter.

@@ -8,6 +8,7 @@
 //! A short cell counts as filled up with zeros, which are not stored. Parity is as long as the first cell of its stripe.
 
 mod coder;
+mod kernels;
 mod layout;
 
 pub use coder::Coder;

@@ -9,6 +9,7 @@
 //! alone is hashed at once, beside the task that feeds it.
 
 mod kernel;
+mod state;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -20,18 +21,22 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use md5_many::Md5Many;
-pub use md5_many::Md5State;
 use parking_lot::{Mutex, MutexGuard};
 
+use state::Implementation;
+pub use state::Md5State;
 use streams::{Id, Streams};
 
 /// A stream is hashed by its own task up to this length, in bytes.
 const INLINE_BYTES_MAX: u64 = 128 << 10;
+/// A shorter piece is hashed by its own task if nothing waits before it, in bytes.
+const PIECE_BYTES_MIN: usize = 16 << 10;
 
 /// The workers for the streams of a process; clones share them.
 #[derive(Clone)]
 pub struct Lanes {
     engine: Md5Many,
+    empty: Md5State,
     streams: Arc<Mutex<Streams>>,
 }
 
@@ -39,14 +44,15 @@ impl Default for Lanes {
     fn default() -> Self {
         let engine = Md5Many::new();
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        Self { engine, streams: Arc::new(Mutex::new(Streams::new(engine.lanes(), cores))) }
+        let streams = Arc::new(Mutex::new(Streams::new(engine.lanes(), cores)));
+        Self { engine, empty: Md5State::default(), streams }
     }
 }
 
 impl Lanes {
     /// A new stream, to be used within a Tokio runtime.
     pub fn hasher(&self) -> Hasher {
-        Hasher { lanes: self.clone(), inline: Md5State::new(), id: None }
+        Hasher { lanes: self.clone(), inline: self.empty.clone(), id: None }
     }
 
     fn start_worker_if_due(&self, mut streams: MutexGuard<'_, Streams>) {
@@ -91,10 +97,21 @@ pub struct Hasher {
 impl Hasher {
     /// Appends data, and waits while the backlog of the stream is full.
     pub async fn update(&mut self, data: Bytes) {
-        if self.id.is_none() && self.inline.bytes_hashed() + data.len() as u64 <= INLINE_BYTES_MAX {
+        let Implementation::Fast(inline) = &mut self.inline.0 else {
             return self.inline.update(&data);
+        };
+        if self.id.is_none() && inline.bytes_hashed() + data.len() as u64 <= INLINE_BYTES_MAX {
+            return inline.update(&data);
         }
-        let id = *self.id.get_or_insert_with(|| self.lanes.streams.lock().insert(self.inline));
+        let id = *self.id.get_or_insert_with(|| self.lanes.streams.lock().insert(*inline));
+        let is_short = data.len() < PIECE_BYTES_MIN;
+        if let Some(mut state) =
+            is_short.then(|| self.lanes.streams.lock().final_state(id)).flatten()
+        {
+            // Outside the lock, which all streams share.
+            state.update(&data);
+            return self.lanes.streams.lock().set_state(id, state);
+        }
         self.lanes.streams.lock().push(id, data);
         self.lanes.until(id, |streams| streams.has_room(id).then_some(())).await;
     }

@@ -15,8 +15,6 @@ pub(crate) const BACKLOG_BYTES_MAX: usize = 4 << 20;
 const TOTAL_BACKLOG_BYTES: usize = 64 << 20;
 /// A piece may hold on to much more memory than its length.
 const BACKLOG_PIECES_MAX: usize = 64;
-/// A shorter piece is hashed at once if nothing waits before it, in bytes.
-const PIECE_BYTES_MIN: usize = 16 << 10;
 
 pub(crate) type Id = u64;
 
@@ -60,10 +58,8 @@ impl Streams {
 
     pub fn push(&mut self, id: Id, piece: Bytes) {
         let Some(stream) = self.all.get_mut(&id) else { return };
-        match stream.state.as_mut().filter(|_| stream.backlog.is_empty()) {
-            Some(state) if piece.len() < PIECE_BYTES_MIN => return state.update(&piece),
-            Some(_) => self.ready.push_back(id),
-            None => {}
+        if stream.state.is_some() && stream.backlog.is_empty() {
+            self.ready.push_back(id);
         }
         stream.backlog_bytes += piece.len();
         stream.backlog.push_back(piece);
@@ -80,6 +76,13 @@ impl Streams {
     /// The state after all data, once they are hashed.
     pub fn final_state(&self, id: Id) -> Option<Md5State> {
         self.all.get(&id).filter(|stream| stream.backlog.is_empty())?.state
+    }
+
+    /// Replaces a [`Self::final_state`] that the stream's own task has advanced. No worker takes a stream without a backlog.
+    pub fn set_state(&mut self, id: Id, state: Md5State) {
+        if let Some(stream) = self.all.get_mut(&id) {
+            stream.state = Some(state);
+        }
     }
 
     pub fn set_waker(&mut self, id: Id, waker: Option<Waker>) {

@@ -65,3 +65,20 @@ async fn a_stream_that_is_alone_is_hashed_before_it_waits() {
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert!(piece.is_unique());
 }
+
+#[tokio::test]
+async fn kernels_that_fail_their_test_are_not_used() {
+    let wrong_in_last_lane = |engine: Md5Many, batch: &mut [kernel::Lane]| {
+        kernel::hash(engine, batch);
+        if let Some(lane) = batch.get_mut(engine.lanes() - 1) {
+            lane.state.update(&[0]);
+        }
+    };
+    let fallback = Md5State::tested(Md5Many::new(), wrong_in_last_lane);
+    for (empty, uses_lanes) in [(Md5State::default(), true), (fallback, false)] {
+        let (mut hasher, piece) = (Lanes { empty, ..Lanes::default() }.hasher(), vec![7; 1 << 20]);
+        hasher.update(piece.clone().into()).await;
+        assert_eq!(hasher.is_deferred(), uses_lanes);
+        assert_eq!(hasher.finish().await, Md5::digest(piece)[..]);
+    }
+}

@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderValue};
 use md5_lanes::Md5State;
 use om_proto::s3::CHECKSUM;
 use s3s::checksum::ChecksumHasher;
-use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Sha1, Sha256};
+use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Sha1};
 use s3s::dto::Checksum;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 use sha2::{Digest, Sha512};
@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::http::chunked::Trailers;
 use crate::http::context::RequestContext;
 use crate::http::errors::{bad_request, excerpt};
+use crate::http::sha256::Sha256;
 
 /// Header and trailer of each checksum that is stored with an object.
 pub const NAMES: [&str; 5] = [
@@ -50,8 +51,9 @@ pub fn of_algorithm(algorithm: &str) -> Option<&'static str> {
 
 /// Whether a value of one of [`NAMES`] is the checksum of no data.
 pub fn is_of_empty_body(name: &str, value: &HeaderValue) -> bool {
-    let empty = Sums::of(name).more.finalize();
-    values(&empty).into_iter().flatten().any(|sum| value == sum)
+    let is_it =
+        |empty: Summed| values(&empty.checksums).into_iter().flatten().any(|it| value == it);
+    Sums::of(name).finish().is_ok_and(is_it)
 }
 
 /// Computes one of [`UNSTORED`]; MD5 is computed for the ETag anyway.
@@ -99,6 +101,7 @@ impl Unstored {
 pub struct Sums {
     md5: Md5State,
     more: ChecksumHasher,
+    sha256: Option<Box<Sha256>>,
     unstored: Vec<Unstored>,
     /// Names and values of the checksums in headers.
     expected: Vec<(&'static str, String)>,
@@ -167,14 +170,15 @@ impl Sums {
 
     /// Has one more worked out.
     pub fn want(&mut self, name: &str) {
-        let more = Self::of(name).more;
+        let Self { more, sha256, .. } = Self::of(name);
+        self.sha256 = self.sha256.take().or(sha256);
         let known = std::mem::take(&mut self.more);
         self.more = ChecksumHasher {
             crc32: known.crc32.or(more.crc32),
             crc32c: known.crc32c.or(more.crc32c),
             crc64nvme: known.crc64nvme.or(more.crc64nvme),
             sha1: known.sha1.or(more.sha1),
-            sha256: known.sha256.or(more.sha256),
+            sha256: None,
         };
     }
 
@@ -184,10 +188,11 @@ impl Sums {
             crc32c: crc32c.then(Crc32c::new),
             crc64nvme: crc64nvme.then(Crc64Nvme::new),
             sha1: sha1.then(Sha1::new),
-            sha256: sha256.then(Sha256::new),
+            sha256: None,
         };
         let (unstored, expected, announced) = Default::default();
-        Self { md5: Md5State::new(), more, unstored, expected, announced, trailers: None }
+        let (md5, sha256) = (Md5State::default(), sha256.then(Box::default));
+        Self { md5, more, sha256, unstored, expected, announced, trailers: None }
     }
 
     /// Some more data.
@@ -199,6 +204,7 @@ impl Sums {
     /// For a caller that computes the MD5 itself, and ends with [`Self::finish_with`].
     pub fn update_except_md5(&mut self, data: &[u8]) {
         self.more.update(data);
+        self.sha256.iter_mut().for_each(|hasher| hasher.update(data));
         self.unstored.iter_mut().for_each(|hasher| hasher.update(data));
     }
 
@@ -214,7 +220,8 @@ impl Sums {
     /// As [`Self::finish`], given the MD5 of the data.
     pub fn finish_with(mut self, md5: [u8; 16]) -> S3Result<Summed> {
         self.expect_trailers()?;
-        let checksums = self.more.finalize();
+        let checksum_sha256 = self.sha256.map(|hasher| STANDARD.encode(hasher.finish()));
+        let checksums = Checksum { checksum_sha256, ..self.more.finalize() };
         let unstored: Vec<_> = self.unstored.into_iter().map(Unstored::finish).collect();
         for (name, expected) in &self.expected {
             let expected = expected.trim();
@@ -292,6 +299,9 @@ mod tests {
         assert_eq!(right.etag, "5eb63bbbe01eeed093cb22bb8f5acdc3");
         assert_eq!(right.checksums.checksum_crc32.as_deref(), Some("DUoRhQ=="));
         assert_eq!(right.checksums.checksum_sha256, None);
+        let sha256 = "uU0nuZNNPgilLlLX2n2r+sSE7+N6U4DukIj3rOLvzek=";
+        let stored = summed(&[("x-amz-checksum-sha256", sha256)]).unwrap().checksums;
+        assert_eq!(stored.checksum_sha256.as_deref(), Some(sha256));
         let code = |headers: &[(&'static str, &str)]| summed(headers).err().unwrap().code().clone();
         assert_eq!(code(&[("content-md5", "XrY7u+Ae7tCTyyK7j1rNwQ==")]), S3ErrorCode::BadDigest);
         assert_eq!(code(&[("content-md5", "short")]), S3ErrorCode::InvalidDigest);

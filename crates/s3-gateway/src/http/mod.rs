@@ -19,6 +19,7 @@ pub(crate) mod post_object;
 pub(crate) mod query;
 pub(crate) mod rate_limit;
 pub(crate) mod server;
+pub(crate) mod sha256;
 pub(crate) mod signed_body;
 pub(crate) mod unread_body;
 pub(crate) mod websites;

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use s3_signature::SigningKey;
 use s3s::S3ErrorCode;
-use sha2::{Digest, Sha256};
+use sha2::Digest;
 
 use crate::authn::signature::{Scope, text_of_chunk, text_of_trailers};
+use crate::http::sha256::Sha256;
 
 /// Why a body was refused while it was read: whoever reads it learns of an error, but not of which.
 #[derive(Clone, Default, Debug)]
@@ -39,14 +40,14 @@ where
     S: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     E: std::error::Error + Send + Sync + 'static,
 {
-    let state = (body, Sha256::new(), refused);
+    let state = (body, Sha256::default(), refused);
     stream::try_unfold(state, move |(mut body, mut seen, refused)| async move {
         match body.next().await.transpose().map_err(io::Error::other)? {
             Some(piece) => {
                 seen.update(&piece);
                 Ok(Some((piece, (body, seen, refused))))
             }
-            None if seen.finalize().as_slice() == sum => Ok(None),
+            None if seen.finish().as_ref() == sum => Ok(None),
             None => Err(refused.with(S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into()))),
         }
     })
@@ -77,7 +78,7 @@ impl ChunkGuard {
             time,
             scope,
             before: first,
-            chunk: Sha256::new(),
+            chunk: Sha256::default(),
             expected: String::new(),
             refused,
         }
@@ -87,7 +88,7 @@ impl ChunkGuard {
     pub fn begin(&mut self, extension: &str) {
         let signature = extension.trim().strip_prefix("chunk-signature=");
         self.expected = signature.unwrap_or_default().to_owned();
-        self.chunk = Sha256::new();
+        self.chunk = Sha256::default();
     }
 
     /// Some of its data.
@@ -108,8 +109,8 @@ impl ChunkGuard {
     /// # Errors
     /// It was signed otherwise.
     pub fn end(&mut self) -> io::Result<()> {
-        let sum = std::mem::take(&mut self.chunk).finalize();
-        let text = text_of_chunk(&self.time, &self.scope, &self.before, &sum);
+        let sum = std::mem::take(&mut self.chunk).finish();
+        let text = text_of_chunk(&self.time, &self.scope, &self.before, sum.as_ref());
         let expected = std::mem::take(&mut self.expected);
         self.check(&text, expected)
     }
@@ -126,7 +127,7 @@ impl ChunkGuard {
         }
         let signed: String =
             others.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        let sum = Sha256::digest(signed);
+        let sum = sha2::Sha256::digest(signed);
         let text = text_of_trailers(&self.time, &self.scope, &self.before, &sum);
         let given = own.first().map(|(_, signature)| signature.clone()).unwrap_or_default();
         self.check(&text, given)
