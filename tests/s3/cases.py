@@ -323,7 +323,23 @@ class Objects(Case):
         self.assertEqual(self.s3.head_object(Bucket=self.bucket, Key="one")["StorageClass"], "REDUCED_REDUNDANCY")
         classes = [found["StorageClass"] for found in self.s3.list_objects_v2(Bucket=self.bucket)["Contents"]]
         self.assertEqual(classes, ["REDUCED_REDUNDANCY", "STANDARD"])
+        place = {"Bucket": self.bucket, "Key": "parts"}
+        upload = self.s3.create_multipart_upload(**place, StorageClass="REDUCED_REDUNDANCY")["UploadId"]
+        for listed in (self.s3.list_parts(**place, UploadId=upload), self.s3.list_multipart_uploads(Bucket=self.bucket)["Uploads"][0]):
+            self.assertEqual(listed["StorageClass"], "REDUCED_REDUNDANCY")
         self.refused("InvalidStorageClass", 400, self.s3.put_object, Bucket=self.bucket, Key="x", Body=b"", StorageClass="GLACIER")
+
+    def test_the_class_standard_follows_the_default_replication_unless_that_is_erasure_coding(self):
+        for default, factor in ((("RATIS", "ONE"), "ONE"), (("EC", "rs-3-2-1024k"), "THREE")):
+            place = {"Bucket": f"{self.bucket}-{factor.lower()}", "Key": "k"}
+            ozone("sh", "bucket", "create", f"/s3v/{place['Bucket']}", "--type", default[0], "--replication", default[1])
+            self.s3.put_object(**place, Body=bytes(100_000), StorageClass="STANDARD")
+            info = json.loads(ozone("sh", "key", "info", f"/s3v/{place['Bucket']}/k"))
+            self.assertEqual(info["replicationConfig"]["replicationFactor"], factor)
+        place = {"Bucket": self.bucket, "Key": "k"}
+        self.s3.put_object(**place, Body=b"1", StorageClass="REDUCED_REDUNDANCY")
+        self.s3.copy_object(**place, CopySource=place, StorageClass="STANDARD")
+        self.assertNotIn("StorageClass", self.s3.head_object(**place))
 
     def test_a_connection_ends_where_no_body_was_asked_for(self):
         # Files are sent with `Expect: 100-continue`. Older SDKs (awscli 1) misread what follows an answer that came instead of leave.

@@ -82,6 +82,17 @@ class Encryption(Case):
         self.s3.copy_object(Bucket=self.bucket, Key="open", CopySource={"Bucket": self.bucket, "Key": "b"})
         self.assertEqual(ozone("sh", "key", "cat", f"/s3v/{self.bucket}/open"), b"plain text" * 10)
 
+    def test_the_option_of_a_bucket_key_is_returned_as_it_was_written(self):
+        place, kms = {"Bucket": self.bucket, "Key": "k"}, {"ServerSideEncryption": "aws:kms"}
+        self.assertTrue(self.s3.put_object(**place, **kms, BucketKeyEnabled=True)["BucketKeyEnabled"])
+        head = self.s3.head_object(**place)
+        self.assertEqual((head["BucketKeyEnabled"], head["Metadata"]), (True, {}))
+        self.s3.copy_object(**place, **kms, CopySource=place)
+        self.assertNotIn("BucketKeyEnabled", self.s3.head_object(**place))
+        rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}, "BucketKeyEnabled": True}
+        self.s3.put_bucket_encryption(Bucket=self.bucket, ServerSideEncryptionConfiguration={"Rules": [rule]})
+        self.assertTrue(upload(self.s3, self.bucket, "k", {1: b"data"})["BucketKeyEnabled"])
+
     def test_a_bucket_can_want_everything_encrypted(self):
         bucket = {"Bucket": f"e-{uuid.uuid4().hex[:12]}"}
         self.s3.create_bucket(**bucket)

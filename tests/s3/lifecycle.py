@@ -1,6 +1,7 @@
 """What users of S3 expect of lifecycle rules. A day of theirs lasts a second here: `run` sets it."""
 
 import datetime
+import functools
 import time
 import unittest
 
@@ -36,6 +37,14 @@ class Lifecycle(Case):
             date = count and begun.replace(hour=0, minute=0, second=0) + datetime.timedelta(days=count + 1)
             for response in (created, self.s3.list_parts(Bucket=self.bucket, Key=key, UploadId=created["UploadId"])):
                 self.assertEqual((response.get("AbortRuleId"), response.get("AbortDate")), (name, date))
+
+    def test_the_minimum_object_size_is_returned_as_it_was_set(self):
+        name, rules = "TransitionDefaultMinimumObjectSize", {"Rules": [rule("r", "p", Expiration={"Days": 900})]}
+        put = functools.partial(self.s3.put_bucket_lifecycle_configuration, Bucket=self.bucket, LifecycleConfiguration=rules)
+        for given, expected in (({name: "varies_by_storage_class"}, "varies_by_storage_class"), ({}, "all_storage_classes_128K")):
+            self.assertEqual(put(**given)[name], expected)
+            self.assertEqual(self.s3.get_bucket_lifecycle_configuration(Bucket=self.bucket)[name], expected)
+        self.refused("InvalidArgument", 400, put, **{name: "any"})
 
     def test_rules_are_kept_until_they_are_taken_away(self):
         b = {"Bucket": self.bucket}

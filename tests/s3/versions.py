@@ -23,6 +23,11 @@ class Versions(Case):
             found += [(v["Key"], v["VersionId"], v["IsLatest"]) for v in page.get("Versions", []) + page.get("DeleteMarkers", [])]
         return sorted(found)
 
+    def test_mfa_delete_is_returned_once_it_was_set(self):
+        self.assertNotIn("MFADelete", self.s3.get_bucket_versioning(Bucket=self.bucket))
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled", "MFADelete": "Disabled"})
+        self.assertEqual(self.s3.get_bucket_versioning(Bucket=self.bucket)["MFADelete"], "Disabled")
+
     def test_a_recursive_deletion_leaves_no_version(self):
         for number in range(7):
             self.write(f"a/{number % 3}", b"1")

@@ -37,6 +37,8 @@ pub struct Settings {
     pub signatures: bool,
     /// How objects are replicated that ask for nothing; `None`: as their bucket says.
     pub replication: Option<ReplicationConfig>,
+    /// `ozone.server.default.replication.type` is EC.
+    pub defaults_to_ec: bool,
     /// The Ozone Manager asks its own ACLs.
     pub ozone_acls: bool,
     /// Of `ozonide.s3.memory.max`, 4 GB: for the data of objects, and an eighth for documents.
@@ -106,6 +108,7 @@ impl Settings {
             access_control,
             signatures: access_control || SecuritySettings::read(conf)?.is_some(),
             replication: of_file_systems(conf)?,
+            defaults_to_ec: conf.string("ozone.server.default.replication.type", "RATIS")? == "EC",
             ozone_acls: conf.boolean("ozone.acl.enabled", false)?
                 && (conf.boolean("ozone.security.enabled", false)?
                     || conf.boolean("ozone.test.authorization.enabled", false)?),

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use hdds_types::ReplicationConfig;
 use om_proto::listing::{ResponseExtension, RowExtension, common_prefix, set_delimiter};
 use om_proto::{BucketLayoutProto, ListKeysRequest, OmRequest, OmResponse, Status, Type, snapshot};
 
@@ -104,9 +105,9 @@ impl Item for Version {
     }
 }
 
-impl Item for Upload {
+impl Item for (Upload, Option<ReplicationConfig>) {
     fn position(&self) -> (&str, &str) {
-        (&self.key, &self.id)
+        (&self.0.key, &self.0.id)
     }
 }
 
@@ -316,10 +317,27 @@ impl OzoneClient {
         bucket: &str,
         query: Query<'_>,
     ) -> Result<Listing<Upload>, ClientError> {
+        let Listing { items, common_prefixes, next_marker } =
+            self.upload_listing_with_replication(volume, bucket, query).await?;
+        let items = items.into_iter().map(|(upload, _)| upload).collect();
+        Ok(Listing { items, common_prefixes, next_marker })
+    }
+
+    /// As [`Self::upload_listing`], with the replication config of each upload.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn upload_listing_with_replication(
+        &self,
+        volume: &str,
+        bucket: &str,
+        query: Query<'_>,
+    ) -> Result<Listing<(Upload, Option<ReplicationConfig>)>, ClientError> {
         let mut pager = Pager::new(query);
         while let Some(rows) = pager.rows() {
+            let (prefix, after) = (query.prefix, pager.position());
             let page =
-                self.list_uploads(volume, bucket, query.prefix, pager.position(), rows).await?;
+                self.list_uploads_with_replication(volume, bucket, prefix, after, rows).await?;
             pager.take(page);
         }
         Ok(pager.collector.finish())

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hdds_proto::convert;
+use hdds_types::ReplicationConfig;
 use om_proto::{
     KeyArgs, ListMultipartUploadsRequest, MultipartInfoInitiateRequest,
     MultipartUploadAbortRequest, MultipartUploadCompleteRequest, MultipartUploadListPartsRequest,
@@ -206,6 +208,19 @@ impl OzoneClient {
         after: u32,
         count_max: u32,
     ) -> Result<UploadedParts, ClientError> {
+        Ok(self.list_parts_with_replication(upload, after, count_max).await?.0)
+    }
+
+    /// As [`Self::list_parts`], with the upload's replication config.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn list_parts_with_replication(
+        &self,
+        upload: PartOf<'_>,
+        after: u32,
+        count_max: u32,
+    ) -> Result<(UploadedParts, Option<ReplicationConfig>), ClientError> {
         let request = OmRequest {
             cmd_type: Type::ListMultiPartUploadParts.into(),
             list_multipart_upload_parts_request: Some(Box::new(MultipartUploadListPartsRequest {
@@ -228,12 +243,16 @@ impl OzoneClient {
             etag: part.e_tag.unwrap_or(part.part_name),
             checksums: metadata(part.checksums),
         });
-        Ok(UploadedParts {
+        let ec = found.ec_replication_config.as_ref();
+        let replication =
+            found.r#type.and_then(|kind| convert::replication(kind, found.factor, ec));
+        let parts = UploadedParts {
             parts: parts.collect(),
             has_more: found.is_truncated.unwrap_or_default(),
             owner: found.owner,
             properties: metadata(found.upload_properties),
-        })
+        };
+        Ok((parts, replication))
     }
 
     /// One page of the uploads of a bucket whose keys begin with `prefix`, those after a key and an id; and whether there
@@ -249,6 +268,19 @@ impl OzoneClient {
         after: (&str, &str),
         count_max: u32,
     ) -> Result<(Vec<Upload>, bool), ClientError> {
+        let page = self.list_uploads_with_replication(volume, bucket, prefix, after, count_max);
+        let (uploads, has_more) = page.await?;
+        Ok((uploads.into_iter().map(|(upload, _)| upload).collect(), has_more))
+    }
+
+    pub(super) async fn list_uploads_with_replication(
+        &self,
+        volume: &str,
+        bucket: &str,
+        prefix: &str,
+        after: (&str, &str),
+        count_max: u32,
+    ) -> Result<(Vec<(Upload, Option<ReplicationConfig>)>, bool), ClientError> {
         let marker = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let request = OmRequest {
             cmd_type: Type::ListMultipartUploads.into(),
@@ -266,11 +298,11 @@ impl OzoneClient {
         };
         let response = self.om.submit(request).await?;
         let found = response.list_multipart_uploads_response.unwrap_or_default();
-        let uploads = found.uploads_list.into_iter().map(|upload| Upload {
-            key: upload.key_name,
-            id: upload.upload_id,
-            begun: upload.creation_time.cast_signed(),
-            owner: upload.owner,
+        let uploads = found.uploads_list.into_iter().map(|upload| {
+            let ec = upload.ec_replication_config.as_ref();
+            let replication = convert::replication(upload.r#type, upload.factor, ec);
+            let (key, id, owner) = (upload.key_name, upload.upload_id, upload.owner);
+            (Upload { key, id, begun: upload.creation_time.cast_signed(), owner }, replication)
         });
         Ok((uploads.collect(), found.is_truncated.unwrap_or_default()))
     }

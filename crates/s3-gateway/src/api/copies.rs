@@ -220,7 +220,7 @@ impl Service {
             Some(TaggingDirective::REPLACE) => tags_of(input.tagging.as_deref())?,
             _ => source.key.tags.clone(),
         };
-        let replication = storage::of_request(headers, self.settings.replication)?;
+        let replication = self.replication_of(request, &input.bucket).await?;
         let if_match = in_header(headers, &IF_MATCH)?;
         let if_none_match = in_header(headers, &IF_NONE_MATCH)?;
         let place = (&*input.bucket, &*input.key);
@@ -254,7 +254,12 @@ impl Service {
         let KeySummary { volume, bucket, name, .. } = &key.summary;
         if volume == self.volume() && *bucket == input.bucket && *name == input.key {
             check_self_copy(input, key, &target)?;
-            if keeps_data(&source, &target, &client)
+            // `STANDARD` may leave the replication to the bucket.
+            let class = storage::class(key.summary.replication);
+            let changes_class = target.new.replication.is_none()
+                && input.storage_class.as_ref().is_some_and(|wanted| wanted.as_str() != class);
+            if !changes_class
+                && keeps_data(&source, &target, &client)
                 && let Some(written) = replace_metadata(&client, key, &target).await
             {
                 return Ok(copy_response(written, headers));

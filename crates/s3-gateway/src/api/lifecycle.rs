@@ -11,12 +11,15 @@ use s3_lifecycle::{DAY, Object, PROPERTY, Rules};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::api::configuration::{missing, to_text};
+use crate::api::configuration::{self, missing, to_text};
+use crate::http::errors::{excerpt, invalid_argument};
 use crate::service::{Service, time};
 use validate::{malformed, read};
 
 /// The property with the rules as they came.
 const AS_GIVEN: &str = "s3.lifecycle";
+/// The property with `x-amz-transition-default-minimum-object-size`. Its values do not differ for `STANDARD_IA`.
+const MINIMUM_SIZE: &str = "s3.lifecycle-minimum-object-size";
 /// What an id in a header keeps.
 const AS_IS: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
@@ -25,6 +28,19 @@ const DATE_MAX_MS: u64 = 253_402_300_799_000;
 
 fn rules(properties: &BTreeMap<String, String>) -> Option<Rules> {
     Rules::read(properties.get(PROPERTY).filter(|text| !text.is_empty())?, DAY).ok()
+}
+
+fn minimum_size(given: Option<&str>) -> S3Result<TransitionDefaultMinimumObjectSize> {
+    const DEFAULT: &str = TransitionDefaultMinimumObjectSize::ALL_STORAGE_CLASSES_128K;
+    const VARIES: &str = TransitionDefaultMinimumObjectSize::VARIES_BY_STORAGE_CLASS;
+    match given.unwrap_or_default() {
+        "" | DEFAULT => Ok(TransitionDefaultMinimumObjectSize::from_static(DEFAULT)),
+        VARIES => Ok(TransitionDefaultMinimumObjectSize::from_static(VARIES)),
+        other => Err(invalid_argument(format!(
+            "x-amz-transition-default-minimum-object-size must be {DEFAULT} or {VARIES}, got {}",
+            excerpt(other)
+        ))),
+    }
 }
 
 /// When an upload was initiated, in milliseconds since 1970. Its id begins with a version 7 UUID of that time.
@@ -81,6 +97,8 @@ impl Service {
         let given = request.input.lifecycle_configuration.clone();
         let mut given = given.ok_or_else(|| malformed("the lifecycle configuration is missing"))?;
         let rules = read(&mut given)?;
+        let size = request.input.transition_default_minimum_object_size.as_ref();
+        let size = minimum_size(size.map(TransitionDefaultMinimumObjectSize::as_str))?;
         let found = self.find_bucket(&request, bucket).await?;
         if found.source.is_some() {
             let text = "the bucket is a link; set the lifecycle configuration on its source bucket";
@@ -92,22 +110,30 @@ impl Service {
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         self.check_versions(&self.client(&request)?, bucket).await?;
-        let changed = [(AS_GIVEN, to_text(&given)?), (PROPERTY, rules.to_text())];
+        let changed = [
+            (AS_GIVEN, to_text(&given)?),
+            (PROPERTY, rules.to_text()),
+            (MINIMUM_SIZE, size.as_str().to_owned()),
+        ];
         self.configure_all(&request, bucket, &changed).await?;
-        Ok(S3Response::new(PutBucketLifecycleConfigurationOutput::default()))
+        Ok(S3Response::new(PutBucketLifecycleConfigurationOutput {
+            transition_default_minimum_object_size: Some(size),
+        }))
     }
 
     pub(crate) async fn get_bucket_lifecycle_configuration(
         &self,
         request: S3Request<GetBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
+        let properties = self.find_bucket(&request, &request.input.bucket).await?.metadata;
         let found: Option<BucketLifecycleConfiguration> =
-            self.configuration(&request, &request.input.bucket, AS_GIVEN).await?;
+            configuration::read(&properties, AS_GIVEN)?;
+        let size = minimum_size(properties.get(MINIMUM_SIZE).map(String::as_str));
         let code = S3ErrorCode::NoSuchLifecycleConfiguration;
         let found = found.ok_or_else(|| missing(code, "lifecycle rules"))?;
         Ok(S3Response::new(GetBucketLifecycleConfigurationOutput {
             rules: Some(found.rules),
-            ..GetBucketLifecycleConfigurationOutput::default()
+            transition_default_minimum_object_size: size.ok(),
         }))
     }
 
@@ -116,7 +142,7 @@ impl Service {
         request: S3Request<DeleteBucketLifecycleInput>,
     ) -> S3Result<S3Response<DeleteBucketLifecycleOutput>> {
         let bucket = &request.input.bucket;
-        let nothing = [AS_GIVEN, PROPERTY].map(|name| (name, String::new()));
+        let nothing = [AS_GIVEN, PROPERTY, MINIMUM_SIZE].map(|name| (name, String::new()));
         self.configure_all(&request, bucket, &nothing).await?;
         let output = DeleteBucketLifecycleOutput::default();
         Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))

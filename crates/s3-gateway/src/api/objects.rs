@@ -10,7 +10,6 @@ use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::properties;
-use crate::api::storage;
 use crate::api::tags::tags_of;
 use crate::http::checksums::Sums;
 use crate::http::errors;
@@ -54,10 +53,11 @@ impl Service {
         self.lock_of(&request, &request.input.bucket, &mut metadata).await?;
         let secret = self.encrypt(&request, &request.input.bucket, &mut metadata).await?;
         let (server_side_encryption, ssekms_key_id) = encryption::told(&metadata);
+        let bucket_key_enabled = encryption::bucket_key_enabled(&metadata);
         let new = NewKey {
             size: request.input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0),
             metadata,
-            replication: storage::of_request(&request.headers, self.settings.replication)?,
+            replication: self.replication_of(&request, &request.input.bucket).await?,
             ..NewKey::default()
         };
         let input = request.input;
@@ -103,6 +103,7 @@ impl Service {
             version_id,
             server_side_encryption,
             ssekms_key_id,
+            bucket_key_enabled,
             expiration,
             ..PutObjectOutput::default()
         }))

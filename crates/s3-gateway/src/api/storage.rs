@@ -3,27 +3,55 @@
 //! ```text
 //!  STANDARD  three replicas      REDUCED_REDUNDANCY  one      STANDARD_IA  erasure coded
 //! ```
+//! Some clients send `STANDARD` with every upload, so it is the same as no class unless that means erasure coding.
 
 use hdds_types::{ReplicationConfig, ReplicationFactor};
 use http::HeaderMap;
 use s3s::dto::StorageClass;
-use s3s::{S3Error, S3ErrorCode, S3Result};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
+
+use crate::service::Service;
 
 /// Names the erasure coding of `STANDARD_IA`.
 const EC_HEADER: &str = "x-amz-meta-storage-config";
+const CLASS_HEADER: &str = "x-amz-storage-class";
 const EC_DEFAULT: &str = "rs-3-2-1024k";
 
-/// The replication that a request asks for; else what the gateway is set to, or `None`: the bucket decides.
-///
-/// # Errors
-/// There is no such class or erasure coding.
-pub fn of_request(
+impl Service {
+    /// The replication that a request asks for; else what the gateway is set to, or `None`: the bucket decides.
+    ///
+    /// # Errors
+    /// There is no such class or erasure coding.
+    pub(crate) async fn replication_of<T>(
+        &self,
+        request: &S3Request<T>,
+        bucket: &str,
+    ) -> S3Result<Option<ReplicationConfig>> {
+        let configured = self.settings.replication;
+        let mut default = configured;
+        if default.is_none() && request.headers.contains_key(CLASS_HEADER) {
+            // The write itself reports a missing bucket.
+            default =
+                self.bucket_of_request(request, bucket).await.ok().and_then(|it| it.replication);
+        }
+        let is_ec = |default| matches!(default, ReplicationConfig::Ec(_));
+        of_request(
+            &request.headers,
+            configured,
+            default.map_or(self.settings.defaults_to_ec, is_ec),
+        )
+    }
+}
+
+fn of_request(
     headers: &HeaderMap,
     configured: Option<ReplicationConfig>,
+    defaults_to_ec: bool,
 ) -> S3Result<Option<ReplicationConfig>> {
-    let given = headers.get("x-amz-storage-class").map(|class| class.to_str().unwrap_or("?"));
+    let given = headers.get(CLASS_HEADER).map(|class| class.to_str().unwrap_or("?"));
     match given.filter(|class| !class.is_empty()) {
         None => Ok(configured),
+        Some(StorageClass::STANDARD) if !defaults_to_ec => Ok(configured),
         Some(StorageClass::STANDARD) => {
             Ok(Some(ReplicationConfig::Ratis(ReplicationFactor::Three)))
         }
@@ -70,11 +98,22 @@ mod tests {
 
     use super::*;
 
-    fn asked(class: &'static str) -> S3Result<Option<ReplicationConfig>> {
+    fn headers(class: &'static str) -> HeaderMap {
         let value = HeaderValue::from_static(class);
-        let headers =
-            HeaderMap::from_iter([(http::HeaderName::from_static("x-amz-storage-class"), value)]);
-        of_request(&headers, None)
+        HeaderMap::from_iter([(http::HeaderName::from_static(CLASS_HEADER), value)])
+    }
+
+    fn asked(class: &'static str) -> S3Result<Option<ReplicationConfig>> {
+        of_request(&headers(class), None, false)
+    }
+
+    #[test]
+    fn standard_is_no_class_unless_that_means_erasure_coding() {
+        let standard =
+            |configured, is_ec| of_request(&headers("STANDARD"), configured, is_ec).unwrap();
+        let one = Some(ReplicationConfig::Ratis(ReplicationFactor::One));
+        assert_eq!((standard(one, false), standard(None, false)), (one, None));
+        assert_eq!(standard(None, true), Some(ReplicationConfig::DEFAULT));
     }
 
     #[test]

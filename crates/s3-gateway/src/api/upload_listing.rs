@@ -5,6 +5,7 @@ use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
 use crate::api::listing::{NameEncoding, page_size};
+use crate::api::storage;
 use crate::http::errors;
 use crate::service::{Service, owner, time};
 
@@ -23,11 +24,13 @@ impl Service {
         // As at AWS, an upload id marker is ignored without a key marker.
         let id_marker = if marker.is_empty() { "" } else { id_marker };
         let query = Query::new(prefix, delimiter, count).after(marker, id_marker);
-        let page = client.upload_listing(self.volume(), &input.bucket, query).await;
+        let page =
+            client.upload_listing_with_replication(self.volume(), &input.bucket, query).await;
         let page = page.map_err(errors::of)?;
-        let last = page.items.last().filter(|last| page.next_marker.as_ref() == Some(&last.key));
+        let last = page.items.last().map(|(upload, _)| upload);
+        let last = last.filter(|last| page.next_marker.as_ref() == Some(&last.key));
         let next_upload_id_marker = last.map(|last| last.id.clone());
-        let uploads = page.items.into_iter().map(|upload| {
+        let uploads = page.items.into_iter().map(|(upload, replication)| {
             let name = upload.owner.unwrap_or_else(|| client.writer());
             MultipartUpload {
                 initiated: Some(time(upload.begun)),
@@ -35,7 +38,7 @@ impl Service {
                 upload_id: Some(upload.id),
                 owner: Some(owner(&name)),
                 initiator: Some(Initiator { id: Some(name.clone()), display_name: Some(name) }),
-                storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+                storage_class: Some(StorageClass::from_static(storage::class(replication))),
                 ..MultipartUpload::default()
             }
         });

@@ -97,6 +97,7 @@ impl Service {
         }
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
         let (server_side_encryption, ssekms_key_id) = encryption::told(&metadata);
+        let bucket_key_enabled = encryption::bucket_key_enabled(&metadata);
         let sum = Wanted::of_request(&request.headers)?;
         if let Some(sum) = sum {
             sum.keep(&mut metadata);
@@ -107,7 +108,7 @@ impl Service {
         {
             metadata.insert(INITIATOR.to_owned(), user.clone());
         }
-        let replication = storage::of_request(&request.headers, self.settings.replication)?;
+        let replication = self.replication_of(&request, &request.input.bucket).await?;
         let CreateMultipartUploadInput { bucket, key, tagging, .. } = request.input;
         let tags = tags_of(tagging.as_deref())?;
         let new = NewKey { metadata, replication, ..NewKey::default() };
@@ -124,6 +125,7 @@ impl Service {
             checksum_type: sum.map(Wanted::kind),
             server_side_encryption,
             ssekms_key_id,
+            bucket_key_enabled,
             sse_customer_algorithm: customer.as_ref().map(|_| ALGORITHM.to_owned()),
             sse_customer_key_md5: customer.map(|customer| customer.md5),
             ..CreateMultipartUploadOutput::default()
@@ -153,6 +155,7 @@ impl Service {
             sums.want(wanted.name);
         }
         let (server_side_encryption, ssekms_key_id) = encryption::told(writer.upload_properties());
+        let bucket_key_enabled = encryption::bucket_key_enabled(writer.upload_properties());
         let writer = self.object_writer(writer, sums, secret, number)?;
         let (summed, _) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
@@ -166,6 +169,7 @@ impl Service {
             checksum_sha256: sums.checksum_sha256,
             server_side_encryption,
             ssekms_key_id,
+            bucket_key_enabled,
             sse_customer_algorithm: customer.as_ref().map(|_| ALGORITHM.to_owned()),
             sse_customer_key_md5: customer.map(|customer| customer.md5),
             ..UploadPartOutput::default()
@@ -194,8 +198,8 @@ impl Service {
         let after = u32::try_from(part_number_marker.unwrap_or(0));
         let after = after.map_err(|_| S3Error::new(S3ErrorCode::InvalidArgument))?;
         let upload = self.upload(&bucket, &key, &upload_id);
-        let found = client.list_parts(upload, after, most(max_parts)?).await;
-        let found = found.map_err(errors::of)?;
+        let found = client.list_parts_with_replication(upload, after, most(max_parts)?).await;
+        let (found, replication) = found.map_err(errors::of)?;
         let signed = |number: u32| i32::try_from(number).ok();
         let next = found.parts.last().filter(|_| found.has_more);
         let next = next.and_then(|part| signed(part.number));
@@ -235,7 +239,7 @@ impl Service {
             max_parts: Some(max_parts.unwrap_or(1000)),
             initiator: Some(initiator(found.properties.get(INITIATOR).unwrap_or(&name))),
             owner: Some(owner(&name)),
-            storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+            storage_class: Some(StorageClass::from_static(storage::class(replication))),
             bucket: Some(bucket),
             key: Some(key),
             upload_id: Some(upload_id),

@@ -18,6 +18,9 @@ use crate::api::object_names::has_name;
 use crate::http::errors;
 use crate::service::Service;
 
+/// The property that a bucket has once `MfaDelete` was set, which can only be to `Disabled`.
+const MFA_DELETE: &str = "s3.mfa-delete";
+
 /// The version that an answer names: none where no versions are kept, unless it was asked for.
 pub(crate) fn shown(version: &Version, asked: Option<&str>) -> Option<String> {
     let is_kept = [VERSION_ID, VERSION_PLACE];
@@ -105,7 +108,8 @@ impl Service {
     ) -> S3Result<S3Response<GetBucketVersioningOutput>> {
         let bucket = self.find_bucket(&request, &request.input.bucket).await?;
         let status = bucket.metadata.get(VERSIONING).cloned().map(BucketVersioningStatus::from);
-        Ok(S3Response::new(GetBucketVersioningOutput { status, mfa_delete: None }))
+        let mfa_delete = bucket.metadata.get(MFA_DELETE).cloned().map(MFADeleteStatus::from);
+        Ok(S3Response::new(GetBucketVersioningOutput { status, mfa_delete }))
     }
 
     pub(crate) async fn put_bucket_versioning(
@@ -130,7 +134,11 @@ impl Service {
             return Err(S3Error::with_message(S3ErrorCode::InvalidBucketState, text));
         }
         self.check_versions(&self.client(&request)?, bucket).await?;
-        self.configure(&request, bucket, VERSIONING, status.to_owned()).await?;
+        let mut changed = vec![(VERSIONING, status.to_owned())];
+        if versioning_configuration.mfa_delete.is_some() {
+            changed.push((MFA_DELETE, MFADeleteStatus::DISABLED.to_owned()));
+        }
+        self.configure_all(&request, bucket, &changed).await?;
         Ok(S3Response::new(PutBucketVersioningOutput::default()))
     }
 

@@ -19,17 +19,20 @@ use crate::sse::object_key::{KEY_CHECK, ObjectKey, SALT, Salt, new_salt};
 use crate::sse::secret::Secret;
 
 /// Properties of an object that the server encrypts. Those of users are in small letters.
-pub const PROPERTIES: [&str; 7] =
-    [ALGORITHM, MASTER, BEGINNING, SEALED, ENCRYPTION_FORMAT, SALT, KEY_CHECK];
+pub const PROPERTIES: [&str; 8] =
+    [ALGORITHM, MASTER, BEGINNING, SEALED, BUCKET_KEY, ENCRYPTION_FORMAT, SALT, KEY_CHECK];
 const ALGORITHM: &str = "Server-Side-Encryption";
 const MASTER: &str = "Encryption-Key-Id";
 const BEGINNING: &str = "Encryption-IV";
 const SEALED: &str = "Encryption-Data-Key";
+/// Only returned to clients, which compare it with what they sent.
+const BUCKET_KEY: &str = "Encryption-Bucket-Key";
 /// The property that says how a bucket wants its objects encrypted.
 const ENCRYPTION: &str = "s3.encryption";
 
 const HEADER: &str = "x-amz-server-side-encryption";
 const KEY_HEADER: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+const BUCKET_KEY_HEADER: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 const S3: &str = "AES256";
 const KMS: &str = "aws:kms";
 
@@ -90,12 +93,20 @@ pub fn told(
     (Some(ServerSideEncryption::from(algorithm.clone())), master)
 }
 
-/// The same as headers.
+/// `Some(true)` if an SSE-KMS object was written with the option of a bucket key.
+pub fn bucket_key_enabled(properties: &BTreeMap<String, String>) -> Option<bool> {
+    properties.contains_key(BUCKET_KEY).then_some(true)
+}
+
+/// Both as headers.
 pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     let (algorithm, master) = told(properties);
     let mut headers = HeaderMap::new();
-    let texts =
-        [(HEADER, algorithm.map(|algorithm| algorithm.as_str().to_owned())), (KEY_HEADER, master)];
+    let texts = [
+        (HEADER, algorithm.map(|algorithm| algorithm.as_str().to_owned())),
+        (KEY_HEADER, master),
+        (BUCKET_KEY_HEADER, properties.get(BUCKET_KEY).cloned()),
+    ];
     for (name, value) in texts {
         if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
             headers.insert(name, value);
@@ -137,11 +148,24 @@ pub fn has_same_master_key(a: &BTreeMap<String, String>, b: &BTreeMap<String, St
     fn version(properties: &BTreeMap<String, String>) -> Option<&str> {
         properties.get(SEALED)?.split(' ').next()
     }
-    [ENCRYPTION_FORMAT, ALGORITHM, MASTER].iter().all(|name| a.get(*name) == b.get(*name))
+    [ENCRYPTION_FORMAT, ALGORITHM, MASTER, BUCKET_KEY]
+        .iter()
+        .all(|name| a.get(*name) == b.get(*name))
         && version(a) == version(b)
 }
 
 impl Service {
+    /// Whether a new SSE-KMS object has the option of a bucket key: by its request, or else by its bucket.
+    async fn wants_bucket_key<T>(&self, request: &S3Request<T>, bucket: &str) -> bool {
+        if let Some(value) = request.headers.get(BUCKET_KEY_HEADER) {
+            return value.as_bytes().eq_ignore_ascii_case(b"true");
+        }
+        let Ok(bucket) = self.bucket_of_request(request, bucket).await else { return false };
+        let found: Option<ServerSideEncryptionConfiguration> =
+            configuration::read(&bucket.metadata, ENCRYPTION).unwrap_or_default();
+        found.is_some_and(|it| it.rules.iter().any(|rule| rule.bucket_key_enabled == Some(true)))
+    }
+
     /// How a bucket wants the objects that say nothing themselves.
     async fn wanted_by<T>(&self, request: &S3Request<T>, bucket: &str) -> S3Result<Option<Wanted>> {
         let bucket = match self.bucket_of_request(request, bucket).await {
@@ -185,6 +209,9 @@ impl Service {
         let made = self.masters.make(wanted.master.as_deref(), &salt).await?;
         properties.insert(ALGORITHM.to_owned(), wanted.algorithm.to_owned());
         properties.insert(MASTER.to_owned(), made.master);
+        if wanted.algorithm == KMS && self.wants_bucket_key(request, bucket).await {
+            properties.insert(BUCKET_KEY.to_owned(), true.to_string());
+        }
         if let Some(sealed) = made.sealed {
             properties.insert(SEALED.to_owned(), sealed);
         }
