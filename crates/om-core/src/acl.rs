@@ -86,6 +86,14 @@ pub fn of_folder(user: &str, args: &KeyArgs, parent: &[OzoneAclInfo]) -> Vec<Ozo
     acls
 }
 
+/// Removes the entries that `user` and their primary group got when that user created the key.
+pub(crate) fn remove_creator(acls: &mut Vec<OzoneAclInfo>, user: &str) {
+    if acls.first() == Some(&of_user(user)) {
+        let has_group = acls.get(1).is_some_and(|acl| *acl == of_group(&acl.name));
+        acls.drain(..1 + usize::from(has_group));
+    }
+}
+
 fn push_new(acls: &mut Vec<OzoneAclInfo>, acl: &OzoneAclInfo) {
     if !acls.contains(acl) {
         acls.push(acl.clone());

@@ -8,9 +8,9 @@ use om_proto::s3::{COMMIT_TIME, Property, VERSION_ID, VERSION_PLACE};
 use om_proto::{KeyArgs, KeyInfo, OzoneAclInfo};
 
 use crate::command::Transaction;
-use crate::key;
 use crate::layout::Bucket;
 use crate::versions::Versioning;
+use crate::{FeatureLevel, acl, key, replication};
 
 /// A key that was committed within this time of its creation needs no [`COMMIT_TIME`] until a lifecycle rule exists.
 const COMMIT_TIME_SLACK_MS: u64 = 60 * 60 * 1000;
@@ -58,10 +58,15 @@ impl Operation {
         let etag = args.metadata.iter().find(|pair| pair.key == ETAG);
         let is_same_data =
             etag.and_then(|pair| pair.value.as_deref()) == key::metadata(existing, ETAG);
-        if is_same_data && is_conditional(args.expected_data_generation) {
+        let is_exact = tx.ns.has_level(FeatureLevel::SNAPSHOTS);
+        if is_same_data
+            && is_conditional(args.expected_data_generation)
+            && (!is_exact || asks_for_rewrite(existing, args, tx.user))
+        {
             return Self::Rewrite;
         }
-        if bucket.versioning == Versioning::Off && is_own(existing, args.owner_name(), tx.user) {
+        let owner = if is_exact { writer_name(args, tx.user) } else { args.owner_name() };
+        if bucket.versioning == Versioning::Off && is_own(existing, owner, tx.user) {
             Self::OverwriteOwn
         } else {
             Self::Overwrite
@@ -113,6 +118,46 @@ pub(crate) struct Writer {
 /// Whether the key that a write replaces stays as a version, and the new one gets an object id of its own.
 pub(crate) fn is_new_version(bucket: &Bucket, tx: &Transaction<'_, '_>) -> bool {
     tx.ns.has_object_model() && bucket.versioning != Versioning::Off
+}
+
+/// The owner that a request names, or else its user.
+fn writer_name<'a>(args: &'a KeyArgs, user: &'a str) -> &'a str {
+    Some(args.owner_name()).filter(|name| !name.is_empty()).unwrap_or(user)
+}
+
+/// The owner of a key that overwrites another user's.
+pub(crate) fn new_owner(args: &KeyArgs, tx: &Transaction<'_, '_>) -> Option<String> {
+    match tx.ns.has_level(FeatureLevel::SNAPSHOTS) {
+        true => Some(writer_name(args, tx.user).to_owned()),
+        false => args.owner_name.clone(),
+    }
+}
+
+/// Whether a conditional write is meant to store the same data again. The OM does not see the data, and a key may have no ETag.
+///
+/// Ozonide's client names the writer as the owner of new data, and the present owner when it rewrites another user's key. Other
+/// clients name none in both cases; their rewrite is known by its ETag, or by its purpose, another replication config.
+fn asks_for_rewrite(existing: &KeyInfo, args: &KeyArgs, user: &str) -> bool {
+    if args.data_size.unwrap_or(0) != existing.data_size {
+        return false;
+    }
+    if !args.owner_name().is_empty() {
+        return args.owner_name() == existing.owner_name() && args.owner_name() != user;
+    }
+    let named =
+        replication::from_proto(args.r#type, args.factor, args.ec_replication_config.as_ref());
+    is_own(existing, user, user)
+        || key::metadata(existing, ETAG).is_some()
+        || named.ok().flatten().is_some_and(|named| named != replication::of_stored(existing))
+}
+
+/// Makes the writer of the S3 object `d/` its owner. The Ozone ACL of a directory also governs its content, so the writer gains no
+/// entry, and only the bucket's owner removes those that the previous owner got as the creator.
+pub(crate) fn overwrite_directory(directory: &mut KeyInfo, writer: &str, bucket: &Bucket) {
+    let previous = directory.owner_name.replace(writer.to_owned()).unwrap_or_default();
+    if bucket.info.owner.as_deref() == Some(writer) {
+        acl::remove_creator(&mut directory.acls, &previous);
+    }
 }
 
 /// Whether a write expects a certain generation; 0 means that the key must not exist.

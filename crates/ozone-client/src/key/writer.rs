@@ -165,7 +165,9 @@ impl OzoneClient {
         let gdpr = gdpr::encryptor(&mut new.metadata);
         let KeySummary { volume, bucket, name, .. } = &key.summary;
         let (args, create) = self.opening(volume, bucket, name, &new)?;
-        let create = KeyArgs { tags: pairs(key.tags.clone()), ..create };
+        // Naming the writer would ask for an overwrite.
+        let owner_name = key.summary.owner.clone().filter(|owner| *owner != self.writer());
+        let create = KeyArgs { tags: pairs(key.tags.clone()), owner_name, ..create };
         let mut client = self.clone();
         if let Some(first) = key.locations.iter().find(|block| block.length > 0) {
             let like = checksumming_like(&self.blocks, first, key.summary.replication);
@@ -241,8 +243,7 @@ impl OzoneClient {
         metadata.remove(HSYNC_CLIENT);
         let create = KeyArgs {
             metadata: pairs(metadata),
-            // A rewritten key keeps its owner.
-            owner_name: new.expected_generation.is_none().then(|| self.writer()),
+            owner_name: Some(self.writer()),
             expected_data_generation: new.expected_generation,
             // A factor without a type asks for replicas in place of the bucket's erasure coding. Java Ozone ignores it.
             factor: if args.r#type.is_none() && is_small(&args) {

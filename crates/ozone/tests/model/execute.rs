@@ -353,10 +353,18 @@ impl Session<'_> {
     ) -> anyhow::Result<Outcome> {
         let (user, path) = (caller.user.unwrap(), |name| self.path(caller, name));
         match *operation {
-            Operation::Put(name, content, _) => {
+            Operation::Put(name, content, _) | Operation::PutIfUnchanged(name, content) => {
                 let file = tempfile::NamedTempFile::new_in(&self.cluster.home)?;
                 std::fs::write(&file, content.bytes())?;
-                self.shell(user, &["key", "put", &path(name), file.path().to_str().unwrap()]).await
+                let target = path(name);
+                let condition;
+                let mut words = vec!["key", "put", &target, file.path().to_str().unwrap()];
+                if matches!(operation, Operation::PutIfUnchanged(..)) {
+                    let key = self.cluster.admin.key(VOLUME, &self.bucket, name, false).await?;
+                    condition = format!("--expectedGeneration={}", key.generation);
+                    words.push(&condition);
+                }
+                self.shell(user, &words).await
             }
             Operation::Delete(name) => self.shell(user, &["key", "delete", &path(name)]).await,
             Operation::Copy { from, to, .. } => {

@@ -218,8 +218,9 @@ impl Draw {
 
     fn shell_command(&mut self, model: &Model) -> Operation {
         let (name, used) = (self.any_name(model), self.used_name(model));
-        match self.0.random_range(0..11) {
+        match self.0.random_range(0..13) {
             0 | 1 => Operation::Put(name, self.content(), Properties::default()),
+            11 | 12 => Operation::PutIfUnchanged(used, self.content()),
             2 => Operation::Delete(used),
             3 | 4 => {
                 let properties = Properties::default();

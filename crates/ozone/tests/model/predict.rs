@@ -77,6 +77,10 @@ impl Request {
         match *operation {
             O::Put(name, content, properties) => self.put(name, content, properties),
             O::PutWithHsync(name, content) => self.put(name, content, Properties::default()),
+            O::PutIfUnchanged(name, content) => {
+                self.next.current(name)?;
+                self.put(name, content, Properties::default())
+            }
             O::BeginUpload(name, content, properties) => {
                 self.begin_upload(name, content, properties)
             }

@@ -128,7 +128,13 @@ pub fn all() -> Vec<(&'static str, Run)> {
             Operation::PutWithHsync("a", Content { id: 3, len: 1 }),
         ),
     ];
+    let conditional = vec![
+        bob_writes(),
+        (Caller { api: Api::Shell, ..BOB }, put("a")),
+        (shell, Operation::PutIfUnchanged("a", Content { id: 2, ..DATA })),
+    ];
     vec![
+        ("a conditional write by another user is an overwrite", run(Layout::Legacy, conditional)),
         ("an hsync and the close make one version", run(Layout::Legacy, hsync.clone())),
         ("every API reads a file up to its hsync", run(Layout::FileSystemOptimized, hsync)),
         ("a rewrite of a private object sets no ACL", run(Layout::ObjectStore, private_again)),

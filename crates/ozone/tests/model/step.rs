@@ -141,6 +141,8 @@ pub type Age = usize;
 #[derive(Clone, Debug)]
 pub enum Operation {
     Put(&'static str, Content, Properties),
+    /// `ozone sh key put --expectedGeneration` with the current generation.
+    PutIfUnchanged(&'static str, Content),
     /// Writes half of a file and calls hsync; all APIs are compared. Then writes the rest, and closes it.
     PutWithHsync(&'static str, Content),
     /// Creates a multipart upload and uploads its parts.

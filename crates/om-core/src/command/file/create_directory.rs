@@ -12,7 +12,7 @@ use crate::error::Failure;
 use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
-use crate::{names, tables, versions};
+use crate::{FeatureLevel, names, object_model, tables, versions};
 
 /// A directory has no data to encrypt or to checksum. Its version id and lock, if any, come from the bucket.
 fn is_stored(pair: &KeyValue) -> bool {
@@ -52,6 +52,13 @@ fn replaces_metadata(args: &KeyArgs, leaf: &Leaf) -> Result<bool, Failure> {
             Err(Failure::new(Status::AtomicWriteConflict, message))
         }
     }
+}
+
+/// Whether another user writes the object of a directory. A request with a generation only removes its metadata.
+fn changes_owner(args: &KeyArgs, directory: &KeyInfo, tx: &Transaction<'_, '_>) -> bool {
+    tx.ns.has_level(FeatureLevel::SNAPSHOTS)
+        && args.expected_data_generation.is_none()
+        && ![directory.owner_name(), ""].contains(&args.owner_name())
 }
 
 impl Write for CreateDirectoryRequest {
@@ -94,6 +101,12 @@ impl Write for CreateDirectoryRequest {
         let file = match &walk.leaf {
             Leaf::File(_) => Some(format!("/{}/{}/{name}", args.volume_name, args.bucket_name)),
             Leaf::BelowFile(file) => Some(file.clone()),
+            Leaf::Folder(directory) if is_object && changes_owner(&args, directory, tx) => {
+                let mut directory = directory.clone();
+                object_model::overwrite_directory(&mut directory, args.owner_name(), &bucket);
+                set_metadata(tx, &bucket, directory, &args);
+                return Ok(());
+            }
             Leaf::Folder(directory) if replaces => {
                 set_metadata(tx, &bucket, directory.clone(), &args);
                 return Ok(());

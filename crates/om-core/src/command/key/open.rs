@@ -117,6 +117,7 @@ pub(crate) fn apply(
     };
     check_expectations(&args, existing)?;
     let operation = existing.map(|existing| Operation::replacing(existing, &args, bucket, tx));
+    let owner = operation.and_then(|_| object_model::new_owner(&args, tx));
     let is_new_version = object_model::is_new_version(bucket, tx);
     let (at, user, ns) = (tx.at, tx.user, &mut *tx.ns);
     // An expected ETag becomes an expected generation.
@@ -157,7 +158,7 @@ pub(crate) fn apply(
     let (mut key, blocks) = match (walk.leaf, operation) {
         (Leaf::File(existing), Some(operation)) => {
             let object_id = is_new_version.then_some(object_id);
-            let writer = Writer { owner: args.owner_name.take(), acls, object_id };
+            let writer = Writer { owner, acls, object_id };
             overwriting(existing, args, (operation, writer), bucket, at)
         }
         _ => {

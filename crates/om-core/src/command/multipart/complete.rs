@@ -71,7 +71,7 @@ impl Write for MultipartUploadCompleteRequest {
         let last = parts.last().map(|part| &part.part_key_info);
         let operation = replacing(existing.as_ref(), &open, &mut args, &bucket, tx);
         let writer = Writer {
-            owner: Some(args.owner_name().to_owned()),
+            owner: Some(object_model::new_owner(&args, tx).unwrap_or_default()),
             acls: open.acls.clone(),
             object_id: open.object_id.filter(|_| object_model::is_new_version(&bucket, tx)),
         };

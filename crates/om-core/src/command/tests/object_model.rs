@@ -168,7 +168,99 @@ fn a_rewrite_keeps_every_property_and_a_conditional_write_of_other_data_none() {
     assert_eq!((&new.metadata, new.creation_time), (&old.metadata, old.creation_time));
     let other = write(&mut om, admin, same(&new));
     assert_eq!((grantees(&other), other.tags.len()), (vec!["admin"], 0));
-    assert_ne!(other.owner_name(), "eve");
+    assert_eq!(other.owner_name(), "admin");
+}
+
+/// A key of eve as `ozone sh` writes it: without an ETag.
+fn plain(om: &mut Om) -> KeyInfo {
+    write(om, ("eve", Api::Ozone), KeyArgs { tags: pairs(&[("t", "4")]), ..owned("eve", "k") })
+}
+
+#[test]
+fn a_conditional_write_by_another_user_is_an_overwrite() {
+    for layout in [Some(ObjectStore), Some(Legacy), Some(FileSystemOptimized), None] {
+        // The clients of Java Ozone and of earlier releases name no owner.
+        for (owner, size, names_replication) in
+            [("ann", 5, false), ("", 5, false), ("", 5, true), ("", 9, true), ("eve", 9, false)]
+        {
+            let mut om = layout.map_or_else(with_versions, Om::with_bucket);
+            let old = plain(&mut om);
+            let key_args = KeyArgs {
+                data_size: Some(size),
+                expected_data_generation: old.update_id,
+                r#type: names_replication.then_some(old.r#type),
+                factor: old.factor.filter(|_| names_replication),
+                ..owned(owner, "k")
+            };
+            let new = write(&mut om, ("ann", Api::Ozone), key_args);
+            let case = format!("{layout:?} {owner:?} {size} {names_replication}");
+            assert!(new.tags.is_empty(), "{case}");
+            if owner != "eve" {
+                assert_eq!((new.owner_name(), grantees(&new)), ("ann", vec!["ann"]), "{case}");
+                assert_eq!(new.creation_time, om.now, "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_write_that_names_no_owner_is_not_taken_for_the_owners_by_the_acl() {
+    let mut om = Om::with_bucket(ObjectStore);
+    // The gateway writes as the bucket's owner for a user whom a bucket policy allows it.
+    write(&mut om, ("ann", Api::S3), owned("eve", "k"));
+    assert_eq!(write(&mut om, ("ann", Api::Ozone), owned("", "k")).owner_name(), "ann");
+}
+
+#[test]
+fn another_user_can_rewrite_a_key_without_an_etag() {
+    let (kind, one, _) = hdds_proto::convert::replication_proto(
+        hdds_types::ReplicationConfig::Ratis(hdds_types::ReplicationFactor::One),
+    );
+    let of_java = KeyArgs { r#type: Some(kind.into()), factor: one, ..owned("", "k") };
+    for (level, key_args) in [
+        (FeatureLevel::CURRENT, owned("eve", "k")),
+        (FeatureLevel::CURRENT, of_java),
+        (FeatureLevel::OBJECT_MODEL, owned("ann", "k")),
+    ] {
+        let mut om = Om::with_bucket(ObjectStore);
+        om.rules.agreed.level = level;
+        let old = plain(&mut om);
+        let key_args = KeyArgs { expected_data_generation: old.update_id, ..key_args };
+        let new = write(&mut om, ("ann", Api::Ozone), key_args);
+        assert_eq!((new.owner_name, new.acls, new.tags), (old.owner_name, old.acls, old.tags));
+    }
+}
+
+#[test]
+fn the_object_of_a_directory_belongs_to_its_last_writer_who_gains_no_acl() {
+    for metadata in [pairs(&[("mode", "7")]), Vec::new()] {
+        let mut om = Om::with_bucket(FileSystemOptimized);
+        let bucket_owner = "ann";
+        om.ok(OmRequest {
+            set_bucket_property_request: Some(Box::new(SetBucketPropertyRequest {
+                bucket_args: Some(BucketArgs {
+                    volume_name: "vol".into(),
+                    bucket_name: "buck".into(),
+                    owner_name: Some(bucket_owner.into()),
+                    ..Default::default()
+                }),
+                modification_time: None,
+            })),
+            ..kind(Type::SetBucketProperty)
+        });
+        let put = |om: &mut Om, user: &str, name: &str| {
+            let key_args = KeyArgs { metadata: metadata.clone(), ..owned(user, name) };
+            let create_directory_request = Some(Box::new(CreateDirectoryRequest { key_args }));
+            let request = OmRequest { create_directory_request, ..kind(Type::CreateDirectory) };
+            send(om, (user, Api::S3), request);
+            let directory = stored(om, name);
+            format!("{} {:?}", directory.owner_name(), grantees(&directory))
+        };
+        write(&mut om, ("eve", Api::S3), owned("eve", "d/x"));
+        write(&mut om, ("eve", Api::S3), owned("eve", "e/x"));
+        assert_eq!(put(&mut om, bucket_owner, "d"), "ann []");
+        assert_eq!(put(&mut om, "bob", "e"), r#"bob ["eve"]"#);
+    }
 }
 
 #[test]
