@@ -50,10 +50,12 @@ impl Reconfigurable for Handler {
     ];
     type Values = Values;
 
-    fn allows(&self, context: &CallContext) -> bool {
-        self.node.upgrade().is_some_and(|node| {
-            node.security.as_ref().is_none_or(|security| security.admins.is_admin(&context.user))
-        })
+    async fn allows(&self, context: &CallContext) -> bool {
+        match self.node.upgrade().map(|node| node.security.clone()) {
+            Some(Some(security)) => security.admins.is_admin(&context.user).await,
+            Some(None) => true,
+            None => false,
+        }
     }
 
     fn read(&self, conf: &Configuration) -> anyhow::Result<Values> {

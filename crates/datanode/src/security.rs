@@ -70,8 +70,12 @@ impl Security {
         conf: &Configuration,
         settings: &DatanodeSettings,
     ) -> Result<Option<Arc<Self>>, SecurityError> {
-        let Some(security) = SecuritySettings::read(conf)? else { return Ok(None) };
         let host = &settings.host_name;
+        let Some(security) = SecuritySettings::read(conf)? else {
+            // Rejects service ACLs, which would not be enforced.
+            return SecuritySettings::door(conf, Daemon::Datanode, host, &RULES, None)
+                .map(|_| None);
+        };
         let scm = ScmSecurityClient::from_conf(conf, Daemon::Datanode)?;
         let (principal, _) = SecuritySettings::principal(conf, Daemon::Datanode, host)?;
         let user = NameRules::read(conf)?.short(&principal)?;

@@ -82,8 +82,10 @@ impl Acceptor {
 
     /// Checks a ticket, and that it is one for this service.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<(KerberosContext, Vec<u8>), AuthError> {
-        let (context, answer) = KerberosContext::accept_token(&self.keytab(), token)?;
+        let keytab = self.keytab();
+        let (mut context, answer) = KerberosContext::accept_token(&keytab, token)?;
         self.check_service(&context.service_principal)?;
+        context.client_principal = crate::ticket::client(&context, token, &keytab)?;
         Ok((context, answer))
     }
 

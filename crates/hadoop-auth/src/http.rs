@@ -35,7 +35,7 @@ impl Acceptor {
             .ok_or_else(|| AuthError::new("Negotiate: the token contains no Kerberos ticket"))?;
         self.check_http_service(&context.service_principal)?;
         Ok(Negotiated {
-            principal: context.client_principal.clone(),
+            principal: crate::ticket::client(context, &token, &keytab)?,
             answer: answer.map(|answer| STANDARD.encode(answer)),
         })
     }
@@ -109,11 +109,14 @@ impl CookieSigner {
         STANDARD.encode(mac.finalize().into_bytes())
     }
 
-    /// The value of the cookie for somebody.
-    pub fn sign(&self, name: &str, principal: &str, expires_ms: u64) -> String {
+    /// The value of the cookie for a user; `None` if a name contains a separator, and would be read back as another.
+    pub fn sign(&self, name: &str, principal: &str, expires_ms: u64) -> Option<String> {
+        if [name, principal].iter().any(|name| name.contains(['&', ';', '"'])) {
+            return None;
+        }
         let text = format!("u={name}&p={principal}&t=kerberos&e={expires_ms}");
         let signature = self.signature(&text);
-        format!("{text}&s={signature}")
+        Some(format!("{text}&s={signature}"))
     }
 
     /// Short and full name in a cookie that we, or somebody with our secret, signed and that has not expired.
@@ -139,7 +142,7 @@ mod tests {
     #[test]
     fn a_cookie_is_good_until_it_expires_and_for_who_has_the_secret() {
         let signer = CookieSigner::new(b"secret".to_vec());
-        let value = signer.sign("admin", "admin@R", 100);
+        let value = signer.sign("admin", "admin@R", 100).unwrap();
         let who = Some(("admin".to_owned(), "admin@R".to_owned()));
         assert_eq!(signer.read(&format!("\"{value}\""), 99), who);
         assert_eq!(signer.read(&value, 100), None);
@@ -148,5 +151,12 @@ mod tests {
         for odd in ["", "&s=", "u=admin", "s=&s=&s="] {
             assert_eq!(signer.read(odd, 0), None, "{odd}");
         }
+    }
+
+    #[test]
+    fn a_name_that_would_be_read_back_as_another_gets_no_cookie() {
+        let signer = CookieSigner::default();
+        assert_eq!(signer.sign("admin&x", "admin&x@R", 100), None);
+        assert_eq!(signer.sign("bob", "bob/x&e=9@R", 100), None);
     }
 }

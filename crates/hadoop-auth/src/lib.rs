@@ -22,6 +22,7 @@ mod login;
 mod names;
 mod principal;
 mod seal;
+mod ticket;
 pub mod writable;
 
 pub use acceptor::Acceptor;

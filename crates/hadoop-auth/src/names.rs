@@ -90,12 +90,22 @@ impl NameRules {
     /// The short name of a principal. A name without a realm is its own.
     ///
     /// # Errors
-    /// No rule applies, or what a rule makes is no simple name.
+    /// The principal is malformed, no rule applies, or what a rule makes is no simple name.
     pub fn short(&self, principal: &str) -> Result<String, AuthError> {
-        let Some((name, realm)) = principal.rsplit_once('@') else {
-            return Ok(principal.split('/').next().unwrap_or_default().to_owned());
+        let (name, realm) = match principal.split_once('@') {
+            Some((name, realm)) => (name, Some(realm)),
+            None => (principal, None),
         };
         let components: Vec<&str> = name.split('/').collect();
+        let is_plain = |part: &str| !part.is_empty() && !part.contains(['/', '@']);
+        let is_valid =
+            components.len() <= 2 && components.iter().copied().chain(realm).all(is_plain);
+        let Some(realm) = realm else {
+            return Ok(if is_valid { components[0] } else { principal }.to_owned());
+        };
+        if !is_valid {
+            return Err(AuthError::new(format!("Malformed Kerberos name: {principal}")));
+        }
         for rule in &self.rules {
             let found = match rule {
                 Rule::Default => (self.default_realm.as_deref() == Some(realm))
@@ -293,6 +303,16 @@ mod tests {
         ] {
             assert_eq!(rules.short(principal).unwrap(), name, "{principal}");
         }
+    }
+
+    #[test]
+    fn a_malformed_principal_has_no_short_name() {
+        let rules = rules("RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*// DEFAULT");
+        for name in ["admin@partner.example", "admin/a/b", "admin/a@b", "admin/", "/admin", ""] {
+            let error = rules.short(&format!("{name}@EXAMPLE.COM")).unwrap_err().to_string();
+            assert!(error.starts_with("Malformed Kerberos name"), "{name}: {error}");
+        }
+        assert_eq!(rules.short("admin/a/b").unwrap(), "admin/a/b");
     }
 
     #[test]

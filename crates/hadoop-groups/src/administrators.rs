@@ -11,7 +11,7 @@ use crate::Groups;
 #[derive(Debug)]
 pub struct Administrators {
     /// The daemon's own user, which is always an administrator.
-    own: String,
+    own: Option<String>,
     lists: RwLock<Arc<Lists>>,
 }
 
@@ -23,7 +23,7 @@ struct Lists {
     mapping: Option<Groups>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct List {
     /// `*` stands for every user.
     users: Vec<String>,
@@ -45,9 +45,15 @@ impl Lists {
         Ok(Arc::new(Self { full, read_only, mapping }))
     }
 
-    fn has(&self, list: &List, user: &str) -> bool {
-        list.users.iter().any(|name| name == "*" || name == user)
-            || self.mapping.as_ref().is_some_and(|mapping| mapping.is_in_any(user, &list.groups))
+    /// Whether a user is on one of these lists. Groups are looked up only if no list has the name.
+    async fn has(&self, lists: &[&List], user: &str) -> bool {
+        if lists.iter().flat_map(|list| &list.users).any(|name| name == "*" || name == user) {
+            return true;
+        }
+        let has_groups = lists.iter().any(|list| !list.groups.is_empty());
+        let Some(mapping) = self.mapping.as_ref().filter(|_| has_groups) else { return false };
+        let own = mapping.resolve(user).await.unwrap_or_default();
+        lists.iter().flat_map(|list| &list.groups).any(|it| own.iter().any(|own| **own == **it))
     }
 }
 
@@ -57,7 +63,19 @@ impl Administrators {
     /// # Errors
     /// A value is malformed.
     pub fn read(conf: &Configuration, own: &str) -> Result<Self, ConfigError> {
-        Ok(Self { own: own.to_owned(), lists: RwLock::new(Lists::read(conf)?) })
+        Ok(Self { own: Some(own.to_owned()), lists: RwLock::new(Lists::read(conf)?) })
+    }
+
+    /// From `ozone.s3.administrators` and its `.groups` alone.
+    ///
+    /// # Errors
+    /// A value is malformed.
+    pub fn of_s3(conf: &Configuration) -> Result<Self, ConfigError> {
+        let users = conf.list("ozone.s3.administrators")?;
+        let full = List { users, groups: conf.list("ozone.s3.administrators.groups")? };
+        let mapping = (!full.groups.is_empty()).then(|| Groups::read(conf)).transpose()?;
+        let lists = Lists { full, read_only: List::default(), mapping };
+        Ok(Self { own: None, lists: RwLock::new(Arc::new(lists)) })
     }
 
     /// Replaces the lists by those of `conf`.
@@ -70,23 +88,23 @@ impl Administrators {
     }
 
     /// Whether a user may change the cluster.
-    pub fn is_admin(&self, user: &str) -> bool {
+    pub async fn is_admin(&self, user: &str) -> bool {
         let lists = self.lists.read().clone();
-        user == self.own || lists.has(&lists.full, user)
+        self.own.as_deref() == Some(user) || lists.has(&[&lists.full], user).await
     }
 
     /// Whether a user may read what administrators may; true of administrators too.
-    pub fn is_read_only_admin(&self, user: &str) -> bool {
+    pub async fn is_read_only_admin(&self, user: &str) -> bool {
         let lists = self.lists.read().clone();
-        self.is_admin(user) || lists.has(&lists.read_only, user)
+        self.own.as_deref() == Some(user) || lists.has(&[&lists.full, &lists.read_only], user).await
     }
 
     /// Requires an administrator.
     ///
     /// # Errors
     /// The message of the `AccessControlException`.
-    pub fn check(&self, user: &str) -> Result<(), String> {
-        match self.is_admin(user) {
+    pub async fn check(&self, user: &str) -> Result<(), String> {
+        match self.is_admin(user).await {
             true => Ok(()),
             false => {
                 Err(format!("Access denied for user {user}. Superuser privilege is required."))
@@ -105,18 +123,29 @@ mod tests {
         conf
     }
 
-    #[test]
-    fn administrators_are_named_as_users_or_groups_and_can_be_replaced() {
+    #[tokio::test]
+    async fn administrators_are_named_as_users_or_groups_and_can_be_replaced() {
         let admins = Administrators::read(&conf("ozone.administrators", "alice"), "scm").unwrap();
-        let roles = |user| (admins.is_admin(user), admins.is_read_only_admin(user));
-        assert_eq!([roles("alice"), roles("scm")], [(true, true); 2]);
-        assert_eq!(roles("root"), (false, false));
+        let roles =
+            async |user| (admins.is_admin(user).await, admins.is_read_only_admin(user).await);
+        assert_eq!([roles("alice").await, roles("scm").await], [(true, true); 2]);
+        assert_eq!(roles("root").await, (false, false));
 
         let group = Groups::read(&Configuration::default()).unwrap().of("root")[0].clone();
         admins.reload(&conf("ozone.readonly.administrators.groups", &group)).unwrap();
-        assert_eq!([roles("root"), roles("alice")], [(false, true), (false, false)]);
+        assert_eq!([roles("root").await, roles("alice").await], [(false, true), (false, false)]);
         admins.reload(&conf("ozone.administrators.groups", &group)).unwrap();
-        assert_eq!([roles("root"), roles("scm")], [(true, true); 2]);
-        assert!(admins.check("alice").unwrap_err().starts_with("Access denied for user alice"));
+        assert_eq!([roles("root").await, roles("scm").await], [(true, true); 2]);
+        assert!(
+            admins.check("alice").await.unwrap_err().starts_with("Access denied for user alice")
+        );
+    }
+
+    #[tokio::test]
+    async fn s3_administrators_can_be_named_by_group() {
+        let mut conf = conf("ozone.s3.administrators.groups", "ops");
+        conf.set("hadoop.user.group.static.mapping.overrides", "alice=ops;bob=staff");
+        let admins = Administrators::of_s3(&conf).unwrap();
+        assert!(admins.is_admin("alice").await && !admins.is_admin("bob").await);
     }
 }

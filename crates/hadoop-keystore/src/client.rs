@@ -26,7 +26,7 @@ pub fn https_client(conf: &Configuration) -> anyhow::Result<ClientConfig> {
 pub fn tls_client(trusted: Option<&Store>, own: Option<&Store>) -> anyhow::Result<ClientConfig> {
     let credentials = Credentials::default();
     let mut config = config_of(&credentials)?;
-    credentials.set_roots(match trusted {
+    credentials.set_trust_store(match trusted {
         Some(trusted) => trusted.certificates()?,
         None => system_roots(),
     });

@@ -113,13 +113,13 @@ impl Store {
         pem(&whole).with_context(|| format!("failed to read {}", self.name()))
     }
 
-    /// Whom it trusts. A store of nothing but an own certificate trusts that one's signer.
+    /// The trusted certificates. As in Java, a key entry adds its own certificate, but not those of its issuers.
     ///
     /// # Errors
     /// See [`Self::open`]; or it holds no certificate.
     pub fn certificates(&self) -> anyhow::Result<Vec<CertificateDer<'static>>> {
         let mut found = self.open()?;
-        found.trusted.extend(found.own.into_iter().flat_map(|(chain, _)| chain));
+        found.trusted.extend(found.own.and_then(|(chain, _)| chain.into_iter().next()));
         ensure!(!found.trusted.is_empty(), "{} contains no trusted certificate", self.name());
         Ok(found.trusted)
     }

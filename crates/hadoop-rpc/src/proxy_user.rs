@@ -6,20 +6,18 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::sync::Arc;
 
+use hadoop_groups::Groups;
 use ozone_config::{ConfigError, Configuration};
 
 const PREFIX: &str = "hadoop.proxyuser.";
-
-/// Finds the groups of a user.
-pub type Groups = Arc<dyn Fn(&str) -> Vec<String> + Send + Sync>;
 
 /// The rules of one configuration.
 #[derive(Clone)]
 pub struct ProxyUsers {
     rules: HashMap<String, Rule>,
-    groups: Groups,
+    /// Only where a rule names a group.
+    mapping: Option<Groups>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -67,19 +65,14 @@ impl ProxyUsers {
             }
         }
         let has_groups = rules.values().any(|rule| matches!(rule.groups, List::Named(_)));
-        let mapping = has_groups.then(|| hadoop_groups::Groups::read(conf)).transpose()?;
-        let groups = move |user: &str| -> Vec<String> {
-            let names = mapping.as_ref().map(|mapping| mapping.of(user)).unwrap_or_default();
-            names.iter().map(|name| name.to_string()).collect()
-        };
-        Ok(Self { rules, groups: Arc::new(groups) })
+        Ok(Self { rules, mapping: has_groups.then(|| Groups::read(conf)).transpose()? })
     }
 
-    /// The same rules with another source of groups.
-    #[must_use]
-    pub fn with_groups(mut self, groups: Groups) -> Self {
-        self.groups = groups;
-        self
+    /// The mapping that [`Self::check_named`] needs for the groups of `effective`, if it does. Both are short names.
+    pub(crate) fn mapping_for(&self, real: &str, effective: &str) -> Option<&Groups> {
+        let rule = self.rules.get(real)?;
+        let is_needed = !rule.users.has(effective) && matches!(rule.groups, List::Named(_));
+        self.mapping.as_ref().filter(|_| is_needed)
     }
 
     /// Whether `real`, coming from `remote`, may act for `effective`.
@@ -87,29 +80,28 @@ impl ProxyUsers {
     /// # Errors
     /// The message of the `AuthorizationException`.
     pub fn check(&self, real: &str, effective: &str, remote: IpAddr) -> Result<(), String> {
-        self.check_named(&short(real), real, effective, remote)
+        self.check_named((&short(real), real), (&short(effective), effective), remote)
     }
 
-    /// As [`Self::check`], where rules of their own make short names.
+    /// As [`Self::check`], where rules of their own make short names. Each user is given by short and full name.
     ///
     /// # Errors
     /// The message of the `AuthorizationException`, which names `real`.
     pub fn check_named(
         &self,
-        short_real: &str,
-        real: &str,
-        effective: &str,
+        (short_real, real): (&str, &str),
+        (short_effective, effective): (&str, &str),
         remote: IpAddr,
     ) -> Result<(), String> {
         let rule = self.rules.get(short_real);
         let allowed = rule.is_some_and(|rule| {
-            let effective = short(effective);
-            rule.users.has(&effective)
+            rule.users.has(short_effective)
                 || match &rule.groups {
                     List::Nobody => false,
                     List::Everybody => true,
                     named @ List::Named(_) => {
-                        (self.groups)(&effective).iter().any(|group| named.has(group))
+                        let own = self.mapping.as_ref().map(|it| it.of(short_effective));
+                        own.unwrap_or_default().iter().any(|group| named.has(group))
                     }
                 }
         });
@@ -124,7 +116,7 @@ impl ProxyUsers {
 }
 
 /// Rules are written for short names.
-fn short(name: &str) -> String {
+pub(crate) fn short(name: &str) -> String {
     name.split(['@', '/']).next().unwrap_or_default().to_owned()
 }
 
@@ -175,6 +167,14 @@ impl Hosts {
         hosts
     }
 
+    pub(crate) fn has_all(&self) -> bool {
+        self.all
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.all && self.networks.is_empty() && self.names.is_empty()
+    }
+
     pub(crate) fn has(&self, remote: IpAddr) -> bool {
         let remote = remote.to_canonical();
         self.all
@@ -209,13 +209,10 @@ mod tests {
     use super::*;
 
     fn check(entries: &[(&str, &str)], real: &str, effective: &str, ip: &str) -> bool {
-        let groups: Groups = Arc::new(|user| match user {
-            "alice" => vec!["staff".to_owned()],
-            _ => Vec::new(),
-        });
         let mut conf = Configuration::default();
+        conf.set("hadoop.user.group.static.mapping.overrides", "alice=staff;bob=");
         entries.iter().for_each(|(key, value)| conf.set(*key, *value));
-        let policy = ProxyUsers::from_conf(&conf).unwrap().with_groups(groups);
+        let policy = ProxyUsers::from_conf(&conf).unwrap();
         policy.check(real, effective, ip.parse().unwrap()).is_ok()
     }
 

@@ -80,7 +80,10 @@ fn conf(protection: &str) -> Configuration {
 }
 
 async fn serve(protection: &str) -> RpcServer {
-    let conf = conf(protection);
+    serve_with(conf(protection)).await
+}
+
+async fn serve_with(conf: Configuration) -> RpcServer {
     let security = ServerSecurity {
         acceptor: Some(Arc::new(Acceptor::open(SERVICE, &golden("om.keytab")).unwrap())),
         keys: None,
@@ -193,6 +196,50 @@ async fn who_may_speaks_for_others() {
         refused(who(&client, server.address()).await),
         "AuthorizationException: User: alice@OZONE.TEST is not allowed to impersonate carol"
     );
+}
+
+#[tokio::test]
+async fn a_proxy_user_rule_applies_to_the_name_that_the_mapping_rules_give() {
+    let mut conf = conf("integrity");
+    conf.set("hadoop.security.auth_to_local", "RULE:[1:$1@$0](bob@PARTNER)s/.*/admin/ DEFAULT");
+    let server = serve_with(conf).await;
+    let client = RpcClient::proxy(settings(Some(security("integrity"))), "bob@PARTNER", "alice");
+    let text = refused(who(&client, server.address()).await);
+    assert!(text.ends_with("is not allowed to impersonate bob@PARTNER"), "{text}");
+}
+
+#[tokio::test]
+async fn a_slow_group_lookup_delays_only_its_own_connection() {
+    // The first user needs groups for the proxy user rule, and the second for the service ACL.
+    for (user, reason) in [("carol", "to impersonate carol"), ("bob", "denied by configured ACL")] {
+        let ldap = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("ldap://{}", ldap.local_addr().unwrap());
+        let mut conf = conf("integrity");
+        for (key, value) in [
+            ("hadoop.security.group.mapping", "org.apache.hadoop.security.LdapGroupsMapping"),
+            ("hadoop.security.group.mapping.ldap.url", &url),
+            ("hadoop.security.group.mapping.ldap.num.attempts", "1"),
+            ("hadoop.user.group.static.mapping.overrides", "dave=staff"),
+            ("hadoop.proxyuser.alice.groups", "staff"),
+            ("hadoop.security.authorization", "true"),
+            ("security.service.authorization.default.acl", "nobody staff"),
+        ] {
+            conf.set(key, value);
+        }
+        let server = serve_with(conf).await;
+        let address = server.address();
+        let call = move |user: &'static str| async move {
+            who(&RpcClient::proxy(settings(Some(security("integrity"))), user, "alice"), address)
+                .await
+        };
+        let slow = tokio::spawn(call(user));
+        let lookup = ldap.accept().await.unwrap();
+        assert!(call("dave").await.unwrap().starts_with("dave"));
+        assert!(!slow.is_finished(), "{user}");
+        drop(lookup);
+        let text = refused(slow.await.unwrap());
+        assert!(text.ends_with(reason), "{text}");
+    }
 }
 
 #[tokio::test]

@@ -48,6 +48,7 @@ impl Protocol for OmAdminProtocol {
         method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
+        self.access.resolve_groups(&context.user).await;
         let unsupported = || Some(format!("{method} is not supported by this Ozone Manager"));
         Ok(match method {
             "getOMConfiguration" => encode(&self.membership.configuration()),

@@ -29,6 +29,8 @@ pub(crate) fn serve(
     crate::metrics::register(&registry, &service.context(), service.audit.clone());
     let buffer = Arc::clone(&service.tables.buffer);
     registry.register(move |records| buffer.collect(records));
+    let suspension = service.raft.suspension.clone();
+    registry.register(move |records| suspension.collect(records));
     registry.register(rpc.source("OzoneManagerService"));
     let (seen, started_ms) = (service.service_list.clone(), now_ms());
     let daemon = Daemon {

@@ -51,6 +51,11 @@ impl Preparer {
         stamp_layout_version(request);
         self.upgrade.check(request)?;
         agreement::check_members(&self.membership, &self.tables, request).await?;
+        // What a request creates gets an ACL for the primary group of its user, or of the owner of a new volume.
+        if let Some(create) = &request.create_volume_request {
+            self.access.groups.resolve(&create.volume_info.owner_name).await;
+        }
+        self.access.groups.resolve(user).await;
         let caller = self.access.sender(request, user, principal);
         let wanted = self.tables.look(|ns| command::prepare(request, ns, &caller));
         let wanted = wanted.map_err(Failure::into_error)?;

@@ -71,7 +71,8 @@ impl Reconfigurable for Handler {
     ];
     type Values = (Rules, (usize, Duration));
 
-    fn allows(&self, context: &CallContext) -> bool {
+    async fn allows(&self, context: &CallContext) -> bool {
+        self.0.resolve_groups(&context.user).await;
         let caller = self.0.caller(&context.user);
         let authorizes = caller.rules.acls_enforced || self.0.secured.is_some();
         !authorizes || caller.rules.is_admin(&caller)

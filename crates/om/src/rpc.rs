@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use hadoop_rpc::sasl::Proof;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hadoop_rpc::trace;
@@ -28,6 +29,7 @@ use crate::ids::random_bytes;
 use crate::locations::Place;
 use crate::parts::Service;
 use crate::submit::{encode, refusal};
+use crate::users::RecordedUsers;
 use crate::{audit, locations, updates, vault};
 
 /// Name of the protocol in RPC headers.
@@ -68,6 +70,14 @@ impl OzoneManagerProtocol {
         Ok(())
     }
 
+    /// Whether [`Self::is_gateway`] will need the groups of the connection's user.
+    fn checks_gateway_groups(&self, context: &CallContext, request: &OmRequest) -> bool {
+        let admins = &self.0.settings.current_rules().s3_admins;
+        request.s3_authentication.as_ref().is_some_and(|signed| signed.proven())
+            && !admins.groups.is_empty()
+            && !admins.users.iter().any(|user| *user == *context.user)
+    }
+
     /// Whether somebody asks who may see the secrets of all S3 users, and so has them sign by himself.
     fn is_gateway(&self, context: &CallContext) -> bool {
         let Service { settings, .. } = &*self.0;
@@ -93,8 +103,15 @@ impl Protocol for OzoneManagerProtocol {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let mut request = parse(request)?;
+        if self.checks_gateway_groups(&context, &request) {
+            self.0.access.resolve_groups(&context.user).await;
+        }
         if let Err(error) = self.identify(&mut context, &mut request) {
             return Ok(refusal(&request, error));
+        }
+        self.0.access.resolve_groups(&context.user).await;
+        if request.get_acl_request.as_ref().is_some_and(|body| body.explained_user.is_some()) {
+            Box::pin(self.0.resolve_explained_users(&context, &request)).await;
         }
         if let Some(message) = command::volume::malformed(&request) {
             return Err(RpcError::new("java.lang.IllegalStateException", message));
@@ -184,6 +201,17 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
 }
 
 impl Service {
+    /// Waits for the groups of the users that an explanation of permissions is about. A dry run finds them.
+    async fn resolve_explained_users(&self, context: &CallContext, request: &OmRequest) {
+        let groups = RecordedUsers::beside(&context.user, &self.access.groups);
+        self.tables.look(|ns| {
+            let caller = self.access.sender(request, &context.user, &context.principal);
+            drop(command::read(request, ns, &command::Caller { groups: &groups, ..caller }));
+        });
+        let users = groups.into_others();
+        join_all(users.iter().map(|user| self.access.groups.resolve(user))).await;
+    }
+
     async fn read(&self, context: &CallContext, request: &OmRequest) -> Result<Bytes, RpcError> {
         if request.cmd_type == i32::from(Type::PrepareStatus) {
             // Answered by any node, whatever its role.

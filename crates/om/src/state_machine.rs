@@ -211,7 +211,7 @@ impl StateMachine for OmStateMachine {
     }
 
     fn may_block(&self, log_data: &[u8]) -> bool {
-        self.groups.may_block(log_data)
+        RetryingGroups::may_block(log_data)
     }
 
     fn advance(&self, at: TermIndex) {

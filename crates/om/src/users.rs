@@ -1,28 +1,66 @@
 //! Users of this host.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use nix::unistd::{Group, User, geteuid};
 use om_proto::{fields, partial};
 use ozone_config::{ConfigError, Configuration};
+use parking_lot::Mutex;
 
 /// The groups of users, from the configured group mapping.
 #[derive(Debug)]
 pub struct Groups(hadoop_groups::Groups);
 
 impl Groups {
-    /// Without ACLs, a mapping that cannot be used gives way to the system's accounts: site files are often shared.
+    /// Where groups affect no rights, a mapping that cannot be used gives way to the system's accounts: site files are often shared.
     ///
     /// # Errors
     /// A value is malformed.
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         match hadoop_groups::Groups::read(conf) {
-            Err(error) if !conf.boolean("ozone.acl.enabled", false)? => {
+            Err(error) if !conf.groups_affect_rights()? => {
                 tracing::warn!(%error, "failed to set up the group mapping; using the operating system's groups");
                 hadoop_groups::Groups::of_system(conf).map(Self)
             }
             read => read.map(Self),
         }
+    }
+
+    /// Waits for the groups of a user, so that the checks of a request do not block their thread.
+    pub(crate) async fn resolve(&self, user: &str) {
+        self.0.resolve(user).await;
+    }
+}
+
+/// The groups of the caller, for a dry run. Other users are recorded, and have none.
+pub(crate) struct RecordedUsers<'a> {
+    caller: &'a str,
+    groups: &'a Groups,
+    others: Mutex<BTreeSet<String>>,
+}
+
+impl<'a> RecordedUsers<'a> {
+    pub fn beside(caller: &'a str, groups: &'a Groups) -> Self {
+        Self { caller, groups, others: Mutex::default() }
+    }
+
+    pub fn into_others(self) -> BTreeSet<String> {
+        self.others.into_inner()
+    }
+}
+
+impl om_core::command::Groups for RecordedUsers<'_> {
+    fn primary(&self, user: &str) -> Option<Arc<str>> {
+        if user == self.caller {
+            return self.groups.primary(user);
+        }
+        self.others.lock().insert(user.to_owned());
+        None
+    }
+
+    fn include(&self, user: &str, group: &str) -> bool {
+        self.primary(user).is_some() && self.groups.include(user, group)
     }
 }
 
@@ -41,13 +79,13 @@ impl om_core::command::Groups for Groups {
 }
 
 /// The groups with which the entries of a Java leader are applied: it leaves the ACL of the primary group to each member. A
-/// failed lookup is retried until it succeeds, or this member would store other ACLs than the rest.
+/// lookup is retried as long as the server is unavailable, or this member would store other ACLs than the rest.
 pub(crate) struct RetryingGroups(pub Arc<Groups>);
 
 impl RetryingGroups {
-    /// Whether applying this log entry may wait for LDAP. The entries of an Ozonide leader are stamped, and never do.
-    pub fn may_block(&self, entry: &[u8]) -> bool {
-        self.0.0.is_remote() && partial::find_field(entry, fields::om_request::AGREED).is_none()
+    /// Whether applying this log entry may wait for a lookup. The entries of an Ozonide leader are stamped, and never do.
+    pub fn may_block(entry: &[u8]) -> bool {
+        partial::find_field(entry, fields::om_request::AGREED).is_none()
     }
 }
 
@@ -56,7 +94,7 @@ impl om_core::command::Groups for RetryingGroups {
         let warn = || {
             tracing::error!(
                 user,
-                "failed to look up groups for a Raft log entry of a Java leader; no entry is applied until LDAP responds"
+                "failed to look up groups for a Raft log entry of a Java leader; no entry is applied until the lookup ends"
             )
         };
         self.0.0.wait_for(user, warn).first().cloned()
@@ -105,17 +143,11 @@ mod tests {
     }
 
     #[test]
-    fn only_entries_of_a_java_leader_may_wait_for_ldap() {
+    fn only_entries_of_a_java_leader_may_wait_for_a_lookup() {
         let entry = |agreed| {
             prost::Message::encode_to_vec(&om_proto::OmRequest { agreed, ..Default::default() })
         };
         let (java, own) = (entry(None), entry(Some(om_core::Agreed::default().stamp())));
-        assert!(!RetryingGroups(groups().into()).may_block(&java));
-
-        let (mut conf, key) = (Configuration::default(), "hadoop.security.group.mapping");
-        conf.set(key, "org.apache.hadoop.security.LdapGroupsMapping");
-        conf.set(format!("{key}.ldap.url"), "ldap://ldap.invalid");
-        let ldap = RetryingGroups(Groups::read(&conf).unwrap().into());
-        assert!(ldap.may_block(&java) && !ldap.may_block(&own));
+        assert!(RetryingGroups::may_block(&java) && !RetryingGroups::may_block(&own));
     }
 }

@@ -350,7 +350,15 @@ impl Configuration {
         standing::refuse_unguarded(self, daemon.name())
     }
 
-    /// The same for an S3 gateway.
+    /// Whether the groups of a user can decide what the user may do.
+    ///
+    /// # Errors
+    /// A value is malformed.
+    pub fn groups_affect_rights(&self) -> Result<bool, ConfigError> {
+        standing::groups_affect_rights(self)
+    }
+
+    /// As [`Self::refuse_unguarded`], for an S3 gateway.
     ///
     /// # Errors
     /// See [`Self::refuse_unguarded`].

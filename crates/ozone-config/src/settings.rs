@@ -157,9 +157,9 @@ fn every_setting_of_ozone_has_a_standing_and_every_row_a_setting() {
     let idle: Vec<_> = rows().filter(|row| !used.contains(*row)).collect();
     assert!(missing.is_empty(), "standing.tsv says nothing of {missing:#?}");
     assert!(idle.is_empty(), "rows of standing.tsv that fit no setting any more: {idle:#?}");
-    // Some group mappings are in effect, and the others guarded.
-    let guarded =
-        GUARDS.iter().map(|guard| guard.key).filter(|key| !key.ends_with("group.mapping"));
+    // Some group mappings and filters are in effect, and the others guarded.
+    let is_partial = |key: &&str| key.ends_with("group.mapping") || key.ends_with(".initializers");
+    let guarded = GUARDS.iter().map(|guard| guard.key).filter(|key| !is_partial(key));
     let read: Vec<_> = guarded.filter(|key| READ.contains(key)).collect();
     assert!(read.is_empty(), "in effect now; remove them from guards.tsv: {read:?}");
 }

@@ -172,8 +172,7 @@ pub fn refuse_unguarded(conf: &Configuration, name: &str) -> Result<(), ConfigEr
             continue;
         };
         let Some(value) = conf.get(key)? else { continue };
-        // Without ACLs nobody is asked for groups.
-        let is_idle = key == GROUPS && !conf.boolean("ozone.acl.enabled", false)?;
+        let is_idle = key == GROUPS && !groups_affect_rights(conf)?;
         if !is_idle && !is_default(conf, key) && !is_safe(guard.safe, &value) {
             found.push(format!(
                 "{}: {key} = {value} (not supported: {})",
@@ -183,6 +182,18 @@ pub fn refuse_unguarded(conf: &Configuration, name: &str) -> Result<(), ConfigEr
         }
     }
     if found.is_empty() { Ok(()) } else { Err(ConfigError::Unguarded(found.join("\n  "))) }
+}
+
+/// Whether ACLs or service ACLs are checked, or a list of administrators, blacklist or proxy user rule names a group.
+pub(crate) fn groups_affect_rights(conf: &Configuration) -> Result<bool, ConfigError> {
+    let has_prefix = |key: &str| key.starts_with("ozone.") || key.starts_with("hadoop.proxyuser.");
+    for (key, _) in conf.written().filter(|(key, _)| has_prefix(key) && key.ends_with(".groups")) {
+        if conf.list(key)?.iter().any(|group| group != "*") {
+            return Ok(true);
+        }
+    }
+    Ok(conf.boolean("ozone.acl.enabled", false)?
+        || conf.boolean("hadoop.security.authorization", false)?)
 }
 
 /// What `hadoop-policy.xml` says of a key.

@@ -242,6 +242,30 @@ fn only_the_daemon_that_a_guard_is_for_refuses_and_only_values_that_close_someth
 }
 
 #[test]
+fn every_daemon_rejects_hadoop_classes_that_would_change_rights() {
+    let is_rejected = |entries: &[(&str, &str)]| {
+        let conf = conf(entries);
+        let results = Daemon::ALL.map(|daemon| conf.refuse_unguarded(daemon).is_err());
+        assert_eq!(results, [conf.refuse_unguarded_gateway().is_err(); 3], "{entries:?}");
+        results[0]
+    };
+    let mapping =
+        ("hadoop.security.group.mapping", "org.apache.hadoop.security.CompositeGroupsMapping");
+    for reason in [
+        ("ozone.acl.enabled", "true"),
+        ("hadoop.security.authorization", "true"),
+        ("ozone.readonly.administrators.groups", "ops"),
+        ("hadoop.proxyuser.hive.groups", "staff"),
+    ] {
+        assert!(is_rejected(&[mapping, reason]) && !is_rejected(&[reason]), "{reason:?}");
+    }
+    assert!(!is_rejected(&[mapping, ("hadoop.proxyuser.hive.groups", "*")]));
+    assert!(is_rejected(&[("hadoop.security.impersonation.provider.class", "org.example.Rules")]));
+    let resolver = "org.apache.hadoop.security.WhitelistBasedResolver";
+    assert!(is_rejected(&[("hadoop.security.saslproperties.resolver.class", resolver)]));
+}
+
+#[test]
 fn a_hadoop_key_is_not_taken_for_a_shorter_one_with_a_suffix() {
     for name in ["ldap.conversion.rule", "ldap.unknown", "providers"] {
         let key = format!("hadoop.security.group.mapping.{name}");

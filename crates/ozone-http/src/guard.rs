@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -22,6 +22,9 @@ const COOKIE: &str = "hadoop.auth";
 const COOKIE_MS: u64 = 36_000_000;
 /// Pages that change something, or hand out everything.
 const FOR_ADMINS: [&str; 3] = ["/logLevel", "/dbCheckpoint", "/v2/dbCheckpoint"];
+/// Pages that [`INSTRUMENTATION_FOR_ADMINS`] adds to them.
+const INSTRUMENTATION: [&str; 3] = ["/conf", "/jmx", "/stacks"];
+const INSTRUMENTATION_FOR_ADMINS: &str = "hadoop.security.instrumentation.requires.admin";
 
 /// Asks for tickets.
 #[derive(Debug)]
@@ -30,6 +33,7 @@ pub struct Guard {
     names: NameRules,
     signer: CookieSigner,
     admins: Administrators,
+    restricts_instrumentation: bool,
 }
 
 #[derive(Debug)]
@@ -51,7 +55,7 @@ impl Guard {
     /// `None` where the pages are open.
     ///
     /// # Errors
-    /// The keytab is missing, or lacks the key of the pages.
+    /// The keytab is missing, or lacks the key of the pages; or a setting restricts the pages in an unsupported way.
     pub fn read(conf: &Configuration, keys: AuthKeys, host: &str) -> anyhow::Result<Option<Self>> {
         let kind = conf.string(keys.kind, "simple")?;
         let is_wanted = conf.boolean("ozone.security.http.kerberos.enabled", false)?;
@@ -61,7 +65,9 @@ impl Guard {
         }
         let is_kerberos = hadoop_auth::method(conf)? == Method::Kerberos;
         if !is_kerberos || !is_wanted || !kind.eq_ignore_ascii_case("kerberos") {
-            return Ok(None);
+            let is_custom = is_kerberos && is_wanted && !kind.eq_ignore_ascii_case("simple");
+            ensure!(!is_custom, "{} must be kerberos or simple, got {kind}", keys.kind);
+            return check_open(conf, keys.kind).map(|()| None);
         }
         let named = ServicePrincipal::exact(conf, principal)?;
         let named = named.with_context(|| format!("{principal} is not set"))?;
@@ -85,7 +91,8 @@ impl Guard {
             None => String::new(),
         };
         let admins = Administrators::read(conf, &own)?;
-        Ok(Self { proofs, names, signer, admins })
+        let restricts_instrumentation = conf.boolean(INSTRUMENTATION_FOR_ADMINS, false)?;
+        Ok(Self { proofs, names, signer, admins, restricts_instrumentation })
     }
 
     pub(crate) fn reload_admins(&self, conf: &Configuration) {
@@ -135,7 +142,8 @@ impl Guard {
         let name = self.names.short(&principal).map_err(refused)?;
         let mut told = HeaderMap::new();
         let cookie = self.signer.sign(&name, &principal, now + COOKIE_MS);
-        if let Ok(cookie) = format!("{COOKIE}=\"{cookie}\"; Path=/; HttpOnly").parse() {
+        let cookie = cookie.map(|cookie| format!("{COOKIE}=\"{cookie}\"; Path=/; HttpOnly"));
+        if let Some(Ok(cookie)) = cookie.map(|cookie| cookie.parse()) {
             told.insert(header::SET_COOKIE, cookie);
         }
         if let Some(Ok(answer)) = answer.map(|answer| format!("Negotiate {answer}").parse()) {
@@ -161,9 +169,29 @@ impl Guard {
         Ok((Visitor { name, principal }, HeaderMap::new()))
     }
 
-    fn is_admin(&self, visitor: &Visitor) -> bool {
-        self.admins.is_admin(&visitor.name)
+    fn is_for_admins(&self, path: &str) -> bool {
+        FOR_ADMINS.contains(&path)
+            || self.restricts_instrumentation && INSTRUMENTATION.contains(&path)
     }
+}
+
+/// Rejects the settings with which Java Ozone would restrict pages that are open here. `kind` is the daemon's `….auth.type`.
+fn check_open(conf: &Configuration, kind: &str) -> anyhow::Result<()> {
+    let remedy =
+        format!("set ozone.security.http.kerberos.enabled=true and {kind}=kerberos, or remove it");
+    let filters = conf.list("ozone.http.filter.initializers")?;
+    let key = "hadoop.http.authentication.type";
+    ensure!(
+        !filters.iter().any(|it| it.ends_with(".AuthenticationFilterInitializer"))
+            || conf.string(key, "simple")?.trim().eq_ignore_ascii_case("simple"),
+        "{key} is not supported; {remedy}"
+    );
+    ensure!(
+        !conf.boolean(INSTRUMENTATION_FOR_ADMINS, false)?
+            || !conf.boolean("hadoop.security.authorization", false)?,
+        "{INSTRUMENTATION_FOR_ADMINS} requires HTTP authentication; {remedy}"
+    );
+    Ok(())
 }
 
 /// Lets in who shows a ticket, and to some pages administrators only.
@@ -172,7 +200,8 @@ pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: 
         Ok(identified) => identified,
         Err(refusal) => return *refusal,
     };
-    if FOR_ADMINS.contains(&request.uri().path()) && !guard.is_admin(&visitor) {
+    let is_for_admins = guard.is_for_admins(request.uri().path());
+    if is_for_admins && !guard.admins.is_admin(&visitor.name).await {
         let text = format!("User {} is unauthorized to access this page.\n", visitor.name);
         return (StatusCode::FORBIDDEN, text).into_response();
     }
@@ -180,4 +209,57 @@ pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: 
     let mut response = next.run(request).await;
     response.headers_mut().extend(told);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: AuthKeys = AuthKeys {
+        kind: "ozone.om.http.auth.type",
+        principal: "ozone.om.http.auth.kerberos.principal",
+        keytab: "ozone.om.http.auth.kerberos.keytab",
+        daemon: "ozone.om.kerberos.principal",
+    };
+
+    fn conf(entries: &[(&str, &str)]) -> Configuration {
+        let mut conf = Configuration::default();
+        entries.iter().for_each(|(key, value)| conf.set(*key, *value));
+        conf
+    }
+
+    #[test]
+    fn pages_do_not_stay_open_against_a_setting_that_restricts_them() {
+        let filter = "org.apache.hadoop.security.AuthenticationFilterInitializer";
+        let kerberos = ("hadoop.security.authentication", "kerberos");
+        for pair in [
+            [(INSTRUMENTATION_FOR_ADMINS, "true"), ("hadoop.security.authorization", "true")],
+            [
+                ("hadoop.http.authentication.type", "kerberos"),
+                ("ozone.http.filter.initializers", filter),
+            ],
+            [
+                (KEYS.kind, "org.example.JwtHandler"),
+                ("ozone.security.http.kerberos.enabled", "true"),
+            ],
+        ] {
+            let read =
+                |entries: &[_]| Guard::read(&conf(&[entries, &[kerberos]].concat()), KEYS, "h");
+            let error = read(&pair).unwrap_err().to_string();
+            assert!(error.starts_with(pair[0].0), "{error}");
+            assert!(pair.iter().all(|one| read(&[*one]).unwrap().is_none()), "{pair:?}");
+        }
+    }
+
+    #[test]
+    fn instrumentation_can_be_restricted_to_administrators() {
+        let keytab = concat!(env!("CARGO_MANIFEST_DIR"), "/../../golden/kerberos/om.keytab");
+        for is_restricted in [false, true] {
+            let conf = conf(&[(INSTRUMENTATION_FOR_ADMINS, &is_restricted.to_string())]);
+            let acceptor = Acceptor::open("om/127.0.0.1@OZONE.TEST", keytab.as_ref()).unwrap();
+            let guard = Guard::new(&conf, Proofs::Tickets(acceptor), "unset", "h").unwrap();
+            let found = ["/", "/jmx", "/conf", "/logLevel"].map(|path| guard.is_for_admins(path));
+            assert_eq!(found, [false, is_restricted, is_restricted, true]);
+        }
+    }
 }

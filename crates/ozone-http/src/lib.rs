@@ -37,6 +37,7 @@ pub use axum;
 use axum::Router;
 pub use client::{HttpClient, PageClient, http_client};
 pub use guard::{Guard, Visitor};
+pub use hadoop_groups::Administrators;
 pub use https::{Https, Policy};
 use ozone_config::Configuration;
 use ozone_metrics::Registry;

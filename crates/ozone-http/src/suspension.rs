@@ -3,6 +3,7 @@
 //! It stays in its Raft group and keeps showing its digests, so that a member that returns can decide.
 
 use ozone_config::{ConfigError, Configuration};
+use ozone_metrics::Records;
 use tokio::sync::watch;
 
 use crate::health::Condition;
@@ -23,6 +24,8 @@ struct State {
     reason: Option<String>,
     /// Consecutive comparisons that called for the other state.
     rounds: u32,
+    /// Members whose rows differed from this one's in the last comparison.
+    differing: usize,
 }
 
 impl Suspension {
@@ -48,6 +51,15 @@ impl Suspension {
         self.check().is_err().then_some(Condition::Diverged)
     }
 
+    /// The source of the record `DivergenceMetrics`.
+    pub fn collect(&self, records: &mut Records) {
+        let state = self.state.borrow();
+        let mut record = records.record("DivergenceMetrics");
+        record
+            .gauge("DifferingMembers", state.differing)
+            .gauge("Suspended", state.reason.is_some());
+    }
+
     /// Returns when the state is no longer `is_suspended`.
     pub async fn changed_from(&self, is_suspended: bool) {
         // The sender lives as long as `self`.
@@ -57,6 +69,7 @@ impl Suspension {
     /// Takes the result of a comparison. `has_majority`: the members that do not contradict this one are a majority.
     pub(crate) fn update(&self, differences: &[String], has_majority: bool) {
         self.state.send_if_modified(|state| {
+            state.differing = differences.len();
             let should_change = match state.reason {
                 Some(_) => has_majority,
                 None => self.is_enabled && !has_majority && !differences.is_empty(),

@@ -31,7 +31,7 @@ pub trait Reconfigurable: Send + Sync + 'static {
     type Values;
 
     /// Whether the caller may use the protocol: an administrator, or anybody where callers are not authorized.
-    fn allows(&self, context: &CallContext) -> bool;
+    fn allows(&self, context: &CallContext) -> impl Future<Output = bool> + Send;
 
     /// Parses and validates the properties, without any effect.
     ///

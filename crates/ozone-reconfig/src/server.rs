@@ -93,7 +93,7 @@ impl<D: Reconfigurable> Protocol for Server<D> {
             let name = D::NAME.to_owned();
             return Ok(GetServerNameResponseProto { name }.encode_to_vec().into());
         }
-        if !self.0.daemon.allows(&context) {
+        if !self.0.daemon.allows(&context).await {
             let user = &context.principal;
             tracing::warn!(%user, method, "reconfiguration request denied");
             let text = format!("Access denied for user {user}. Superuser privilege is required.");

@@ -116,7 +116,7 @@ mod tests {
         const PROPERTIES: &'static [Property] = &[Property::positive(MIN), Property::any(MAX)];
         type Values = (u32, u32);
 
-        fn allows(&self, _: &CallContext) -> bool {
+        async fn allows(&self, _: &CallContext) -> bool {
             true
         }
 

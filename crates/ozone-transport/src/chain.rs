@@ -1,7 +1,8 @@
 //! Whether a certificate is one of the cluster's.
 //!
 //! Java's SCM shows the certificate with which it signs others, where the usual rules want one that cannot sign. So the way to
-//! a root is walked here: each certificate is valid now and signed by the next, which may sign.
+//! a root is walked here: each certificate is valid now and signed by the next, which may sign. Certificates of other
+//! issuers are for [`crate::trust_store`].
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
@@ -10,12 +11,12 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// Certificates from the end to a root, at most.
 const LENGTH_MAX: usize = 8;
 
-fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
+pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     let parsed = X509Certificate::from_der(der);
     parsed.map(|(_, found)| found).map_err(|_| CertificateError::BadEncoding.into())
 }
 
-fn check_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
+pub(crate) fn check_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
     let (now, validity) = (now.as_secs().cast_signed(), certificate.validity());
     if now < validity.not_before.timestamp() {
         return Err(CertificateError::NotValidYet.into());
@@ -48,7 +49,6 @@ pub(crate) fn check(
     }
     for _ in 0..LENGTH_MAX {
         check_time(&at, now)?;
-        // Of what a machine trusts, one may be too odd to be read.
         for root in roots.iter().filter_map(|root| parse(root).ok()) {
             if is_signed_by(&at, &root) {
                 return check_time(&root, now);

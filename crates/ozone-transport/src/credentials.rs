@@ -16,6 +16,7 @@ use rustls::{
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::chain;
+use crate::trust_store::{Presented, TrustStore};
 
 /// HTTP/2, which gRPC speaks.
 const ALPN: &[u8] = b"h2";
@@ -37,6 +38,8 @@ pub struct Credentials(Arc<ArcSwap<Held>>);
 struct Held {
     own: Option<Arc<CertifiedKey>>,
     roots: Arc<Vec<CertificateDer<'static>>>,
+    /// The roots are those of a trust store, and not SCM's.
+    is_external: bool,
 }
 
 impl std::fmt::Debug for Credentials {
@@ -61,14 +64,23 @@ impl Credentials {
         let own = CertifiedKey::new(chain, key);
         own.keys_match()?;
         let own = Some(Arc::new(own));
-        self.0.rcu(|held| Held { own: own.clone(), roots: held.roots.clone() });
+        self.0.rcu(|held| Held { own: own.clone(), ..Held::clone(held) });
         Ok(())
     }
 
-    /// Trusts what these have signed from now on, and nothing else.
+    /// Trusts what these roots of SCM have signed from now on, and nothing else.
     pub fn set_roots(&self, roots: Vec<CertificateDer<'static>>) {
+        self.trust(roots, false);
+    }
+
+    /// Trusts the certificates of a trust store from now on, by the rules of RFC 5280, and nothing else.
+    pub fn set_trust_store(&self, trusted: Vec<CertificateDer<'static>>) {
+        self.trust(trusted, true);
+    }
+
+    fn trust(&self, roots: Vec<CertificateDer<'static>>, is_external: bool) {
         let roots = Arc::new(roots);
-        self.0.rcu(|held| Held { own: held.own.clone(), roots: roots.clone() });
+        self.0.rcu(|held| Held { own: held.own.clone(), roots: roots.clone(), is_external });
     }
 
     /// Whether there is anybody to trust.
@@ -81,9 +93,21 @@ impl Credentials {
     /// # Errors
     /// The cryptography of this build lacks something: a defect.
     pub fn server(&self, peers: Peers) -> Result<Arc<ServerConfig>, Error> {
+        self.server_with_versions(peers, rustls::DEFAULT_VERSIONS)
+    }
+
+    /// For a port that accepts only these versions of TLS.
+    ///
+    /// # Errors
+    /// As for [`Self::server`].
+    pub fn server_with_versions(
+        &self,
+        peers: Peers,
+        versions: &[&'static rustls::SupportedProtocolVersion],
+    ) -> Result<Arc<ServerConfig>, Error> {
         let judge = Arc::new(Judge::new(self.clone(), peers));
         let versions = ServerConfig::builder_with_provider(judge.provider.clone())
-            .with_safe_default_protocol_versions()?;
+            .with_protocol_versions(versions)?;
         let verified = match peers {
             Peers::Daemons => versions.with_client_cert_verifier(judge.clone()),
             Peers::Anybody => versions.with_no_client_auth(),
@@ -125,13 +149,19 @@ impl Judge {
         Self { credentials, peers, provider: Arc::new(ring::default_provider()) }
     }
 
-    fn check(
-        &self,
-        end: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        chain::check(end, between, &self.credentials.0.load().roots, now)
+    /// `name` is that of a server, and `None` for a client.
+    fn check(&self, peer: &Presented<'_>, name: Option<&ServerName<'_>>) -> Result<(), Error> {
+        let held = self.credentials.0.load();
+        if held.is_external {
+            let store = TrustStore { trusted: &held.roots, provider: &self.provider };
+            return name
+                .map_or_else(|| store.verify_client(peer), |it| store.verify_server(peer, it));
+        }
+        chain::check(peer.end, peer.intermediates, &held.roots, peer.now)?;
+        match name.filter(|_| self.peers == Peers::Anybody) {
+            Some(name) => verify_server_name(&ParsedCertificate::try_from(peer.end)?, name),
+            None => Ok(()),
+        }
     }
 }
 
@@ -179,10 +209,7 @@ impl ServerCertVerifier for Judge {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.check(end, between, now)?;
-        if self.peers == Peers::Anybody {
-            verify_server_name(&ParsedCertificate::try_from(end)?, name)?;
-        }
+        self.check(&Presented { end, intermediates: between, now }, Some(name))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -201,7 +228,7 @@ impl ClientCertVerifier for Judge {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check(end, between, now)?;
+        self.check(&Presented { end, intermediates: between, now }, None)?;
         Ok(ClientCertVerified::assertion())
     }
 

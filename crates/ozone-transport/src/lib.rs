@@ -14,6 +14,7 @@ mod channel;
 mod credentials;
 mod dial;
 mod pieces;
+mod trust_store;
 mod yielding;
 
 pub use accept::{Connection, connections, protect, secured};

@@ -11,7 +11,7 @@ use ozone_http::axum::extract::{Path, State};
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::put;
 use ozone_http::axum::{Extension, Router};
-use ozone_http::{Bean, Daemon, HttpServer, HttpSettings, Ports, Visitor};
+use ozone_http::{Administrators, Bean, Daemon, HttpServer, HttpSettings, Ports, Visitor};
 use serde_json::json;
 
 use crate::metrics::Metrics;
@@ -45,9 +45,9 @@ pub async fn start(
         beans: Arc::new(move || vec![bean.clone()]),
         readiness: crate::readiness::probe(client.clone()),
     };
+    let is_open = conf.boolean("ozone.s3g.secret.http.enabled", false)?;
     let secrets = Secrets {
-        is_open: conf.boolean("ozone.s3g.secret.http.enabled", false)?,
-        admins: conf.list("ozone.s3.administrators")?,
+        admins: is_open.then(|| Administrators::of_s3(conf)).transpose()?,
         names: NameRules::read(conf)?,
         client,
     };
@@ -60,9 +60,8 @@ pub async fn start(
 }
 
 struct Secrets {
-    is_open: bool,
-    /// Short names.
-    admins: Vec<String>,
+    /// `None` if the endpoint is disabled.
+    admins: Option<Administrators>,
     names: NameRules,
     client: OzoneClient,
 }
@@ -97,11 +96,11 @@ impl Secrets {
     }
 
     /// Whose secret is meant, if the caller may ask for it.
-    fn owner(&self, caller: Caller, user: Option<String>) -> Result<String, Box<Response>> {
-        if !self.is_open {
+    async fn owner(&self, caller: Caller, user: Option<String>) -> Result<String, Box<Response>> {
+        let Some(admins) = &self.admins else {
             let text = "S3 Secret endpoint is disabled.";
             return Err(Box::new((StatusCode::BAD_REQUEST, text).into_response()));
-        }
+        };
         let Some(Extension(caller)) = caller else {
             let text = "access denied: the S3 secret endpoint requires Kerberos authentication; set ozone.security.http.kerberos.enabled and ozone.s3g.http.auth.type\n";
             return Err(Box::new((StatusCode::FORBIDDEN, text).into_response()));
@@ -109,7 +108,7 @@ impl Secrets {
         let Some(user) = user else { return Ok(caller.principal) };
         let is_own = user == caller.principal
             || self.names.short(&user).is_ok_and(|name| name == caller.name);
-        if is_own || self.admins.iter().any(|admin| admin == "*" || *admin == caller.name) {
+        if is_own || admins.is_admin(&caller.name).await {
             return Ok(user);
         }
         let text = format!(
@@ -120,7 +119,7 @@ impl Secrets {
     }
 
     async fn make(&self, caller: Caller, user: Option<String>, headers: &HeaderMap) -> Response {
-        let user = match self.owner(caller, user) {
+        let user = match self.owner(caller, user).await {
             Ok(user) => user,
             Err(refusal) => return *refusal,
         };
@@ -143,7 +142,7 @@ impl Secrets {
     }
 
     async fn revoke(&self, caller: Caller, user: Option<String>) -> Response {
-        let user = match self.owner(caller, user) {
+        let user = match self.owner(caller, user).await {
             Ok(user) => user,
             Err(refusal) => return *refusal,
         };

@@ -214,18 +214,18 @@ impl Security {
     ///
     /// # Errors
     /// `AccessControlException`.
-    pub fn authorize(&self, callers: Callers, context: &CallContext) -> Result<(), RpcError> {
+    pub async fn authorize(&self, callers: Callers, context: &CallContext) -> Result<(), RpcError> {
         let (user, principals) = (&*context.user, &self.principals);
         let is_allowed = match callers {
             Callers::Users => true,
-            Callers::ReadOnlyAdministrators => self.admins.is_read_only_admin(user),
-            Callers::Administrators => self.is_admin(user),
+            Callers::ReadOnlyAdministrators => self.admins.is_read_only_admin(user).await,
+            Callers::Administrators => self.is_admin(user).await,
             Callers::AdministratorsOr(daemons) => {
-                principals.include(daemons, context) || self.is_admin(user)
+                principals.include(daemons, context) || self.is_admin(user).await
             }
             Callers::Daemons(daemons) => principals.include(daemons, context),
             Callers::ClientPrincipal(daemon) => {
-                principals.is_configured(daemon) || self.is_admin(user)
+                principals.is_configured(daemon) || self.is_admin(user).await
             }
         };
         if is_allowed {

@@ -52,7 +52,7 @@ pub struct About {
     directory: PathBuf,
     ratis_directory: PathBuf,
     started_ms: u64,
-    suspension: Suspension,
+    pub suspension: Suspension,
     /// The core.
     pub shared: Arc<Shared>,
     /// The engine.

@@ -4,8 +4,10 @@ mod decommission;
 mod deletion;
 mod safe_mode;
 
-use hdds_types::NodeHealth;
-use ozone_metrics::{Records, Registry};
+use std::collections::HashMap;
+
+use hdds_types::{NodeHealth, PipelineState, ReplicationConfig};
+use ozone_metrics::{Kind, Records, Registry};
 use scm_core::Core;
 use scm_core::block::DeletionStats;
 use scm_core::replication::{Health, Totals};
@@ -23,6 +25,8 @@ pub fn register(registry: &Registry, about: &About, sources: Sources) {
         let seen = shared.read(Seen::new);
         seen.collect(records);
     });
+    let suspension = about.suspension.clone();
+    registry.register(move |records| suspension.collect(records));
     let raft = about.raft.clone();
     registry.register(move |records| raft.collect(records));
     let Sources { calls, machine, audit, rpc, .. } = sources;
@@ -68,6 +72,8 @@ struct Seen {
     containers_total: usize,
     nodes: Vec<(NodeHealth, &'static str, [u64; 3])>,
     pipelines: Vec<&'static str>,
+    /// Always includes the default replication config, so that an alert rule sees its 0.
+    open_pipelines: HashMap<ReplicationConfig, u32>,
     safe_mode: SafeMode,
     decommission: Decommission,
     deletion: DeletionStats,
@@ -83,6 +89,15 @@ struct Replication {
     copies_under_way: usize,
     deletions_under_way: usize,
     waiting: (usize, usize),
+}
+
+fn open_pipelines(core: &Core) -> HashMap<ReplicationConfig, u32> {
+    let mut counts = HashMap::from([(ReplicationConfig::DEFAULT, 0)]);
+    for pipeline in core.ledger.pipelines() {
+        let is_open = pipeline.state == PipelineState::Open;
+        *counts.entry(pipeline.replication).or_default() += u32::from(is_open);
+    }
+    counts
 }
 
 impl Seen {
@@ -103,6 +118,7 @@ impl Seen {
             containers_total: core.ledger.containers_total(),
             nodes: nodes.collect(),
             pipelines: core.ledger.pipelines().map(|pipeline| pipeline.state.name()).collect(),
+            open_pipelines: open_pipelines(core),
             safe_mode: SafeMode::new(core),
             decommission: Decommission::new(core),
             deletion: core.deletion_stats().clone(),
@@ -129,6 +145,15 @@ impl Seen {
         for state in ["ALLOCATED", "OPEN", "DORMANT", "CLOSED"] {
             let count = self.pipelines.iter().filter(|other| **other == state).count();
             pipelines.gauge(&format!("Num{}Pipelines", capitalized(state)), count);
+        }
+        for (replication, count) in &self.open_pipelines {
+            let label = ("replication", &*replication.to_string());
+            pipelines.labelled(
+                "NumOpenPipelinesByReplication",
+                Kind::Gauge,
+                label,
+                (*count).into(),
+            );
         }
         self.safe_mode.collect(records);
         self.decommission.collect(records);

@@ -47,8 +47,9 @@ impl Reconfigurable for Handler {
     ];
     type Values = Values;
 
-    fn allows(&self, context: &CallContext) -> bool {
-        self.service.security.as_ref().is_none_or(|security| security.is_admin(&context.user))
+    async fn allows(&self, context: &CallContext) -> bool {
+        let Some(security) = &self.service.security else { return true };
+        security.is_admin(&context.user).await
     }
 
     fn read(&self, conf: &Configuration) -> anyhow::Result<Values> {

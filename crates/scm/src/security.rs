@@ -133,8 +133,8 @@ impl Security {
     }
 
     /// Whether a user, by the short name, may change things.
-    pub fn is_admin(&self, user: &str) -> bool {
-        self.admins.is_admin(user)
+    pub async fn is_admin(&self, user: &str) -> bool {
+        self.admins.is_admin(user).await
     }
 
     /// A token with which a daemon or administrator reaches a container; empty where none are asked for.

@@ -60,7 +60,7 @@ impl Protocol for DiskBalancerProtocol {
         let balancer = &node.disk_balancer;
         if !DISK_BALANCER_FOR_USERS.contains(&method) {
             if let Some(security) = &node.security {
-                let checked = security.admins.check(&context.user);
+                let checked = security.admins.check(&context.user).await;
                 checked.map_err(|message| RpcError::new(class::ACCESS_CONTROL, message))?;
             }
             tracing::info!(method, user = %context.user, "disk balancer configuration request");

@@ -1,6 +1,8 @@
 //! Groups from LDAP (`LdapGroupsMapping`): servers, credentials and connections.
 
 mod search;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,13 +11,25 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use hadoop_keystore::Store;
 use ldap3::asn1::StructureTag;
-use ldap3::{LdapConn, LdapConnSettings, Scope};
+use ldap3::controls::{Control, ControlType, PagedResults};
+use ldap3::{LdapConn, LdapConnSettings, Scope, SearchResult};
 use ozone_config::{Configuration, Unit};
 
-use search::{Entry, Search};
+use crate::LookupError;
+use search::{Entries, Entry, Search};
 
 /// The value of `hadoop.security.group.mapping`.
 pub(crate) const CLASS: &str = "org.apache.hadoop.security.LdapGroupsMapping";
+
+/// Entries per page of a search (RFC 2696), below the limits of OpenLDAP and Active Directory.
+const PAGE_ENTRIES: i32 = 500;
+/// Pages of one search.
+const PAGES_MAX: usize = 200;
+/// Result codes (RFC 4511, appendix A).
+const SIZE_LIMIT_EXCEEDED: u32 = 4;
+const ADMIN_LIMIT_EXCEEDED: u32 = 11;
+const BUSY: u32 = 51;
+const UNAVAILABLE: u32 = 52;
 
 pub(crate) struct Ldap {
     urls: Vec<String>,
@@ -33,11 +47,13 @@ pub(crate) struct Ldap {
 impl Ldap {
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
         let key = |name: &str| format!("hadoop.security.group.mapping.ldap.{name}");
-        let mut urls = conf.list(&key("url"))?;
+        // Hadoop separates servers with commas, and Java's LDAP client with spaces.
+        let urls = conf.list(&key("url"))?;
+        let mut urls: Vec<_> =
+            urls.iter().flat_map(|it| it.split_whitespace()).map(str::to_owned).collect();
         ensure!(!urls.is_empty(), "{} is not set", key("url"));
         for url in &mut urls {
-            let is_ldap = url.starts_with("ldap://") || url.starts_with("ldaps://");
-            ensure!(is_ldap, "{} must begin with ldap:// or ldaps://, got {url}", key("url"));
+            ensure!(is_url(url), "{} must be ldap[s]://HOST[:PORT], got {url}", key("url"));
             if conf.boolean(&key("ssl"), false)? {
                 *url = url.replacen("ldap://", "ldaps://", 1);
             }
@@ -76,37 +92,100 @@ impl Ldap {
     }
 
     /// Blocks, and must not run on a thread of an async runtime. Each failed attempt moves on to the next server.
-    pub fn groups_of(&self, user: &str) -> anyhow::Result<Vec<String>> {
-        let (first, mut failures) = (self.current.load(Ordering::Relaxed), 0);
-        loop {
-            let at = (first + failures) % self.urls.len();
-            let found = self.query(&self.urls[at], user).context(self.urls[at].clone());
-            failures += 1;
-            if found.is_ok() || failures >= self.attempts {
-                self.current.store(at, Ordering::Relaxed);
-                return found;
+    pub fn groups_of(&self, user: &str) -> Result<Vec<String>, LookupError> {
+        let first = self.current.load(Ordering::Relaxed);
+        let mut failure = LookupError::Unavailable(anyhow::anyhow!("no server was tried"));
+        for attempt in 0..self.attempts {
+            let at = (first + attempt) % self.urls.len();
+            let url = &self.urls[at];
+            let mut ldap = match self.connect(url) {
+                Ok(ldap) => ldap,
+                Err(error) => {
+                    // It is an outage only if no server is available.
+                    if matches!(failure, LookupError::Unavailable(_)) {
+                        failure = LookupError::Unavailable(error.context(url.clone()));
+                    }
+                    continue;
+                }
+            };
+            let found = self.search.groups_of(user, |base, filter, attributes| {
+                let found = self.all_pages(&mut ldap, base, filter, attributes);
+                found.with_context(|| format!("search {filter:.200} in {base}"))
+            });
+            match found {
+                Ok(found) => {
+                    // The connection is closed whether or not the server gets this.
+                    let _ = ldap.with_timeout(self.read_timeout).unbind();
+                    self.current.store(at, Ordering::Relaxed);
+                    return Ok(found);
+                }
+                Err(error) => failure = LookupError::User(error.context(url.clone())),
             }
         }
+        Err(failure)
     }
 
-    fn query(&self, url: &str, user: &str) -> anyhow::Result<Vec<String>> {
+    /// Binds anonymously if no user is configured, because only a response shows that the server is available.
+    fn connect(&self, url: &str) -> anyhow::Result<LdapConn> {
         let mut ldap = LdapConn::with_settings(self.connection.clone(), url).context("connect")?;
-        if let Some((dn, password)) = &self.bind {
-            let bound = ldap.with_timeout(self.read_timeout).simple_bind(dn, password);
-            bound.and_then(|result| result.success()).with_context(|| format!("bind as {dn}"))?;
-        }
-        let found = self.search.groups_of(user, |base, filter, attributes| {
+        let (dn, password) = self.bind.clone().unwrap_or_default();
+        let bound = ldap.with_timeout(self.read_timeout).simple_bind(&dn, &password);
+        // A server may reject anonymous binds, and still allow searches.
+        let checked = bound.and_then(|result| match result.rc {
+            code if self.bind.is_none() && ![BUSY, UNAVAILABLE].contains(&code) => Ok(result),
+            _ => result.success(),
+        });
+        checked.with_context(|| format!("bind as {dn:?}"))?;
+        Ok(ldap)
+    }
+
+    fn all_pages(
+        &self,
+        ldap: &mut LdapConn,
+        base: &str,
+        filter: &str,
+        attributes: &[&str],
+    ) -> anyhow::Result<Entries> {
+        let (mut entries, mut cookie) = (Vec::new(), Some(Vec::new()));
+        for number in 0..PAGES_MAX {
+            let paging = cookie.take().map(|cookie| PagedResults { size: PAGE_ENTRIES, cookie });
+            let is_paged = paging.is_some();
+            if let Some(paging) = paging {
+                ldap.with_controls(paging);
+            }
             let timeout = self.search_timeout.min(self.read_timeout);
-            let result =
-                ldap.with_timeout(timeout).search(base, Scope::Subtree, filter, attributes);
-            let result = result.and_then(|result| result.success());
-            let (entries, _) = result.with_context(|| format!("search {filter} in {base}"))?;
-            let entries = entries.into_iter().map(|found| entry(found.0));
-            entries.collect::<Option<_>>().context("malformed search result")
-        })?;
-        // The connection is closed whether or not the server gets this.
-        let _ = ldap.with_timeout(self.read_timeout).unbind();
-        Ok(found)
+            let SearchResult(page, result) =
+                ldap.with_timeout(timeout).search(base, Scope::Subtree, filter, attributes)?;
+            // OpenLDAP's response if paging is disabled, or limited to smaller pages.
+            if result.rc == ADMIN_LIMIT_EXCEEDED && number == 0 {
+                continue;
+            }
+            for found in page {
+                entries.push(entry(found.0).context("malformed search result")?);
+            }
+            if result.rc == SIZE_LIMIT_EXCEEDED {
+                return Ok(Entries { entries, is_truncated: true });
+            }
+            cookie = result.success()?.ctrls.into_iter().find_map(|control| match control {
+                Control(Some(ControlType::PagedResults), raw) if is_paged => {
+                    Some(raw.parse::<PagedResults>().cookie).filter(|cookie| !cookie.is_empty())
+                }
+                _ => None,
+            });
+            if cookie.is_none() {
+                return Ok(Entries { entries, is_truncated: false });
+            }
+        }
+        anyhow::bail!("the result has more than {PAGES_MAX} pages")
+    }
+}
+
+fn is_url(url: &str) -> bool {
+    let Some(("ldap" | "ldaps", rest)) = url.split_once("://") else { return false };
+    let authority = rest.split('/').next().unwrap_or_default();
+    match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
+        Some((host, port)) => !host.is_empty() && port.parse::<u16>().is_ok(),
+        None => !authority.is_empty(),
     }
 }
 
@@ -145,20 +224,4 @@ fn entry(tag: StructureTag) -> Option<Entry> {
         }
     }
     Some(entry)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_server_that_never_responds_times_out() {
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("ldap://{}", silent.local_addr().unwrap());
-        let mut conf = Configuration::default();
-        conf.set("hadoop.security.group.mapping.ldap.url", &url);
-        conf.set("hadoop.security.group.mapping.ldap.read.timeout.ms", "20");
-        let error = format!("{:#}", Ldap::read(&conf).unwrap().groups_of("alice").unwrap_err());
-        assert!(error.starts_with(&url) && error.contains("timeout"), "{error}");
-    }
 }

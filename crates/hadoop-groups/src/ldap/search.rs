@@ -13,6 +13,16 @@ pub struct Entry {
     pub values: Vec<(String, String)>,
 }
 
+/// All results of a search.
+pub struct Entries {
+    pub entries: Vec<Entry>,
+    /// The server's size limit cut them short.
+    pub is_truncated: bool,
+}
+
+/// Searches for the groups of one level, where the server limits the size of a result.
+const SEARCHES_MAX: usize = 20;
+
 impl Entry {
     fn all<'a>(&'a self, attribute: &'a str) -> impl Iterator<Item = &'a str> {
         let found =
@@ -48,7 +58,10 @@ impl Search {
             Ok(value(conf, &key(name))?.unwrap_or_else(|| default.to_owned()))
         };
         for (key, value) in conf.written().filter(|(name, _)| name.starts_with(&key(""))) {
-            let is_unsupported = key.ends_with(".bind.users") || key.ends_with(".filter.pattern");
+            let is_unsupported = key.ends_with(".bind.users")
+                || key.ends_with(".filter.pattern")
+                || key.ends_with(".ctx.factory.class")
+                    && !value.trim().ends_with(".LdapCtxFactory");
             ensure!(!is_unsupported || value.trim().is_empty(), "{key} is not supported");
         }
         let base = or("base", "")?;
@@ -77,14 +90,15 @@ impl Search {
     pub fn groups_of(
         &self,
         user: &str,
-        mut search: impl FnMut(&str, &str, &[&str]) -> anyhow::Result<Vec<Entry>>,
+        mut search: impl FnMut(&str, &str, &[&str]) -> anyhow::Result<Entries>,
     ) -> anyhow::Result<Vec<String>> {
         let mut attributes = vec![self.group_name.as_str()];
         attributes.extend(self.member_of.as_deref());
         attributes.extend(self.posix.iter().flat_map(|(gid, uid)| [gid.as_str(), uid.as_str()]));
         let filter = self.user_filter.replace("{0}", &ldap_escape(user));
         let users = search(&self.user_base, &filter, &attributes)?;
-        let Some(user) = users.first() else { return Ok(Vec::new()) };
+        ensure!(!users.is_truncated || !users.entries.is_empty(), "size limit exceeded");
+        let Some(user) = users.entries.first() else { return Ok(Vec::new()) };
 
         let listed = self.member_of.iter().flat_map(|attribute| user.all(attribute));
         let mut names: Vec<String> = listed.filter_map(|dn| self.name_in(dn)).collect();
@@ -107,8 +121,7 @@ impl Search {
             if terms.is_empty() {
                 break;
             }
-            let filter = format!("(&{}(|{}))", self.group_filter, std::mem::take(&mut terms));
-            for group in search(&self.group_base, &filter, &[self.group_name.as_str()])? {
+            for group in self.all_groups(&std::mem::take(&mut terms), &mut search)? {
                 if let Some(name) = group.first(&self.group_name)
                     && !names.iter().any(|known| known == name)
                 {
@@ -121,6 +134,34 @@ impl Search {
             }
         }
         Ok(names)
+    }
+
+    /// The groups that match one of `terms`. A size limit may apply to paged searches too, as in OpenLDAP; the search is then
+    /// repeated without the groups found so far, because a partial list would defeat a blacklist.
+    fn all_groups(
+        &self,
+        terms: &str,
+        search: &mut impl FnMut(&str, &str, &[&str]) -> anyhow::Result<Entries>,
+    ) -> anyhow::Result<Vec<Entry>> {
+        let (mut groups, mut excluded) = (Vec::new(), String::new());
+        for _ in 0..SEARCHES_MAX {
+            let filter = format!("(&{}(|{terms}){excluded})", self.group_filter);
+            let found = search(&self.group_base, &filter, &[self.group_name.as_str()])?;
+            let first_new = groups.len();
+            groups.extend(found.entries);
+            if !found.is_truncated {
+                return Ok(groups);
+            }
+            let names = groups[first_new..].iter().filter_map(|it| it.first(&self.group_name));
+            let more: String = names
+                .map(|name| format!("(!({}={}))", self.group_name, ldap_escape(name)))
+                .collect();
+            if excluded.contains(&more) {
+                break;
+            }
+            excluded += &more;
+        }
+        anyhow::bail!("size limit exceeded after {} groups", groups.len())
     }
 
     /// `a, b` of `CN=a\, b,DC=example`.
@@ -165,7 +206,7 @@ mod tests {
                 values: values.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect(),
             });
             filters.push(filter.to_owned());
-            Ok(entries.collect())
+            Ok(Entries { entries: entries.collect(), is_truncated: false })
         });
         (groups.unwrap().join("|"), filters)
     }

@@ -78,6 +78,10 @@ impl People {
         matches!(self, Self::Named { groups, .. } if !groups.is_empty())
     }
 
+    fn needs_groups_of(&self, user: &str) -> bool {
+        matches!(self, Self::Named { users, groups } if !groups.is_empty() && !users.iter().any(|it| it == user))
+    }
+
     /// `None` if that depends on groups that could not be looked up.
     fn has(&self, user: &str, mapping: Option<&Groups>) -> Option<bool> {
         match self {
@@ -132,6 +136,23 @@ impl Policy {
             judged.values().any(|it| it.allowed.names_groups() || it.blocked.names_groups());
         let mapping = has_groups.then(|| Groups::read(conf)).transpose()?;
         Ok(Self { protocols: judged, mapping })
+    }
+
+    /// Whether a list keeps any user or host from a protocol.
+    pub fn restricts(&self) -> bool {
+        self.protocols.values().any(|it| {
+            (&it.allowed, &it.blocked) != (&People::Everybody, &People::Nobody)
+                || !it.hosts.has_all()
+                || !it.blocked_hosts.is_empty()
+        })
+    }
+
+    /// The mapping that [`Self::check`] needs for the groups of this user, if it does.
+    pub(crate) fn mapping_for(&self, protocol: &str, user: &str) -> Option<&Groups> {
+        let judged = self.protocols.get(protocol)?;
+        let is_needed =
+            judged.allowed.needs_groups_of(user) || judged.blocked.needs_groups_of(user);
+        self.mapping.as_ref().filter(|_| is_needed)
     }
 
     /// Whether somebody may call a protocol.

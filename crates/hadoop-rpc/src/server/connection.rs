@@ -20,7 +20,7 @@ use tokio_util::sync::PollSemaphore;
 use tracing::{debug, error, info};
 
 use super::line::{BUSY, Line, Order, UNFINISHED, UNSENT};
-use super::session::{Call, Meaning, Preamble, Refusal, Session};
+use super::session::{Call, Meaning, Preamble, Refusal, Session, Suspended};
 use super::{CallContext, Placement, RpcError, Shared};
 use crate::class;
 use crate::frame::FrameBuffer;
@@ -48,6 +48,8 @@ const ANSWER_BYTES_MAX: usize = i32::MAX as usize - 1024;
 
 type Answer = Result<Bytes, RpcError>;
 type CallFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
+/// Yields a suspended frame once the groups of its user are resolved.
+type GroupLookup = Pin<Box<dyn Future<Output = (Suspended, Permits)> + Send>>;
 
 /// Serves a connection until it ends.
 pub async fn serve(stream: TcpStream, remote: SocketAddr, shared: &Arc<Shared>, line: &Line) {
@@ -63,6 +65,7 @@ pub async fn serve(stream: TcpStream, remote: SocketAddr, shared: &Arc<Shared>, 
         calls: PollSemaphore::new(shared.calls.clone()),
         request_kib: PollSemaphore::new(shared.request_kib.clone()),
         call_permit: None,
+        lookup: None,
         waiting: false,
         eof: false,
         shared,
@@ -122,7 +125,9 @@ struct Connection<'a> {
     request_kib: PollSemaphore,
     /// Acquired for the frame at the front while it waits for its bytes' permits.
     call_permit: Option<OwnedSemaphorePermit>,
-    /// A frame waits for permits.
+    /// The frames behind this one wait for it; other connections do not.
+    lookup: Option<GroupLookup>,
+    /// A frame waits for permits or for a group lookup.
     waiting: bool,
     /// The client sends no more.
     eof: bool,
@@ -250,13 +255,22 @@ impl Connection<'_> {
         Ok(true)
     }
 
-    /// Handles the next preamble or frame, if it is all there. Pending waits for permits.
+    /// Handles the next preamble or frame, if it is all there. Pending waits for permits or groups.
     fn poll_front(&mut self, cx: &mut Context<'_>, turn: Instant) -> Result<Poll<bool>, ()> {
         if let Some(wrapped) = &mut self.wrapped
             && let Err(error) = wrapped.open(&mut self.input)
         {
             info!(remote = %self.remote, %error, "failed to unwrap a SASL message; closing the connection");
             return Err(());
+        }
+        if let (Some(lookup), Phase::Open(session)) = (&mut self.lookup, &mut self.phase) {
+            let Poll::Ready((frame, permits)) = lookup.as_mut().poll(cx) else {
+                return Ok(Poll::Pending);
+            };
+            self.lookup = None;
+            let meaning = session.resume(frame);
+            self.act(cx, meaning, permits, turn);
+            return Ok(Poll::Ready(true));
         }
         let is_ready = self.frames().is_ready();
         match &mut self.phase {
@@ -281,25 +295,36 @@ impl Connection<'_> {
                     }
                 };
                 let Phase::Open(session) = &mut self.phase else { return Err(()) };
-                match session.frame(frame) {
-                    Meaning::Nothing => {}
-                    Meaning::Answer(bytes) => self.out.push(bytes),
-                    Meaning::Protect(bytes, seal) => {
-                        let input = FrameBuffer::new(self.shared.settings.frame_bytes_max, false);
-                        let mut wrapped = Wrapped::new(seal, Direction::Server, input);
-                        // The last that travels as it is.
-                        self.out.push(bytes);
-                        wrapped.out = std::mem::take(&mut self.out);
-                        self.wrapped = Some(Box::new(wrapped));
-                    }
-                    Meaning::Last(bytes) => {
-                        self.out.push(bytes);
-                        self.phase = Phase::Closing;
-                    }
-                    Meaning::Call(call) => self.start(cx, *call, permits, turn),
-                }
+                let meaning = session.frame(frame);
+                self.act(cx, meaning, permits, turn);
                 Ok(Poll::Ready(true))
             }
+        }
+    }
+
+    fn act(&mut self, cx: &mut Context<'_>, meaning: Meaning, permits: Permits, turn: Instant) {
+        match meaning {
+            Meaning::Nothing => {}
+            Meaning::Answer(bytes) => self.out.push(bytes),
+            Meaning::Protect(bytes, seal) => {
+                let input = FrameBuffer::new(self.shared.settings.frame_bytes_max, false);
+                let mut wrapped = Wrapped::new(seal, Direction::Server, input);
+                // The last that travels as it is.
+                self.out.push(bytes);
+                wrapped.out = std::mem::take(&mut self.out);
+                self.wrapped = Some(Box::new(wrapped));
+            }
+            Meaning::Last(bytes) => {
+                self.out.push(bytes);
+                self.phase = Phase::Closing;
+            }
+            Meaning::Suspend(frame) => {
+                self.lookup = Some(Box::pin(async move {
+                    frame.mapping.resolve(&frame.user).await;
+                    (*frame, permits)
+                }));
+            }
+            Meaning::Call(call) => self.start(cx, *call, permits, turn),
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hadoop_auth::{NameRules, Seal};
+use hadoop_groups::Groups;
 use prost::Message;
 
 use super::registry::{Registry, Resolved};
@@ -16,7 +17,7 @@ use crate::class;
 use crate::proto::rpc_response_header_proto::{RpcErrorCodeProto as Detail, RpcStatusProto};
 use crate::proto::rpc_sasl_proto::SaslState;
 use crate::proto::{IpcConnectionContextProto, RpcSaslProto};
-use crate::proxy_user::ProxyUsers;
+use crate::proxy_user::{self, ProxyUsers};
 use crate::sasl::server::{Negotiation, Proven};
 use crate::sasl::{Proof, ServerSecurity, response};
 use crate::wire::{self, Malformed, RequestHeader};
@@ -178,6 +179,19 @@ pub enum Meaning {
     Last(Bytes),
     /// Serve this.
     Call(Box<Call>),
+    /// Resolve the groups of a user, then pass this to [`Session::resume`] before any other frame.
+    Suspend(Box<Suspended>),
+}
+
+/// A frame whose meaning depends on the groups of a user.
+#[derive(Debug)]
+pub struct Suspended {
+    /// Resolves them.
+    pub mapping: Groups,
+    /// The short name.
+    pub user: String,
+    header: RequestHeader,
+    payload: Bytes,
 }
 
 /// One connection's state.
@@ -236,6 +250,46 @@ impl Session {
                 return Meaning::Last(refusal.frame(wire::NO_CALL, wire::NO_RETRY));
             }
         };
+        match self.groups_needed(&header, &frame) {
+            Some((mapping, user)) => {
+                Meaning::Suspend(Box::new(Suspended { mapping, user, header, payload: frame }))
+            }
+            None => self.interpret(header, frame),
+        }
+    }
+
+    /// Reads a suspended frame, whose user's groups have been resolved.
+    pub fn resume(&mut self, frame: Suspended) -> Meaning {
+        self.interpret(frame.header, frame.payload)
+    }
+
+    /// The user whose groups a proxy user rule or a service ACL will check for this frame.
+    fn groups_needed(&self, header: &RequestHeader, payload: &Bytes) -> Option<(Groups, String)> {
+        if header.call_id == wire::CONTEXT_CALL {
+            let rules = self.proxy_users.as_ref()?;
+            let message = wire::delimited(&mut payload.clone()).ok()?;
+            let info = IpcConnectionContextProto::decode(message).ok()?.user_info?;
+            let effective = info.effective_user?;
+            let (real, effective) = match (&self.sasl, &self.security) {
+                (Sasl::Proven(proven), Some(security)) if proven.name != effective => {
+                    let names = &security.names;
+                    (names.short(&proven.name).ok()?, names.short(&effective).ok()?)
+                }
+                (_, Some(_)) => return None,
+                (_, None) => (info.real_user?, proxy_user::short(&effective)),
+            };
+            return Some((rules.mapping_for(&real, &effective)?.clone(), effective));
+        }
+        let (security, peer) = (self.security.as_ref()?, self.peer.as_ref()?);
+        let named = wire::delimited(&mut payload.clone()).ok()?;
+        if self.last_target.as_ref().is_some_and(|(checked, _)| *checked == named) {
+            return None;
+        }
+        let protocol = String::from_utf8_lossy(wire::Target::decode(&named).ok()?.protocol);
+        Some((security.policy.mapping_for(&protocol, &peer.user)?.clone(), peer.user.to_string()))
+    }
+
+    fn interpret(&mut self, header: RequestHeader, frame: Bytes) -> Meaning {
         let (call_id, retry) = (header.call_id, header.retry);
         let client_id = header.client_id.clone();
         match self.with_header(header, frame) {
@@ -295,7 +349,7 @@ impl Session {
             Sasl::Proven(proven) => self.proven(proven, claimed, protocol)?,
             _ => {
                 if let Some(real) = &real_user {
-                    self.check_proxy(real, real, &claimed)?;
+                    self.check_proxy((real, real), (&proxy_user::short(&claimed), &claimed))?;
                 }
                 let user: Arc<str> = claimed.into();
                 let real_user = real_user.map(Into::into);
@@ -306,13 +360,13 @@ impl Session {
         Ok(Meaning::Nothing)
     }
 
-    /// `short` is the name in the rules, `real` the one in messages.
-    fn check_proxy(&self, short: &str, real: &str, user: &str) -> Result<(), Refusal> {
-        let denied = || Err(format!("User: {real} is not allowed to impersonate {user}"));
+    /// Of each user, the short name is the one in the rules, and the full name the one in messages.
+    fn check_proxy(&self, real: (&str, &str), user: (&str, &str)) -> Result<(), Refusal> {
+        let denied = || Err(format!("User: {} is not allowed to impersonate {}", real.1, user.1));
         let verdict = self
             .proxy_users
             .as_ref()
-            .map_or_else(denied, |policy| policy.check_named(short, real, user, self.remote.ip()));
+            .map_or_else(denied, |policy| policy.check_named(real, user, self.remote.ip()));
         verdict.map_err(|message| {
             Refusal::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
         })
@@ -337,7 +391,7 @@ impl Session {
             );
             return Err(Refusal::fatal(Detail::FatalUnauthorized, class::ACCESS_CONTROL, message));
         } else {
-            self.check_proxy(&short(&name)?, &name, &claimed)?;
+            self.check_proxy((&short(&name)?, &name), (&short(&claimed)?, &claimed))?;
             (claimed, Some(name))
         };
         Ok(Peer {

@@ -216,6 +216,12 @@ impl SecuritySettings {
     ) -> Result<Option<Arc<ServerSecurity>>, SecurityError> {
         let method = hadoop_auth::method(conf)?;
         if method == Method::Claim {
+            if Policy::read(conf, rules)?.restricts() {
+                return Err(SecurityError::new(
+                    "hadoop.security.authorization is true and a service ACL restricts access, which is supported only with \
+                     authentication; enable ozone.security.enabled, or set hadoop.security.authorization to false",
+                ));
+            }
             return Ok(None);
         }
         let (principal, keytab) = Self::principal(conf, service, host)?;

@@ -52,6 +52,13 @@ impl AccessControl {
         }
     }
 
+    /// Waits for the groups of a user, if permission checks may ask for them.
+    pub async fn resolve_groups(&self, user: &str) {
+        if self.settings.current_rules().acls_enforced || self.secured.is_some() {
+            self.groups.resolve(user).await;
+        }
+    }
+
     pub fn check_admin(&self, context: &CallContext, operation: &str) -> Result<(), OmError> {
         let rules = self.settings.current_rules();
         if !rules.acls_enforced || rules.is_admin(&self.caller(&context.user)) {

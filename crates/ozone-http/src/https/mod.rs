@@ -2,6 +2,8 @@
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verification_tests;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -9,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context;
 use hadoop_keystore::Store;
 use ozone_config::Configuration;
-use ozone_transport::rustls::ServerConfig;
+use ozone_transport::rustls::{DEFAULT_VERSIONS, ServerConfig, version};
 use ozone_transport::{Credentials, Peers};
 
 /// How often files are looked at: a certificate may be renewed every few weeks.
@@ -48,6 +50,24 @@ pub struct Https {
     credentials: Credentials,
     own: Store,
     trusted: Option<Store>,
+    allows_tls12: bool,
+}
+
+/// Whether the enabled protocols include TLS 1.2. TLS 1.3 is always accepted.
+fn allows_tls12(conf: &Configuration) -> anyhow::Result<bool> {
+    for key in ["ozone.ssl.enabled.protocols", "hadoop.ssl.enabled.protocols"] {
+        let enabled = conf.list(key)?;
+        if !enabled.is_empty() {
+            let has = |version| enabled.iter().any(|it| it == version);
+            anyhow::ensure!(
+                has("TLSv1.2") || has("TLSv1.3"),
+                "{key} must include TLSv1.2 or TLSv1.3, got {}",
+                enabled.join(",")
+            );
+            return Ok(has("TLSv1.2"));
+        }
+    }
+    Ok(true)
 }
 
 impl Https {
@@ -65,7 +85,8 @@ impl Https {
                 format!("ozone.https.client.need-auth is true; {file} must set ssl.server.truststore.location")
             })?),
         };
-        let https = Self { credentials: Credentials::default(), own, trusted };
+        let allows_tls12 = allows_tls12(conf)?;
+        let https = Self { credentials: Credentials::default(), own, trusted, allows_tls12 };
         https.load()?;
         Ok(Some(https))
     }
@@ -77,7 +98,7 @@ impl Https {
         let shown = self.credentials.set_own(chain, key);
         shown.with_context(|| format!("the key in {path} cannot be used for TLS"))?;
         if let Some(trusted) = &self.trusted {
-            self.credentials.set_roots(trusted.certificates()?);
+            self.credentials.set_trust_store(trusted.certificates()?);
         }
         Ok(())
     }
@@ -88,7 +109,10 @@ impl Https {
     /// The cryptography of this build lacks something: a defect.
     pub(crate) fn server(&self) -> anyhow::Result<Arc<ServerConfig>> {
         let peers = if self.trusted.is_some() { Peers::Daemons } else { Peers::Anybody };
-        let mut config = ServerConfig::clone(&*self.credentials.server(peers)?);
+        let only_tls13 = [&version::TLS13];
+        let versions = if self.allows_tls12 { DEFAULT_VERSIONS } else { &only_tls13 };
+        let mut config =
+            ServerConfig::clone(&*self.credentials.server_with_versions(peers, versions)?);
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Arc::new(config))
     }

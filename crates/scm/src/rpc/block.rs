@@ -73,7 +73,7 @@ impl Protocol for BlockProtocol {
     ) -> Result<Bytes, RpcError> {
         let request: ScmBlockLocationRequest = decode(request)?;
         let kind = command_type(request.cmd_type)?;
-        self.0.authorize(authorization::blocks(kind), &context)?;
+        self.0.authorize(authorization::blocks(kind), &context).await?;
         let call = self.0.calls.block.begin(request.cmd_type);
         self.0.require_leader(ScmPort::BlockClient).await.inspect_err(|_| call.fail())?;
         let mut response = ScmBlockLocationResponse {

@@ -48,7 +48,7 @@ impl Protocol for DatanodeProtocol {
     ) -> Result<Bytes, RpcError> {
         let request: ScmDatanodeRequest = decode(request)?;
         let kind = super::command_type(request.cmd_type)?;
-        self.0.authorize(crate::authorization::datanodes(kind), &context)?;
+        self.0.authorize(crate::authorization::datanodes(kind), &context).await?;
         let _call = self.0.calls.datanode.begin(request.cmd_type);
         let mut response = ScmDatanodeResponse {
             cmd_type: request.cmd_type,

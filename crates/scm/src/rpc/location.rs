@@ -56,7 +56,7 @@ impl Protocol for LocationProtocol {
     ) -> Result<Bytes, RpcError> {
         let request: ScmContainerLocationRequest = decode(request)?;
         let kind = command_type(request.cmd_type)?;
-        self.0.authorize(authorization::location(kind), &context)?;
+        self.0.authorize(authorization::location(kind), &context).await?;
         let _call = self.0.calls.location.begin(request.cmd_type);
         if !WITHOUT_LEADER.contains(&kind) {
             self.0.require_leader(ScmPort::Client).await?;

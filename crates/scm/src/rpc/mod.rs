@@ -111,8 +111,9 @@ impl Default for Calls {
 
 impl Service {
     /// Checks a caller against the rule of the call; an open cluster allows everything.
-    fn authorize(&self, callers: Callers, context: &CallContext) -> Result<(), RpcError> {
-        self.security.as_ref().map_or(Ok(()), |security| security.authorize(callers, context))
+    async fn authorize(&self, callers: Callers, context: &CallContext) -> Result<(), RpcError> {
+        let Some(security) = &self.security else { return Ok(()) };
+        security.authorize(callers, context).await
     }
 
     /// Rejects a request unless this SCM is the leader and has applied everything that is committed: it may have been

@@ -50,7 +50,7 @@ impl Protocol for WithPendingDeletions {
         if method != PENDING_DELETIONS {
             return location.call(context, method, request).await;
         }
-        service.authorize(authorization::PENDING_DELETIONS, &context)?;
+        service.authorize(authorization::PENDING_DELETIONS, &context).await?;
         service.require_leader(ScmPort::Client).await?;
         let request: GetFailedDeletedBlocksTxnRequestProto = decode(request)?;
         let after = request.start_tx_id().saturating_sub(1);

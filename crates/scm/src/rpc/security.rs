@@ -140,7 +140,7 @@ impl CertificateProtocol {
         match kind.map(authorization::certificates) {
             // A denied signing request is reported in the envelope, where daemons of Java Ozone expect it.
             Ok(callers @ Callers::AdministratorsOr(_)) => {
-                if self.security.authorize(callers, context).is_err() {
+                if self.security.authorize(callers, context).await.is_err() {
                     let message = format!(
                         "access denied: {} is not the principal of this type of daemon",
                         context.principal
@@ -148,7 +148,7 @@ impl CertificateProtocol {
                     return Ok(Err((Status::UnableToIssueCertificate, message)));
                 }
             }
-            Ok(callers) => self.security.authorize(callers, context)?,
+            Ok(callers) => self.security.authorize(callers, context).await?,
             Err(_) => return Ok(Err((Status::InternalError, "unknown command type".to_owned()))),
         }
         let signed = match kind {
@@ -327,7 +327,7 @@ impl Protocol for SecretKeyProtocol {
     ) -> Result<Bytes, RpcError> {
         let request: ScmSecretKeyRequest = decode(request)?;
         let kind = command_type(request.cmd_type)?;
-        self.security.authorize(authorization::secret_keys(kind), &context)?;
+        self.security.authorize(authorization::secret_keys(kind), &context).await?;
         self.service.require_leader(ScmPort::Security).await?;
         let mut response = ScmSecretKeyResponse {
             cmd_type: request.cmd_type,
