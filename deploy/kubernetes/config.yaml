@@ -18,6 +18,7 @@ data:
   OZONE-SITE.XML_ozone.metadata.dirs: /data/metadata
   OZONE-SITE.XML_hdds.datanode.dir: /data/hdds
   OZONE-SITE.XML_hdds.datanode.use.datanode.hostname: "true"
+  OZONE_LOG_DIR: /data/log
   # For small disks: each open container reserves its full size.
   OZONE-SITE.XML_ozone.scm.container.size: 1GB
   OZONE-SITE.XML_hdds.datanode.volume.min.free.space: 1GB

@@ -22,11 +22,27 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} containers have no replica"}
+      # Each datanode has a pipeline of one replica, which says nothing about writes to a cluster of three or more.
       - alert: NoOpenPipeline
-        expr: max(scm_pipeline_metrics_num_open_pipelines and on(instance) scmha_metrics_scmha_leader_state == 1) == 0
+        expr: max((scm_pipeline_metrics_num_open_pipelines == 0 or scm_pipeline_metrics_num_open_pipelines_by_replication{replication="RATIS/THREE"} == 0 and on(instance) scm_node_manager_all_nodes >= 3) and on(instance) scmha_metrics_scmha_leader_state == 1)
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "No pipeline is open; writes wait"}
+        annotations: {summary: "No pipeline for replicated writes is open; they wait"}
+      - alert: SeveralOzoneManagerLeaders
+        expr: count(omha_metrics_ozone_manager_ha_leader_state == 1) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} Ozone Managers lead; check their Raft groups"}
+      - alert: SeveralScmLeaders
+        expr: count(scmha_metrics_scmha_leader_state == 1) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} SCMs lead; check their cluster ids"}
+      - alert: MembersDiverged
+        expr: divergence_metrics_differing_members + divergence_metrics_suspended > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The database of {{ $labels.job }} at {{ $labels.instance }} differs from that of another member"}
       - alert: DaemonDown
         expr: up{job=~"ozone-.*"} == 0
         for: 5m

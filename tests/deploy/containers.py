@@ -44,7 +44,8 @@ class Engine(hosts.Network):
 
     def inside(self, name: str, *command: str) -> list[str]:
         data = self.directory / name
-        environment = {"OZONE_CONF_DIR": "/data", "OZONE_LOG_DIR": "/data/log"} | self.containers[name].environment
+        environment = {"OZONE_CONF_DIR": "/data"} | self.containers[name].environment
+        assert environment.get("OZONE_LOG_DIR", "").startswith("/data/"), f"the audit log of {name} is not on its volume"
         words = [*(f"{key}={value}" for key, value in environment.items()), *command]
         return ["env", "-i", f"PATH={self.directory}/bin:{os.defpath}", *(re.sub(r"(^|=)/data\b", rf"\1{data}", word) for word in words)]
 
@@ -106,6 +107,8 @@ def compose(folder: str) -> dict[str, Container]:
     """The services in the order of the file, as Docker Compose validates and resolves them."""
     file = ROOT / "deploy/compose" / folder / "compose.yaml"
     services = json.loads(run(*docker_compose(), "--file", file, "config", "--format", "json"))["services"]
+    for name, service in services.items():
+        assert "/data" in [it["target"] for it in service.get("volumes", [])], f"{name} has no volume"
     ordered = sorted(services.items(), key=lambda item: file.read_text().index(f"\n  {item[0]}:"))
     return {it["hostname"]: Container(name, it["command"], it["environment"], [it["healthcheck"]["test"][1:]]) for name, it in ordered}
 
@@ -121,6 +124,7 @@ def pods() -> dict[str, Container]:
     found = {}
     for workload in (it for it in objects if it["kind"] in ("StatefulSet", "Deployment")):
         [container] = workload["spec"]["template"]["spec"]["containers"]
+        assert "/data" in [it["mountPath"] for it in container.get("volumeMounts", [])], f"{container['name']} has no volume"
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
         requests = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
         for number in range(workload["spec"]["replicas"]):

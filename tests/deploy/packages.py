@@ -11,6 +11,8 @@ import hosts
 from programs import CONTENT, ROOT, TARGET, background, eventually, read_back, run, store_and_read
 
 SUITE = "bullseye"
+# Libraries are linked statically, and the maintainer is whoever builds the package.
+ACCEPTED_LINTIAN_TAGS = ("embedded-library", "bogus-mail-host", "bogus-mail-host-in-debian-changelog", "root-in-contact")
 BUCKET_URL = "http://127.0.0.1:9878/first"
 
 
@@ -61,6 +63,8 @@ def archive_works(root: Path, machine: list[str], inside: list[str]) -> None:
 
 
 def debian_package_works(root: Path, machine: list[str], inside: list[str]) -> None:
+    if shutil.which("lintian"):
+        run("lintian", "--fail-on", "error", "--suppress-tags", ",".join(ACCEPTED_LINTIAN_TAGS), newest("*.deb"))
     shutil.copy(newest("*.deb"), root / "ozonide.deb")
     run(*inside, "dpkg", "--install", "/ozonide.deb")
     with units_running(root, inside):

@@ -18,6 +18,7 @@ x-settings: &settings
   OZONE-SITE.XML_ozone.metadata.dirs: /data/metadata
   OZONE-SITE.XML_hdds.datanode.dir: /data/hdds
   OZONE-SITE.XML_hdds.datanode.use.datanode.hostname: "true"
+  OZONE_LOG_DIR: /data/log
   # For small disks: each open container reserves its full size.
   OZONE-SITE.XML_ozone.scm.container.size: 1GB
   OZONE-SITE.XML_hdds.datanode.volume.min.free.space: 1GB
@@ -95,6 +96,7 @@ services:
   s3g:
     <<: *daemon
     hostname: s3g
+    volumes: ["s3g:/data"]
     ports: ["127.0.0.1:9878:9878"]
     command: [ozone, s3g]
     healthcheck:
@@ -112,3 +114,4 @@ volumes:
   datanode2:
   datanode3:
   datanode4:
+  s3g:

@@ -9,6 +9,7 @@ services:
     command: [ozone, local, run, --data-dir, /data/local, --datanodes, "1"]
     environment:
       OZONE-SITE.XML_ozone.s3g.http-bind-host: 0.0.0.0
+      OZONE_LOG_DIR: /data/log
       # For `docker compose exec ozone ozone ...`.
       OZONE_CONF_DIR: /data/local/conf
     ports: ["127.0.0.1:9878:9878"]
