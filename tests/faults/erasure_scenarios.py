@@ -5,6 +5,8 @@ import dataclasses
 import json
 import pathlib
 import random
+import signal
+import time
 from collections.abc import Iterator
 
 import clients
@@ -252,4 +254,29 @@ def conversion_without_sync(options: Options) -> str:
         return objects.verify()
 
 
-ALL = (power_cut, conversion, conversion_without_sync, secure, s3, java_datanodes, java_scm)
+def hung_datanode(options: Options) -> str:
+    """Each of six datanodes hangs in turn, and never becomes stale. No write waits for the timeout of 30 s."""
+    settings = SETTINGS | {
+        "ozone.scm.ec.pipeline.minimum": 1,
+        "ozone.scm.ec.pipeline.per.volume.factor": 0,
+        "ozone.scm.stale.node.interval": "5m",
+        "ozone.scm.dead.node.interval": "10m",
+    }
+    with machines(options, settings, 6, on_images=False) as daemons:
+        daemons.begin(6)
+        objects, seconds = Objects(daemons), []
+        objects.start_gateway()
+        use_erasure_coding(daemons)
+        objects.put([3 * CELL])
+        for name in daemons.datanodes:
+            daemons.processes[name].child.send_signal(signal.SIGSTOP)
+            for _ in range(3):
+                began = time.monotonic()
+                objects.put([3 * CELL])
+                seconds.append(round(time.monotonic() - began, 1))
+                require(seconds[-1] < 20, f"a write waited for {name}; the writes took {seconds} s")
+            daemons.processes[name].child.send_signal(signal.SIGCONT)
+        return f"{objects.verify()}; the writes took {seconds} s"
+
+
+ALL = (power_cut, conversion, conversion_without_sync, hung_datanode, secure, s3, java_datanodes, java_scm)

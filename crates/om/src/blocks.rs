@@ -237,8 +237,23 @@ impl BlockPool {
         pool: &Pool,
     ) -> Result<(), ScmError> {
         let now = Instant::now();
+        while let Some(suspects) = pool.suspects(now) {
+            match self.ask(replication, count, Some(suspects.clone())).await {
+                Ok(blocks) if blocks.iter().any(|block| !is_excluded(block, &suspects)) => {
+                    pool.add(blocks, Instant::now());
+                    return Ok(());
+                }
+                // Too few datanodes are left; the oldest suspect is the most likely to have recovered.
+                Ok(_) => drop(pool.shelf.lock().suspects.pop_front()),
+                Err(_) => pool.shelf.lock().suspects.clear(),
+            }
+        }
         let late = self.outstanding.lock().late(now, LATE);
-        if let Some(exclude) = pool.avoided(&late, now) {
+        if !late.is_empty() && pool.may_have_other(now) {
+            let exclude = ExcludeListProto {
+                pipeline_ids: late.iter().copied().map(convert::pipeline_id_proto).collect(),
+                ..ExcludeListProto::default()
+            };
             match self.ask(replication, count, Some(exclude)).await {
                 Ok(blocks) if !blocks.is_empty() => {
                     // SCM gives an excluded pipeline rather than none.
@@ -383,17 +398,16 @@ impl Pool {
         suspects.drain(..suspects.len().saturating_sub(SUSPECTS_MAX));
     }
 
-    /// What SCM should avoid. Suspects go alone: if all pipelines are excluded, SCM chooses any.
-    fn avoided(&self, late: &[PipelineId], now: Instant) -> Option<ExcludeListProto> {
+    fn may_have_other(&self, now: Instant) -> bool {
+        self.shelf.lock().may_have_other(now)
+    }
+
+    /// The datanodes that SCM should avoid, if any.
+    fn suspects(&self, now: Instant) -> Option<ExcludeListProto> {
         let mut shelf = self.shelf.lock();
         shelf.suspects.retain(|(since, _)| now - *since < SUSPECT);
         let datanodes: Vec<_> = shelf.suspects.iter().map(|(_, id)| id.clone()).collect();
-        if !datanodes.is_empty() {
-            return Some(ExcludeListProto { datanodes, ..ExcludeListProto::default() });
-        }
-        let pipeline_ids = late.iter().copied().map(convert::pipeline_id_proto).collect();
-        (!late.is_empty() && shelf.may_have_other(now))
-            .then(|| ExcludeListProto { pipeline_ids, ..ExcludeListProto::default() })
+        (!datanodes.is_empty()).then(|| ExcludeListProto { datanodes, ..Default::default() })
     }
 
     fn drop_excluded(&self, exclude: &ExcludeListProto) {
@@ -576,13 +590,11 @@ mod tests {
 
     #[test]
     fn a_datanode_that_a_writer_excluded_is_avoided_for_a_while() {
-        let (pool, then, late) = (Pool::default(), Instant::now(), [PipelineId::random()]);
+        let (pool, then) = (Pool::default(), Instant::now());
         let hung = DatanodeId::random().to_string();
         pool.suspect(&[hung.clone(), "no UUID".to_owned(), hung.clone()], then);
-        let avoided = pool.avoided(&late, then + SUSPECT / 2).unwrap();
-        assert_eq!((avoided.datanodes, avoided.pipeline_ids), (vec![hung], Vec::new()));
-        assert_eq!(pool.avoided(&[], then + SUSPECT), None);
-        assert_eq!(pool.avoided(&late, then + SUSPECT).unwrap().pipeline_ids.len(), 1);
+        assert_eq!(pool.suspects(then + SUSPECT / 2).unwrap().datanodes, [hung]);
+        assert_eq!(pool.suspects(then + SUSPECT), None);
     }
 
     #[test]

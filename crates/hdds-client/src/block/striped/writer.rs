@@ -55,7 +55,7 @@ pub struct StripeWriter {
 
 struct Unit {
     node: Node,
-    /// The group is given up if this unit lags.
+    /// The group fails if this unit lags.
     is_replaceable: bool,
     commands: BlockCommands,
     stream: CommandStream,
