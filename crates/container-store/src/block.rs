@@ -227,7 +227,6 @@ impl ContainerStore {
         id: &DatanodeBlockId,
         find: impl FnOnce() -> Result<Option<BlockData>, StoreError>,
     ) -> Result<BlockData, StoreError> {
-        container.check_replica_index(id.replica_index)?;
         let asked = id.block_commit_sequence_id.unwrap_or(0);
         let known = container.bcsid();
         if known < asked {
@@ -242,7 +241,9 @@ impl ContainerStore {
                 ),
             ));
         }
-        let block = find()?.ok_or_else(|| {
+        let block = find()?;
+        self.check_index(container, id, block.as_ref())?;
+        let block = block.ok_or_else(|| {
             if let Some(reason) = container.doubt() {
                 return StoreError::new(Code::ContainerUnhealthy, reason);
             }

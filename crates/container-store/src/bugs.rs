@@ -15,6 +15,10 @@ pub enum Bug {
     FailedSyncIsRetried,
     /// Each repaired chunk raises the BCSID of the replica.
     RepairRaisesBcsid,
+    /// A write for another datanode leaves a reservation, which CreateContainer takes over, and no replica index is checked.
+    RejectedWriteReserves,
+    /// A block that cannot be decoded fails the whole reconstruction.
+    OneBlockFailsReconstruction,
 }
 
 thread_local! {

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use hdds_proto::datanode::DatanodeBlockId;
 use hdds_types::ContainerId;
 use ozone_host::Host;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashSet;
 
+use crate::care::undecodable_count;
 use crate::committed::Committed;
 use crate::descriptor::Descriptor;
 use crate::own_database::OwnDatabase;
@@ -47,6 +49,8 @@ pub struct Counters {
     pub write_bytes: AtomicU64,
     /// One more than the checksum over all blocks; 0 while that is not known.
     data_checksum: AtomicI64,
+    /// Blocks that the last reconstruction or repair could not decode, as in the descriptor.
+    pub undecodable_blocks: AtomicU64,
     /// The checksum over the ids of the deleted blocks; 0 while that is not known.
     pub deleted_checksum: AtomicI64,
 }
@@ -161,8 +165,11 @@ impl Container {
             swept: AtomicBool::new(false),
             finalized: RwLock::default(),
             content: RwLock::default(),
+            counters: Counters {
+                undecodable_blocks: undecodable_count(&descriptor).into(),
+                ..Counters::default()
+            },
             descriptor: Mutex::new(descriptor),
-            counters: Counters::default(),
         }
     }
 
@@ -313,6 +320,11 @@ impl Container {
                 self.id, self.replica_index
             ),
         ))
+    }
+
+    /// The replica index that a stored block was written for, if that is not this replica's. Earlier releases accepted such writes.
+    pub fn foreign_index(&self, stored: &DatanodeBlockId) -> Option<i32> {
+        self.check_replica_index(stored.replica_index).err().and(stored.replica_index)
     }
 
     /// Whether its blocks or its chunks have a file each.

@@ -17,6 +17,7 @@ use ozone_host::{Host, parent};
 
 use crate::container::{Form, Presence, database_path};
 use crate::descriptor::Descriptor;
+use crate::shadowed::reserve_space;
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume, volume,
 };
@@ -71,9 +72,22 @@ impl ContainerStore {
             return Ok((container.clone(), false));
         }
         let container = Arc::new(self.plan(id, new, volume));
-        container.volume().space.add_committed(container.promise(0));
+        reserve_space(&container, 1);
         containers.insert(id, container.clone());
         Ok((container, true))
+    }
+
+    /// Takes a reservation back that nothing was written to and that no request holds.
+    pub fn release(&self, id: ContainerId) {
+        let mut containers = self.containers.write();
+        let is_unused = |it: &Arc<Container>| {
+            Arc::strong_count(it) == 1 && matches!(*it.presence.lock(), Presence::Reserved)
+        };
+        if containers.get(&id).is_some_and(is_unused)
+            && let Some(container) = containers.remove(&id)
+        {
+            reserve_space(&container, -1);
+        }
     }
 
     fn plan(&self, id: ContainerId, new: &NewContainer, volume: Arc<Volume>) -> Container {
@@ -179,7 +193,7 @@ impl ContainerStore {
 
     fn forget_reservation(&self, container: &Container) {
         self.containers.write().remove(&container.id());
-        container.volume().space.add_committed(-container.promise(container.bytes_used()));
+        reserve_space(container, -1);
         if let Err(error) = self.witness.removed(container.id()) {
             tracing::warn!(container = %container.id(), %error, "failed to remove the container from witnessed_container.db");
         }

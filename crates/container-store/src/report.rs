@@ -55,6 +55,8 @@ fn line(container: &Container, state: State) -> ContainerReplicaProto {
         deleted_blocks_checksum: u32::try_from(counters.deleted_checksum.load(Ordering::Relaxed))
             .ok()
             .filter(|sum| *sum != 0),
+        undecodable_blocks: Some(counters.undecodable_blocks.load(Ordering::Relaxed))
+            .filter(|count| *count > 0),
         ..ContainerReplicaProto::default()
     }
 }

@@ -11,7 +11,7 @@ use crate::destroy::is_obsolete;
 use crate::{Container, ContainerStore, ReplicaState};
 
 /// An open replica has space reserved on its volume while it is served.
-fn reserve_space(container: &Container, sign: i64) {
+pub(crate) fn reserve_space(container: &Container, sign: i64) {
     if container.state() == ReplicaState::Open {
         let bytes = container.promise(container.bytes_used());
         container.volume().space.add_committed(sign * bytes);

@@ -40,6 +40,8 @@ pub enum ReplicaEvent {
     Reopen,
     /// Found damaged.
     MarkUnhealthy,
+    /// All cells of an erasure-coded replica were verified or rebuilt.
+    Repaired,
     /// Remove.
     Delete,
 }
@@ -67,6 +69,7 @@ impl ReplicaState {
             (S::Open | S::Closing, E::QuasiClose) => Ok(S::QuasiClosed),
             (S::QuasiClosed, E::Reopen) => Ok(S::Closing),
             (S::Open | S::Closing | S::Recovering | S::QuasiClosed, E::Close) => Ok(S::Closed),
+            (S::Unhealthy, E::Repaired) => Ok(S::Closed),
             (S::Deleted, E::Delete) => Ok(self),
             (_, E::Delete) => Ok(S::Deleted),
             (S::Deleted, event) => Err(InvalidStep { from: self, event }),

@@ -191,7 +191,7 @@ impl DatanodeSettings {
             copies: copies(conf)?,
             care: CareSettings::load(conf)?,
             disk_balancer: BalancerSettings::load(conf, &metadata)?,
-            peers: BlockSettings::load(conf)?,
+            peers: peers(conf)?,
             heartbeat_interval: ms("hdds.heartbeat.interval", seconds(30))?,
             heartbeat_initial_interval: ms("hdds.heartbeat.initial-interval", seconds(2))?,
             recon_interval: ms("hdds.heartbeat.recon.interval", seconds(60))?,
@@ -269,6 +269,13 @@ impl DatanodeSettings {
             ..RaftSettings::new(id, self.ratis_storage.clone())
         }
     }
+}
+
+/// What a datanode copies gets new checksums or replaces a replica, so it is verified whatever clients do.
+fn peers(conf: &Configuration) -> Result<BlockSettings, ozone_config::ConfigError> {
+    let mut settings = BlockSettings::load(conf)?;
+    settings.verify_checksum = true;
+    Ok(settings)
 }
 
 fn copies(conf: &Configuration) -> anyhow::Result<CopySettings> {

@@ -19,6 +19,7 @@ pub mod disk_balancer;
 mod error;
 pub mod inventory;
 pub mod ring;
+pub mod scan;
 pub mod scm;
 pub mod security;
 mod settings;
@@ -28,6 +29,6 @@ pub use block::{
     Node, Pipeline, Replicas, StripeReader, StripeWriter, block_chunks, finalize_block,
     finalize_in_pipeline, longest_replica,
 };
-pub use datanode::{CommandStream, Datanodes, command};
+pub use datanode::{CommandStream, Datanodes, Transport, command};
 pub use error::BlockError;
 pub use settings::{BlockSettings, WatchLevel};

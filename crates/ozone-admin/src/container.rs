@@ -17,6 +17,7 @@ use ozone_cli::output::tell;
 use serde_json::{Map, Value, json};
 
 use super::reconcile::{self, ReconcileArgs};
+use super::scan::{self, ScanArgs};
 use super::scm::{ScmOption, failed};
 use super::{explain, items, shapes};
 
@@ -67,6 +68,8 @@ pub enum ContainerCommand {
     Report(ReportArgs),
     /// Compare the replicas of containers, and repair them from each other
     Reconcile(ReconcileArgs),
+    /// Verify the checksums of all replicas of containers now; corrupt ones are then repaired
+    Scan(ScanArgs),
 }
 
 /// Options of `list`.
@@ -188,6 +191,7 @@ pub fn run(session: &Session, command: ContainerCommand) -> Result<(), Failure> 
         ContainerCommand::Close(args) if args.origins_lost => force_close(session, &args),
         ContainerCommand::Close(args) => close(session, &args),
         ContainerCommand::Reconcile(args) => reconcile::run(session, &args),
+        ContainerCommand::Scan(args) => scan::run(session, &args),
         ContainerCommand::Report(args) if args.suppress || args.unsuppress => {
             suppress(session, &args)
         }

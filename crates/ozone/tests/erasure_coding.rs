@@ -263,12 +263,21 @@ async fn lost_and_corrupt_replicas_are_reconstructed_byte_for_byte() {
     };
     cluster.until("reconstruction", || contents(&left()) == expected).await;
 
-    // No datanode is free, so the corrupt replica is replaced in place.
+    // No datanode is free, so corrupt replicas are repaired in place: after a read, a requested scan, and a truncation.
     let (_, _, file) = &left()[0];
     let mut corrupt = expected[0].clone();
     corrupt[100] ^= 1;
     std::fs::write(file, corrupt).unwrap();
     cluster.check(GOLDEN).await;
+    cluster.until("the repair of what a reader found", || contents(&left()) == expected).await;
+    let mut parity = expected[4].clone();
+    parity[CELL] ^= 1;
+    std::fs::write(&left()[4].2, parity).unwrap();
+    let id = golden.locations[0].block.container;
+    let report = cluster.run(&format!("admin container scan --wait {id}"));
+    let is_found = |line: &str| line.contains(" index 5 ") && line.contains(": CORRUPT: ");
+    assert!(report.lines().any(is_found) && report.contains(": HEALTHY;"), "{report}");
+    cluster.until("the repair of what a scan found", || contents(&left()) == expected).await;
     cluster.switch("stop", left()[0].1);
     std::fs::write(file, b"truncated").unwrap();
     cluster.switch("start", left()[0].1);

@@ -29,6 +29,12 @@ pub enum Bug {
     StaleReplicasCount,
     /// A quasi-closed container waits for all its origins, and wants replicas of each even if no datanode can take them.
     WaitsForEveryOrigin,
+    /// A CLOSED erasure-coded replica counts whatever blocks it has.
+    IncompleteReplicasCount,
+    /// A corrupt erasure-coded replica is deleted to make room as soon as the others seem enough to decode.
+    CorruptReplicaMakesRoom,
+    /// A corrupt erasure-coded replica is neither a source nor repaired in place.
+    CorruptReplicasAreNoSources,
 }
 
 impl crate::Core {

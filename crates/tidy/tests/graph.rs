@@ -124,6 +124,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "datanode",
         &[
+            "erasure-code",
             "hadoop-groups",
             "ozone-reconfig",
             "ozone-host",

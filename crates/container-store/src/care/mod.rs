@@ -5,12 +5,14 @@
 //!                                └─► damaged ─► UNHEALTHY ─► SCM replaces the replica
 //! ```
 
+mod cells;
 mod diff;
 mod recount;
 mod repair;
 mod scan;
 pub(crate) mod tree;
 
+pub(crate) use cells::undecodable_count;
 pub use diff::{Lack, Missing};
 pub(crate) use recount::block_of;
 pub use scan::{Scanned, is_corruption};

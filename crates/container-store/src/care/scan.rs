@@ -10,6 +10,7 @@ use chunk_checksum::Algorithm;
 use hdds_proto::datanode::{BlockData, ChunkInfo, ChunkMerkleTree, ContainerMerkleTree};
 use ozone_db::{Batch, Durability};
 
+use super::cells::index_fault;
 use super::tree::{self, Tree};
 use crate::descriptor::Descriptor;
 use crate::{ChunkWrite, Code, Container, ContainerStore, StoreError, tables};
@@ -95,6 +96,7 @@ impl ContainerStore {
         finds: &mut Finds,
     ) -> Result<bool, StoreError> {
         let local_id = block.block_id.local_id;
+        finds.faults.extend(index_fault(container, block));
         let mut chunks = Vec::with_capacity(block.chunks.len());
         for info in &block.chunks {
             if !pace(info.len) {
@@ -157,7 +159,7 @@ impl ContainerStore {
     }
 
     /// Releases up to data format 2 did not count chunks that a replay found in their files.
-    fn correct_bytes_used(&self, container: &Container) -> Result<(), StoreError> {
+    pub(super) fn correct_bytes_used(&self, container: &Container) -> Result<(), StoreError> {
         let _content = container.content.read();
         let Some(recount) = container.recount()? else { return Ok(()) };
         if recount.bytes == container.bytes_used() || container.accepts_writes() {

@@ -1,6 +1,7 @@
 //! When which container is read.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use container_store::{Container, ReplicaState, Scanned, StoreError, Volume};
@@ -14,6 +15,8 @@ use crate::pace::Pace;
 const LOOK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 /// How often containers are looked for that were closed, or could not be read.
 const ERRANDS: Duration = Duration::from_secs(5);
+/// How often the reports of readers and the requests of operators are looked at.
+const REQUESTS: Duration = Duration::from_secs(1);
 
 /// Starts all of it; it ends with the node.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
@@ -29,9 +32,20 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
             }
         }
     });
+    let is_verified = AtomicBool::new(false);
+    every(node, services, REQUESTS, move |node, services| {
+        if !is_verified.swap(true, Ordering::Relaxed) {
+            verify_replica_indexes(node, services);
+        }
+        let rate = node.settings.care.asked_bytes_per_second;
+        services.dispatcher.run_requested_scans(|container, progress| {
+            scan_with_progress(node, services, container, rate, progress)
+        });
+    });
     if !settings.is_on {
         return;
     }
+    every(node, services, REQUESTS, |_, services| services.dispatcher.verify_reported_chunks());
     let gap = settings.gap;
     every(node, services, ERRANDS, move |node, services| {
         let rate = node.settings.care.asked_bytes_per_second;
@@ -59,6 +73,13 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
                 }
             }
         });
+    }
+}
+
+/// Once after a start: an earlier release may have stored cells under another replica index.
+fn verify_replica_indexes(node: &Node, services: &Services) {
+    for container in services.store.containers().iter().take_while(|_| !node.stop.is_cancelled()) {
+        tell(container, &services.store.verify_replica_index(container).map(|()| Scanned::Sound));
     }
 }
 
@@ -94,9 +115,23 @@ fn scan_due(node: &Node, services: &Services, volume: &Arc<Volume>) {
 
 /// Reads a container at so many bytes a second; 0 is without limit. Returns whether it got to the end.
 pub fn scan(node: &Node, services: &Services, container: &Arc<Container>, rate: u64) -> bool {
+    let scanned = scan_with_progress(node, services, container, rate, &|_| ());
+    matches!(scanned, Ok(Scanned::Sound | Scanned::Damaged(_)))
+}
+
+fn scan_with_progress(
+    node: &Node,
+    services: &Services,
+    container: &Arc<Container>,
+    rate: u64,
+    progress: &dyn Fn(u64),
+) -> Result<Scanned, StoreError> {
     let pace = Pace::new(rate);
-    let goes_on = || !node.stop.is_cancelled();
-    let scanned = services.store.scan_data(container, &|bytes| pace.wait(bytes, goes_on));
+    let scanned = services.store.scan_data(container, &|bytes| {
+        let goes_on = pace.wait(bytes, || !node.stop.is_cancelled());
+        progress(bytes);
+        goes_on
+    });
     let CareMetrics { scanned: count, bytes, damaged, .. } = &node.care;
     count.inc();
     bytes.add(pace.bytes());
@@ -104,7 +139,7 @@ pub fn scan(node: &Node, services: &Services, container: &Arc<Container>, rate: 
         damaged.inc();
     }
     tell(container, &scanned);
-    matches!(scanned, Ok(Scanned::Sound | Scanned::Damaged(_)))
+    scanned
 }
 
 fn tell(container: &Container, scanned: &Result<Scanned, StoreError>) {

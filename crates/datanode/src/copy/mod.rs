@@ -14,13 +14,16 @@ mod compression;
 mod orders;
 mod reconstruct;
 mod recovering;
+mod repair;
 mod service;
+mod sources;
 mod transfer;
 
 use std::time::Duration;
 
 pub use compression::Compression;
 pub use orders::{Copies, CopyMetrics, CopyOrder, Task};
+pub use reconstruct::Reconstruction;
 pub use recovering::Scrubber;
 pub use service::serve;
 

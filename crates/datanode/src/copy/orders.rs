@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
+use hdds_client::Datanodes;
 use hdds_proto::hdds::{
     CommandStatus, DatanodeDetailsProto, ReconstructEcContainersCommandProto,
     ReplicateContainerCommandProto, ReplicationCommandPriority, command_status, scm_command_proto,
@@ -65,16 +66,26 @@ impl CopyOrder {
     fn is_urgent(&self) -> bool {
         !matches!(&self.command, Task::Replicate(it) if it.priority() == ReplicationCommandPriority::Low)
     }
+}
 
-    fn failed(&self) -> CommandStatus {
-        let (cmd_id, kind) = match &self.command {
-            Task::Replicate(it) => (it.cmd_id, scm_command_proto::Type::ReplicateContainerCommand),
-            Task::Reconstruct(it) => {
-                (it.cmd_id, scm_command_proto::Type::ReconstructEcContainersCommand)
+impl Task {
+    /// What SCM is told when it has ended. A new replica shows in a container report; without a status, SCM would wait for a
+    /// failure or a repair in place to time out.
+    pub fn status(&self, has_succeeded: bool) -> Option<CommandStatus> {
+        let (cmd_id, kind, is_in_place) = match self {
+            Self::Replicate(it) => {
+                (it.cmd_id, scm_command_proto::Type::ReplicateContainerCommand, false)
+            }
+            Self::Reconstruct(it) => {
+                (it.cmd_id, scm_command_proto::Type::ReconstructEcContainersCommand, it.in_place())
             }
         };
-        let status = command_status::Status::Failed.into();
-        CommandStatus { cmd_id, status, r#type: kind.into(), ..CommandStatus::default() }
+        let status = match has_succeeded {
+            true => is_in_place.then_some(command_status::Status::Executed)?,
+            false => command_status::Status::Failed,
+        };
+        let (status, r#type) = (status.into(), kind.into());
+        Some(CommandStatus { cmd_id, status, r#type, ..CommandStatus::default() })
     }
 }
 
@@ -237,14 +248,12 @@ impl Copies {
                 Some(to) => self.push(node, services, id, to, &mut bytes).await.map(|()| true),
                 None => self.pull(node, services, id, &command.sources, &mut bytes).await,
             },
-            Task::Reconstruct(command) => match Reconstruction::new(node, command, &self.pace) {
-                Ok(task) => Box::pin(task.run(&mut bytes)).await.map(|()| true),
-                Err(error) => Err(error),
-            },
+            Task::Reconstruct(command) => {
+                Box::pin(self.reconstruct(node, services, command, &mut bytes)).await.map(|()| true)
+            }
         };
-        if copied.is_err() {
-            // SCM would otherwise wait for the command to time out.
-            node.outbox.command_done(&order.failed());
+        if let Some(status) = order.command.status(copied.is_ok()) {
+            node.outbox.command_done(&status);
         }
         let is_reconstruction = matches!(order.command, Task::Reconstruct(_));
         match copied {
@@ -279,6 +288,19 @@ impl Copies {
                 }
             }
         }
+    }
+
+    async fn reconstruct(
+        &self,
+        node: &Node,
+        services: &Services,
+        command: &ReconstructEcContainersCommandProto,
+        written: &mut u64,
+    ) -> anyhow::Result<()> {
+        let datanodes = Datanodes::dialled_by(node.settings.peers.clone(), node.dialer()?);
+        let mut task = Reconstruction::new(command, services.store.clone(), datanodes)?;
+        (task.security, task.pace) = (node.security.clone(), self.pace());
+        task.run(written).await
     }
 
     async fn push(

@@ -2,95 +2,115 @@
 //!
 //! ```text
 //!  list the blocks of all sources ─► create RECOVERING replicas ─► each block, stripe by stripe: decode, verify, write ─► close
-//!                                                                   └─ any failure: delete the replicas that were created here
+//!                                     blocks that cannot be decoded: the replica on this datanode stays, as UNHEALTHY ◄─┤
+//!                                                         any other failure: delete the replicas that were created here ◄─┘
 //! ```
-//! A replica is reported only once it is closed, so SCM never counts on a partial one. Two stripes are in memory at a time.
+//! A replica is reported only once it is finished, so SCM never counts on a partial one. Two stripes are in memory at a time.
+//! `sources` decides which blocks there are, and `repair` rebuilds the cells of a replica that exists.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use futures_util::future::try_join_all;
-use hdds_client::block::group_length;
+use container_store::{Container, ContainerStore, StoreError, planted};
 use hdds_client::command::BlockCommands;
-use hdds_client::{
-    BlockError, BlockGroup, BlockLocation, CommandStream, Datanodes, Node as Address, Pipeline,
-    inventory,
-};
+use hdds_client::{BlockError, BlockGroup, CommandStream, Datanodes, Node as Address, inventory};
 use hdds_proto::convert;
 use hdds_proto::datanode::container_data_proto::State;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerType, CreateContainerRequestProto,
-    DeleteContainerRequestProto, Result as Code, Type,
+    DeleteContainerRequestProto, Type,
 };
-use hdds_proto::hdds::{ReconstructEcContainersCommandProto, ReplicationType};
-use hdds_types::{BlockId, ContainerId, Ec, LocalId, PipelineId, ReplicationConfig};
+use hdds_proto::hdds::{
+    DatanodeDetailsAndReplicaIndexProto, DatanodeDetailsProto, ReconstructEcContainersCommandProto,
+    ReplicationType,
+};
+use hdds_types::{BlockId, ContainerId, Ec, LocalId, ReplicationConfig};
 use ozone_daemon::pace::Pace;
 
-use crate::node::Node;
+use super::sources::Sources;
 use crate::security::Security;
 
-/// Blocks in one ListBlock response.
-const PAGE_BLOCKS: u32 = 1_000;
-
 /// A datanode, and the replica index that it has or gets.
-struct Replica {
-    node: Address,
-    index: u32,
+pub(super) struct Replica {
+    pub node: Address,
+    pub index: u32,
 }
 
-/// One command of SCM.
-pub(super) struct Reconstruction<'a> {
-    container: ContainerId,
-    ec: Ec,
-    sources: Vec<Replica>,
+/// One command of SCM. It reaches other datanodes only through its [`Datanodes`].
+pub struct Reconstruction {
+    pub(super) container: ContainerId,
+    pub(super) ec: Ec,
+    /// One for each index that SCM takes for healthy.
+    pub(super) sources: Vec<Replica>,
+    /// Corrupt, incomplete and duplicate replicas.
+    pub(super) other_sources: Vec<Replica>,
     targets: Vec<Replica>,
-    datanodes: Datanodes,
-    security: Option<&'a Security>,
-    pace: &'a Pace,
+    is_in_place: bool,
+    pub(super) verifies_data: bool,
+    pub(super) store: Arc<ContainerStore>,
+    pub(super) datanodes: Datanodes,
+    pub(super) security: Option<Arc<Security>>,
+    pub(super) pace: Arc<Pace>,
 }
 
-impl<'a> Reconstruction<'a> {
+impl Reconstruction {
+    /// Without tokens and without a limit on its bandwidth.
+    ///
+    /// # Errors
+    /// The command is invalid, or `datanodes` would not verify checksums.
     pub fn new(
-        node: &'a Node,
         command: &ReconstructEcContainersCommandProto,
-        pace: &'a Pace,
+        store: Arc<ContainerStore>,
+        datanodes: Datanodes,
     ) -> anyhow::Result<Self> {
+        ensure!(datanodes.settings().verify_checksum, "a reconstruction must verify checksums");
         let config = Some(&command.ec_replication_config);
         let Some(ReplicationConfig::Ec(ec)) =
             convert::replication(ReplicationType::Ec.into(), None, config)
         else {
             anyhow::bail!("the command has an invalid replication config");
         };
-        let replica = |wire, index| Some(Replica { node: Address::from_wire(wire)?, index });
-        let sources = command.sources.iter();
-        let sources =
-            sources.map(|it| replica(&it.datanode_details, it.replica_index.cast_unsigned()));
-        let sources: Vec<_> = sources.collect::<Option<_>>().context("a source has no id")?;
+        let replica = |wire: &DatanodeDetailsProto, index: u32| {
+            let is_valid = (1..=ec.data + ec.parity).contains(&index);
+            ensure!(is_valid, "{ec} has no replica index {index}");
+            Ok(Replica { node: Address::from_wire(wire).context("a datanode has no id")?, index })
+        };
+        let read = |list: &[DatanodeDetailsAndReplicaIndexProto]| -> anyhow::Result<Vec<_>> {
+            let read = |it: &DatanodeDetailsAndReplicaIndexProto| {
+                replica(&it.datanode_details, it.replica_index.cast_unsigned())
+            };
+            list.iter().map(read).collect()
+        };
         let targets = command.targets.iter().zip(&command.missing_container_indexes[..]);
         let targets = targets.map(|(wire, index)| replica(wire, u32::from(*index)));
-        let targets: Vec<_> = targets.collect::<Option<_>>().context("a target has no id")?;
-        let indexes: BTreeSet<u32> = sources.iter().chain(&targets).map(|it| it.index).collect();
-        ensure!(
-            indexes.len() == sources.len() + targets.len()
-                && indexes.iter().all(|index| (1..=ec.data + ec.parity).contains(index))
-                && sources.len() >= ec.data as usize,
-            "the command needs {} sources, and a replica index of its own for each source and target",
-            ec.data
-        );
+        let targets: Vec<_> = targets.collect::<anyhow::Result<_>>()?;
+        let indexes: BTreeSet<u32> = targets.iter().map(|it| it.index).collect();
+        ensure!(indexes.len() == targets.len(), "two targets have the same replica index");
         Ok(Self {
             container: ContainerId(command.container_id.cast_unsigned()),
             ec,
-            sources,
+            sources: read(&command.sources)?,
+            other_sources: read(&command.other_sources)?,
             targets,
-            datanodes: Datanodes::dialled_by(node.settings.peers.clone(), node.dialer()?),
-            security: node.security.as_deref(),
-            pace,
+            is_in_place: command.in_place(),
+            verifies_data: command.verify_data(),
+            store,
+            datanodes,
+            security: None,
+            pace: Arc::new(Pace::new(0)),
         })
     }
 
     /// Counts the bytes that it writes in `written`.
+    ///
+    /// # Errors
+    /// A target has not got all that can be decoded.
     pub async fn run(&self, written: &mut u64) -> anyhow::Result<()> {
+        if self.is_in_place {
+            let [target] = &self.targets[..] else { anyhow::bail!("a repair has one target") };
+            return self.repair(target, written).await;
+        }
         let mut created = Vec::new();
         let result = self.fill_targets(&mut created, written).await;
         for target in created {
@@ -101,13 +121,17 @@ impl<'a> Reconstruction<'a> {
         result
     }
 
-    /// Leaves in `unfinished` the replicas that it created and has not closed.
+    /// Leaves in `unfinished` the replicas that it created and has not finished.
     async fn fill_targets<'t>(
         &'t self,
         unfinished: &mut Vec<&'t Replica>,
         written: &mut u64,
     ) -> anyhow::Result<()> {
-        let blocks = self.list_blocks().await?;
+        let mut sources = Sources::list(self, None).await;
+        if sources.indexes() < self.ec.data as usize {
+            sources.check_reachable()?;
+            anyhow::bail!("{} needs {} sources, got {}", self.ec, self.ec.data, sources.indexes());
+        }
         for target in &self.targets {
             let create = CreateContainerRequestProto {
                 container_type: Some(ContainerType::KeyValueContainer.into()),
@@ -120,11 +144,21 @@ impl<'a> Reconstruction<'a> {
             self.datanodes.send(&target.node, request).await?;
             unfinished.push(target);
         }
-        for local in blocks {
-            let block = BlockId { container: self.container, local, bcsid: 0 };
-            self.reconstruct_block(block, written)
-                .await
-                .with_context(|| format!("block {block}"))?;
+        let mut undecodable = Vec::new();
+        for block in sources.blocks() {
+            let rebuilt = self.reconstruct_block(&mut sources, block, written).await;
+            if !rebuilt.with_context(|| format!("block {block}"))? {
+                // What a datanode that is away may have is not given up.
+                sources.check_reachable()?;
+                ensure!(!planted!(OneBlockFailsReconstruction), "failed to decode block {block}");
+                undecodable.push(block.local.0.cast_signed());
+            }
+        }
+        if !sources.has_witness() {
+            sources.check_reachable()?;
+        }
+        if !undecodable.is_empty() {
+            return self.keep_own_target(unfinished, undecodable).await;
         }
         while let Some(target) = unfinished.last() {
             let envelope = self.envelope(Type::CloseContainer, target);
@@ -135,13 +169,42 @@ impl<'a> Reconstruction<'a> {
         Ok(())
     }
 
-    /// Deletes a replica unless it is closed: only the response to the close may have been lost.
+    /// No command makes another datanode record what its replica lacks. SCM has each of the others coordinate its own.
+    async fn keep_own_target(
+        &self,
+        unfinished: &mut Vec<&Replica>,
+        undecodable: Vec<i64>,
+    ) -> anyhow::Result<()> {
+        let count = undecodable.len();
+        if let Some(own) = unfinished.iter().position(|it| it.node.uuid == self.store.datanode()) {
+            let container = self.store.require(self.container)?;
+            self.write(&container, move |store, it| store.finish_rebuild(it, &undecodable, false))
+                .await?;
+            unfinished.remove(own);
+        }
+        ensure!(unfinished.is_empty(), "failed to decode {count} blocks");
+        Ok(())
+    }
+
+    /// Runs a step on the write lane of a replica of this datanode, where its deletion runs too.
+    pub(super) async fn write(
+        &self,
+        container: &Arc<Container>,
+        step: impl FnOnce(&ContainerStore, &Arc<Container>) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), StoreError> {
+        let (store, moved) = (self.store.clone(), container.clone());
+        let threads = &container.volume().threads;
+        threads.write(self.container.0, move || step(&store, &moved)).wait().await
+    }
+
+    /// Deletes a replica unless it is finished: only the response to the close may have been lost.
     async fn discard(&self, target: &Replica) -> Result<(), BlockError> {
         let envelope = self.envelope(Type::ReadContainer, target);
         let read = Request { read_container: Some(Box::default()), ..envelope };
         let found = self.datanodes.send(&target.node, read).await?.read_container;
         let state = found.and_then(|it| it.container_data).map(|it| it.state());
-        if matches!(state, Some(State::Recovering | State::Unhealthy)) {
+        // SCM knows of an UNHEALTHY replica, and may have repaired others from it or be repairing it.
+        if state == Some(State::Recovering) {
             let delete = DeleteContainerRequestProto { force_delete: Some(true) };
             let envelope = self.envelope(Type::DeleteContainer, target);
             let request = Request { delete_container: Some(Box::new(delete)), ..envelope };
@@ -150,98 +213,62 @@ impl<'a> Reconstruction<'a> {
         Ok(())
     }
 
-    fn token(&self) -> Option<String> {
-        self.security.and_then(|security| security.own_container_token(self.container))
+    pub(super) fn token(&self) -> Option<String> {
+        self.security.as_ref().and_then(|security| security.own_container_token(self.container))
     }
 
-    fn envelope(&self, kind: Type, to: &Replica) -> Request {
+    pub(super) fn block_token(&self, block: BlockId) -> Option<String> {
+        self.security.as_ref().and_then(|security| security.own_token(block))
+    }
+
+    pub(super) fn block(&self, local: LocalId) -> BlockId {
+        BlockId { container: self.container, local, bcsid: 0 }
+    }
+
+    pub(super) fn envelope(&self, kind: Type, to: &Replica) -> Request {
         let container = self.container.0.cast_signed();
         inventory::command(kind, container, &to.node.uuid, self.token().as_deref())
     }
 
-    fn commands(&self, block: BlockId, to: &Replica) -> BlockCommands {
-        let token = self.security.and_then(|security| security.own_token(block));
+    pub(super) fn commands(&self, block: BlockId, to: &Replica) -> BlockCommands {
         let (replica_index, node) = (to.index.cast_signed(), to.node.uuid.clone());
-        BlockCommands { block, replica_index, node, token }
+        BlockCommands { block, replica_index, node, token: self.block_token(block) }
     }
 
-    /// The blocks that any source has, except those that one is about to delete.
-    async fn list_blocks(&self) -> anyhow::Result<Vec<LocalId>> {
-        let (mut blocks, mut deleted) = (BTreeSet::new(), BTreeSet::new());
-        let container = self.container.0.cast_signed();
-        for Replica { node, .. } in &self.sources {
-            let mut start = None;
-            loop {
-                let token = self.token();
-                let request =
-                    inventory::page(container, &node.uuid, token.as_deref(), start, PAGE_BLOCKS);
-                let page = self.datanodes.send(node, request).await?.list_block;
-                let mut page = page.context("the ListBlock response has no list")?.block_data;
-                page.retain(|block| block.flags() & inventory::UNLISTED == 0);
-                // A page begins with the last block of the one before. Java Ozone returns nothing if that is gone.
-                ensure!(
-                    start.is_none() || !page.is_empty(),
-                    "blocks were deleted during the listing"
-                );
-                for block in &page {
-                    let is_deleted = block.flags() & inventory::PENDING_DELETION != 0;
-                    let set = if is_deleted { &mut deleted } else { &mut blocks };
-                    set.insert(LocalId(block.block_id.local_id.cast_unsigned()));
-                }
-                let last = page.last().map(|block| block.block_id.local_id);
-                if std::mem::replace(&mut start, last) == last {
-                    break;
+    /// False if the block may belong to a key and cannot be decoded. An error is that of a target.
+    async fn reconstruct_block(
+        &self,
+        sources: &mut Sources<'_>,
+        block: BlockId,
+        written: &mut u64,
+    ) -> anyhow::Result<bool> {
+        let indexes: Vec<u32> = self.targets.iter().map(|target| target.index).collect();
+        let holders = sources.locate(block).await;
+        if holders.is_orphan_for(&indexes) {
+            tracing::info!(%block, "skipped an orphan block: too few replicas have committed it");
+            return Ok(true);
+        }
+        let cause = match BlockGroup::new(&self.datanodes, &holders.location, self.ec) {
+            Ok(group) => {
+                let length = holders.location.length;
+                match self.write_block(&group, (block, length), &indexes, written).await? {
+                    None => return Ok(true),
+                    Some(cause) => cause,
                 }
             }
-        }
-        Ok(blocks.difference(&deleted).copied().collect())
+            Err(cause) => cause,
+        };
+        Ok(!sources.is_loss(block, &cause).await)
     }
 
-    /// The sources that have a block, with the length that all of them have committed. An acknowledged block is on every replica, so
-    /// one that too few have to decode it was abandoned by its writer, or is being deleted: `None`.
-    async fn locate(&self, block: BlockId) -> anyhow::Result<Option<BlockLocation>> {
-        let length_at = async |source: &Replica| match self
-            .datanodes
-            .send(&source.node, self.commands(block, source).get_block())
-            .await
-        {
-            Ok(found) => Ok(found.get_block.and_then(|it| group_length(&it.block_data))),
-            Err(BlockError::Refused { code: Code::NoSuchBlock, .. }) => Ok(None),
-            Err(error) => Err(error),
-        };
-        let lengths = try_join_all(self.sources.iter().map(length_at)).await?;
-        let holders = || self.sources.iter().zip(&lengths).filter(|(_, it)| it.is_some());
-        let Some(length) = lengths.iter().flatten().copied().min() else { return Ok(None) };
-        let data_units = length.div_ceil(self.ec.chunk_bytes.into()).min(self.ec.data.into());
-        let has_cells = |index: u32| u64::from(index) <= data_units || index > self.ec.data;
-        if (holders().filter(|(it, _)| has_cells(it.index)).count() as u64) < data_units {
-            return Ok(None);
-        }
-        let pipeline = Pipeline {
-            id: PipelineId(uuid::Uuid::nil()),
-            kind: ReplicationType::Ec,
-            nodes: holders().map(|(it, _)| it.node.clone()).collect(),
-            order: Vec::new(),
-            leader: None,
-            replica_indexes: holders().map(|(it, _)| it.index).collect(),
-        };
-        let token = self.security.and_then(|security| security.own_token(block));
-        Ok(Some(BlockLocation {
-            block,
-            offset: 0,
-            length,
-            token,
-            pipeline: Some(Arc::new(pipeline)),
-        }))
-    }
-
-    async fn reconstruct_block(&self, block: BlockId, written: &mut u64) -> anyhow::Result<()> {
-        let Some(location) = self.locate(block).await? else {
-            tracing::info!(%block, "skipped an orphan block: too few replicas have committed it");
-            return Ok(());
-        };
-        let group = BlockGroup::new(&self.datanodes, &location, self.ec)?;
-        let indexes: Vec<u32> = self.targets.iter().map(|target| target.index).collect();
+    /// Returns why a stripe could not be decoded, if so. The block is not committed then.
+    async fn write_block(
+        &self,
+        group: &BlockGroup,
+        (block, length): (BlockId, u64),
+        indexes: &[u32],
+        written: &mut u64,
+    ) -> Result<Option<BlockError>, BlockError> {
         let open = |target: &Replica| {
             Ok((self.commands(block, target), self.datanodes.stream(&target.node)?, Vec::new()))
         };
@@ -250,10 +277,11 @@ impl<'a> Reconstruction<'a> {
         // The cells of one stripe are written while the next is decoded.
         let mut in_flight = Vec::<usize>::new();
         for stripe in 0..group.stripes() {
-            let cells = group.reconstruct(stripe, &indexes).await?;
+            let cells = group.reconstruct(stripe, indexes).await;
             for at in in_flight.drain(..) {
                 outputs[at].1.response().await?;
             }
+            let Ok(cells) = cells else { return Ok(cells.err()) };
             for (at, cell) in cells.into_iter().enumerate() {
                 let Some((chunk, data)) = cell else { continue };
                 self.pace.take(data.len()).await;
@@ -265,12 +293,12 @@ impl<'a> Reconstruction<'a> {
             }
         }
         for (at, (commands, stream, chunks)) in outputs.iter_mut().enumerate() {
-            stream.send(commands.put_group_block(std::mem::take(chunks), location.length, true));
+            stream.send(commands.put_group_block(std::mem::take(chunks), length, true));
             in_flight.push(at);
         }
         for at in in_flight {
             outputs[at].1.response().await?;
         }
-        Ok(())
+        Ok(None)
     }
 }

@@ -15,6 +15,7 @@ mod range;
 pub mod read;
 pub mod replicas;
 pub mod reply;
+mod scans;
 pub mod stream;
 mod tombstones;
 pub mod write;
@@ -22,7 +23,9 @@ pub mod write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use container_store::{Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError};
+use container_store::{
+    Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError, planted,
+};
 use hadoop_rpc::trace;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
@@ -37,6 +40,7 @@ use crate::heartbeat::Outbox;
 use crate::metrics::{self, CommandMetrics};
 use crate::security::Security;
 use reply::Handled;
+use scans::Scans;
 use tombstones::Tombstones;
 use write::{Origin, leaves_container_sound};
 
@@ -59,15 +63,27 @@ pub struct Dispatcher {
     security: Option<Arc<Security>>,
     /// When the last container was examined.
     examined: Mutex<Option<Instant>>,
+    /// What readers and operators want verified.
+    scans: Mutex<Scans>,
 }
 
 impl Dispatcher {
     /// `close_threshold`: part of its size at which SCM is asked to close a container.
     pub fn new(store: Arc<ContainerStore>, outbox: Arc<Outbox>, close_threshold: f64) -> Self {
         let metrics = CommandMetrics::default();
-        let (audit, security, examined) = (None, None, Mutex::default());
+        let (audit, security, examined, scans) = Default::default();
         let tombstones = Tombstones::new(store.host().clone());
-        Self { store, metrics, tombstones, outbox, close_threshold, audit, security, examined }
+        Self {
+            store,
+            metrics,
+            tombstones,
+            outbox,
+            close_threshold,
+            audit,
+            security,
+            examined,
+            scans,
+        }
     }
 
     /// Notes commands in a log from now on.
@@ -115,6 +131,13 @@ impl Dispatcher {
     pub async fn serve(self: &Arc<Self>, request: Request) -> Response {
         let request = Arc::new(request);
         let handled = self.clone().place(request.clone()).await;
+        // A request that has written nothing leaves no reservation.
+        if let Ok(id) = container_id(&request)
+            && self.store.get(id).is_some_and(|container| !container.is_on_disk())
+            && !planted!(RejectedWriteReserves)
+        {
+            self.store.release(id);
+        }
         let response = handled.unwrap_or_else(|error| reply::refusal(&request, &error));
         self.note(&request, &response);
         response
@@ -163,10 +186,11 @@ impl Dispatcher {
         tracing::debug!(container = %container.id(), ?origin, "container command");
         let begun = Instant::now();
         if is_read(kind, request) {
-            let result = read::run(&self.store, container, kind, request);
+            let mut result = read::run(&self.store, container, kind, request);
             self.metrics.done(kind, begun.elapsed(), metrics::bytes_of(request), result.is_err());
-            if let Err(error) = &result {
-                self.examine(container, request, error);
+            match &mut result {
+                Ok(response) => self.serve_scan_part(kind, container, request, response),
+                Err(error) => self.examine(container, request, error),
             }
             return result;
         }
@@ -239,34 +263,30 @@ impl Dispatcher {
                 return Err(lost(id));
             }
         }
-        let container = match (found, kind) {
-            (Some(container), Type::CreateContainer) if container.is_on_disk() => {
-                return Err(StoreError::new(
-                    Code::ContainerExists,
-                    format!("Container already exists with container Id {}", container.id()),
-                ));
-            }
-            (Some(container), _) => container,
-            (None, _) => {
-                let new = new()?.ok_or_else(|| {
-                    StoreError::new(
-                        Code::ContainerNotFound,
-                        format!("ContainerID {id} does not exist"),
-                    )
-                })?;
+        let checks = !planted!(RejectedWriteReserves);
+        let container = match found {
+            Some(container) => container,
+            None => {
+                let new = new()?.ok_or_else(|| not_found(id))?;
+                if new.replica_index > 0 && checks {
+                    self.check_datanode(request)?;
+                    check_is_first_write(kind, request)?;
+                }
                 self.store.reserve(id, &new)?.0
             }
         };
-        // Copies of one container are told apart by their node; full replicas are all the same.
-        if container.replica_index() > 0 && request.datanode_uuid != self.store.datanode() {
-            return Err(StoreError::new(
-                Code::InvalidArgument,
-                format!(
-                    "the request is for datanode {} but this is {}",
-                    request.datanode_uuid,
-                    self.store.datanode()
-                ),
-            ));
+        // Another request may have reserved it for another state or index.
+        if kind == Type::CreateContainer
+            && (container.is_on_disk() || checks && !is_as_requested(&container, request)?)
+        {
+            let message = format!("Container already exists with container Id {id}");
+            return Err(StoreError::new(Code::ContainerExists, message));
+        }
+        if container.replica_index() > 0 {
+            self.check_datanode(request)?;
+        }
+        if is_write && checks {
+            check_written_index(&container, request)?;
         }
         if is_write
             && container.state() == ReplicaState::Open
@@ -275,6 +295,16 @@ impl Dispatcher {
             self.ask_for_close(&container, Reason::ContainerFull);
         }
         Ok(container)
+    }
+
+    /// Replicas of an erasure-coded container are told apart by their datanode; full replicas are all the same.
+    fn check_datanode(&self, request: &Request) -> Result<(), StoreError> {
+        let (asked, own) = (&request.datanode_uuid, self.store.datanode());
+        if asked == own {
+            return Ok(());
+        }
+        let message = format!("the request is for datanode {asked} but this is {own}");
+        Err(StoreError::new(Code::InvalidArgument, message))
     }
 
     /// Refuses writes to a full disk and asks SCM to close the container.
@@ -396,13 +426,65 @@ fn new_container(kind: Type, request: &Request) -> Result<Option<NewContainer>, 
                 u32::try_from(create.replica_index.unwrap_or(0)).unwrap_or(0),
             );
             new.metadata = write::pairs(&create.metadata);
-            if is_recovery(request) {
-                new.state = ReplicaState::Recovering;
+            new.state = match create.state.map(State::try_from) {
+                None | Some(Ok(State::Open)) => ReplicaState::Open,
+                Some(Ok(State::Recovering)) => ReplicaState::Recovering,
+                _ => {
+                    return Err(StoreError::malformed(
+                        "a new container must be OPEN or RECOVERING",
+                    ));
+                }
+            };
+            if create.replica_index() < 0 {
+                return Err(StoreError::malformed("the replica index must not be negative"));
             }
             Ok(Some(new))
         }
         _ => Ok(None),
     }
+}
+
+/// Whether a reserved container is the one that a CreateContainer names.
+fn is_as_requested(container: &Container, request: &Request) -> Result<bool, StoreError> {
+    let new = new_container(Type::CreateContainer, request)?;
+    let found = (container.state(), container.replica_index());
+    Ok(new.is_some_and(|new| (new.state, new.replica_index) == found))
+}
+
+/// A write that continues a block must not create an erasure-coded replica: the cells before it are not here.
+fn check_is_first_write(kind: Type, request: &Request) -> Result<(), StoreError> {
+    let chunk = request.write_chunk.as_ref().and_then(|write| write.chunk_data.as_ref());
+    let mut committed = request.put_block.iter().flat_map(|put| &put.block_data.chunks);
+    let continues = match kind {
+        Type::WriteChunk => chunk.is_some_and(|chunk| chunk.offset > 0),
+        Type::PutBlock => committed.any(|chunk| chunk.len > 0),
+        _ => false,
+    };
+    if continues { Err(not_found(container_id(request)?)) } else { Ok(()) }
+}
+
+/// Cells are written only to the replica of their index. Older Java datanodes name no index when they reconstruct.
+fn check_written_index(container: &Container, request: &Request) -> Result<(), StoreError> {
+    let write = request.write_chunk.as_deref();
+    let puts = [
+        request.put_block.as_deref(),
+        write.and_then(|write| write.block.as_ref()),
+        request.put_small_file.as_ref().map(|small| &small.block),
+    ];
+    let ids = puts.into_iter().flatten().map(|put| put.block_data.block_id);
+    let mut named = ids.chain(write.map(|write| write.block_id)).map(|id| id.replica_index());
+    let (id, own) = (container.id(), container.replica_index());
+    match named.find(|index| *index != 0 && *index != own.cast_signed()) {
+        None => Ok(()),
+        Some(index) => Err(StoreError::new(
+            Code::ContainerNotFound,
+            format!("container {id} has replica index {own} here, but the write is for {index}"),
+        )),
+    }
+}
+
+fn not_found(id: ContainerId) -> StoreError {
+    StoreError::new(Code::ContainerNotFound, format!("ContainerID {id} does not exist"))
 }
 
 fn lost(id: ContainerId) -> StoreError {

@@ -67,7 +67,7 @@ pub fn run(
         Type::ReadChunk => {
             let read = need(&request.read_chunk, "ReadChunk")?;
             let id = &read.block_id;
-            container.check_replica_index(id.replica_index)?;
+            store.check_chunk_index(container, id)?;
             check_bcsid(container, id.block_commit_sequence_id)?;
             let chunk = &read.chunk_data;
             let data = store.read_chunk(container, id.local_id, chunk.offset, chunk.len)?;

@@ -87,7 +87,7 @@ pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
         metadata_storage_report: metadata.collect(),
         db_storage_report: Vec::new(),
         sent: Some(node.copies.sent()),
-        repairs_cells: None,
+        repairs_cells: Some(true),
     }
 }
 

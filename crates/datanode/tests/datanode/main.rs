@@ -3,6 +3,7 @@
 
 mod cluster;
 mod commands;
+mod erasure_coded;
 mod gaps;
 mod pipeline;
 mod reconfig;

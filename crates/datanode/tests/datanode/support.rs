@@ -67,6 +67,10 @@ impl Disks {
     }
 
     pub fn start_with(&self, settings: StoreSettings) -> Arc<Dispatcher> {
+        self.start_as(settings, "dn-1")
+    }
+
+    pub fn start_as(&self, settings: StoreSettings, id: &str) -> Arc<Dispatcher> {
         let databases = self.databases.clone();
         let open: OpenDatabase = Arc::new(move |path: &Path, _: &[&'static str]| {
             std::fs::create_dir_all(path).unwrap();
@@ -76,7 +80,7 @@ impl Disks {
         });
         let outbox = self.outbox.clone();
         let changes = Arc::new(move |replica| outbox.container_changed(&replica));
-        let store = ContainerStore::open(settings, "CID-1", "dn-1", &open, changes).unwrap();
+        let store = ContainerStore::open(settings, "CID-1", id, &open, changes).unwrap();
         Arc::new(Dispatcher::new(Arc::new(store), self.outbox.clone(), 0.9))
     }
 

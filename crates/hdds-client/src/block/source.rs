@@ -1,13 +1,17 @@
 //! The replicas that hold the same bytes of a block: requests go to one after the other until one succeeds.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
 use hdds_proto::datanode::{
     BlockData, ChecksumData, ChunkInfo, ContainerCommandRequestProto, ContainerCommandResponseProto,
 };
+use parking_lot::Mutex;
+use tokio::time::timeout;
 
 use super::chunk_lists::ReplicaId;
 use super::{BlockLocation, Node};
@@ -17,6 +21,9 @@ use crate::{BlockError, Datanodes};
 /// Said of a block that no datanode has reported.
 pub(super) const NO_REPLICA: &str =
     "the container has no known replica; check for dead datanodes with `ozone admin status`";
+
+/// How long a reader waits for a datanode to take the report of a checksum error.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a replica answers first.
 pub(super) enum Opened {
@@ -34,6 +41,8 @@ pub(super) struct Source {
     nodes: Vec<Node>,
     /// Index into `nodes` of the replica that answered last.
     preferred: AtomicUsize,
+    /// The datanodes that were told of a checksum error.
+    reported: Mutex<BTreeSet<String>>,
 }
 
 impl Source {
@@ -66,7 +75,8 @@ impl Source {
         nodes: Vec<Node>,
     ) -> Self {
         let (datanodes, location) = (datanodes.clone(), location.clone());
-        Self { datanodes, location, replica_index, nodes, preferred: AtomicUsize::new(0) }
+        let (preferred, reported) = Default::default();
+        Self { datanodes, location, replica_index, nodes, preferred, reported }
     }
 
     fn commands(&self, node: &Node) -> BlockCommands {
@@ -168,7 +178,7 @@ impl Source {
         let data = cut(data, 0, found);
         for chunk in &chunks {
             let own = data.slice((chunk.offset - start) as usize..).slice(..chunk.len as usize);
-            self.check(node, &Part::whole(chunk), &[own])?;
+            self.check(node, &Part::whole(chunk), &[own]).await?;
         }
         let end = length.min(range.end - start);
         Ok(Opened::Whole(data.slice((range.start - start) as usize..end as usize)))
@@ -183,7 +193,7 @@ impl Source {
             return Ok(None);
         }
         let data = small.data.response_data.map(buffers).unwrap_or_default();
-        self.check(node, &part, &data)?;
+        self.check(node, &part, &data).await?;
         Ok(Some(cut(data, 0, part.len as usize)))
     }
 
@@ -212,6 +222,11 @@ impl Source {
             .map(|found| found.block_data)
             .ok_or_else(|| malformed("the GetBlock response has no block".to_owned()))?;
         check_chunks(&block.chunks).map_err(malformed)?;
+        // The checksums of another index would match its cells.
+        let (stored, asked) = (block.block_id.replica_index(), self.replica_index.cast_signed());
+        if stored > 0 && asked > 0 && stored != asked {
+            return Err(malformed(format!("requested replica index {asked}, received {stored}")));
+        }
         Ok(block)
     }
 
@@ -236,11 +251,11 @@ impl Source {
             node: self.datanodes.address(node),
             message: "the ReadChunk response has no data".to_owned(),
         })?;
-        self.check(node, part, &data)?;
+        self.check(node, part, &data).await?;
         Ok(data)
     }
 
-    fn check(&self, node: &Node, part: &Part<'_>, data: &[Bytes]) -> Result<(), BlockError> {
+    async fn check(&self, node: &Node, part: &Part<'_>, data: &[Bytes]) -> Result<(), BlockError> {
         let found: u64 = data.iter().map(|buffer| buffer.len() as u64).sum();
         if found != part.len {
             let message = format!("requested {} bytes, received {found}", part.len);
@@ -250,13 +265,21 @@ impl Source {
             return Ok(());
         }
         let sums = &part.chunk.checksum_data;
-        chunk_checksum::verify_buffers(sums, part.first_piece, data).map_err(|source| {
-            BlockError::Corrupt {
-                node: self.datanodes.address(node),
-                block: self.location.block,
-                source,
-            }
-        })
+        let Err(source) = chunk_checksum::verify_buffers(sums, part.first_piece, data) else {
+            return Ok(());
+        };
+        Box::pin(self.report_corrupt(node, part.offset)).await;
+        let (node, block) = (self.datanodes.address(node), self.location.block);
+        Err(BlockError::Corrupt { node, block, source })
+    }
+
+    /// Has the datanode verify a chunk, once for this block. It is awaited because a command may exit right after its read.
+    async fn report_corrupt(&self, node: &Node, offset: u64) {
+        if self.reported.lock().insert(node.uuid.clone()) {
+            let request = self.commands(node).report_corrupt(offset);
+            // If the report is lost, the next reader or the scanner finds the corruption.
+            let _ = timeout(REPORT_TIMEOUT, self.datanodes.exchange(node, request)).await;
+        }
     }
 }
 

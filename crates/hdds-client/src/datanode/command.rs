@@ -98,6 +98,15 @@ impl BlockCommands {
         }
     }
 
+    /// Reports a checksum error in the chunk at `offset`: a GetBlock with a ReadContainer part, so that the block token authorizes
+    /// it. Ozonide's datanodes verify the chunk; others ignore the part.
+    pub fn report_corrupt(&self, offset: u64) -> ContainerCommandRequestProto {
+        ContainerCommandRequestProto {
+            read_container: Some(Box::default()),
+            ..self.get_block_range(&(offset..offset.saturating_add(1)))
+        }
+    }
+
     /// GetSmallFile: all data of the block, and its last chunk.
     pub fn get_small_file(&self) -> ContainerCommandRequestProto {
         ContainerCommandRequestProto {

@@ -3,9 +3,10 @@
 pub mod command;
 mod line;
 mod stream;
+mod transport;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
@@ -17,6 +18,7 @@ use tonic::transport::Endpoint;
 
 use self::line::Line;
 pub use self::stream::CommandStream;
+pub use self::transport::Transport;
 use crate::block::ChunkLists;
 use crate::ring::Ring;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
@@ -41,6 +43,8 @@ struct Inner {
     ratis: ratis::Channels,
     dialer: Dialer,
     chunk_lists: ChunkLists,
+    /// Takes the place of all connections.
+    transport: OnceLock<Arc<dyn Transport>>,
 }
 
 impl Datanodes {
@@ -60,6 +64,7 @@ impl Datanodes {
                 ratis: ratis::Channels::new(dialer.clone()),
                 dialer,
                 chunk_lists: ChunkLists::default(),
+                transport: OnceLock::new(),
             }),
         }
     }
@@ -77,6 +82,13 @@ impl Datanodes {
 
     pub(crate) fn chunk_lists(&self) -> &ChunkLists {
         &self.inner.chunk_lists
+    }
+
+    /// As [`Self::new`], but commands go over `transport`.
+    pub fn over(settings: BlockSettings, transport: Arc<dyn Transport>) -> Self {
+        let datanodes = Self::new(settings);
+        datanodes.inner.transport.get_or_init(|| transport);
+        datanodes
     }
 
     /// Settings in force.
@@ -127,6 +139,9 @@ impl Datanodes {
         let address = self.address(node);
         let unreachable =
             |message: String| BlockError::Unreachable { node: address.clone(), message };
+        if let Some(transport) = self.inner.transport.get() {
+            return transport.exchange(node, request).await.map_err(unreachable);
+        }
         let line = self.line(&address)?;
         let _slot = line.slots.acquire().await.map_err(|error| unreachable(error.to_string()))?;
         let timeout = self.settings.read_timeout;

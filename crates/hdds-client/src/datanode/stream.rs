@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::Either;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
 };
@@ -11,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::line::Line;
-use super::{status_text, succeeded};
+use super::{status_text, succeeded, transport};
 use crate::{BlockError, Datanodes, Node};
 
 /// Sends commands without waiting for the responses to earlier ones. Its owner bounds how many are outstanding.
@@ -30,11 +31,18 @@ impl Datanodes {
     /// The address is invalid.
     pub fn stream(&self, node: &Node) -> Result<CommandStream, BlockError> {
         let address = self.address(node);
-        let line = self.line(&address)?;
         let (requests, queue) = unbounded_channel();
         let (sender, responses) = unbounded_channel();
+        let way = match self.inner.transport.get() {
+            Some(transport) => Either::Left((transport.clone(), node.clone())),
+            None => Either::Right(self.line(&address)?),
+        };
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
-            if let Err(status) = forward(line, queue, &sender).await {
+            let forwarded = match way {
+                Either::Left(way) => transport::forward(way, queue, &sender).await,
+                Either::Right(line) => forward(line, queue, &sender).await,
+            };
+            if let Err(status) = forwarded {
                 let _ = sender.send(Err(status));
             }
         }));

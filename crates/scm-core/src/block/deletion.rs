@@ -311,6 +311,12 @@ impl Core {
             {
                 self.replication_failed(status.cmd_id, now);
             }
+            if status.r#type == i32::from(Type::ReconstructEcContainersCommand)
+                && status.status != i32::from(CommandState::Pending)
+            {
+                let has_succeeded = status.status == i32::from(CommandState::Executed);
+                self.repair_ended(status.cmd_id, has_succeeded, now);
+            }
             if status.r#type != i32::from(Type::DeleteBlocksCommand)
                 || status.status == i32::from(CommandState::Pending)
             {

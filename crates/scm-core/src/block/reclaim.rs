@@ -68,13 +68,20 @@ impl Reclaim {
 fn is_mostly_deleted(container: &Container, waiting: Waiting, share: f64) -> bool {
     let by_blocks = waiting.blocks as f64 >= share * container.blocks_max().max(1) as f64;
     // Only reports know the bytes. One that counts less than what is deleted is too old to judge by.
-    let reported = container.replicas.iter().map(|replica| replica.used_bytes).max().unwrap_or(0);
+    let used = container.replicas.iter().map(|replica| replica.used_bytes);
+    let reported = match container.replication {
+        // Its replicas differ in size, and a transaction has the mean.
+        ReplicationConfig::Ec(ec) => {
+            used.fold(0, u64::saturating_add) / u64::from(ec.data + ec.parity)
+        }
+        _ => used.max().unwrap_or(0),
+    };
     let is_recent = reported >= waiting.bytes
         || container.replicas.iter().any(|replica| replica.keys >= container.blocks_max().max(1));
     let by_bytes = is_recent
         && waiting.bytes.min(reported) >= DELETED_BYTES_MIN
         && waiting.bytes as f64 >= share * reported as f64;
-    matches!(container.replication, ReplicationConfig::Ratis(_))
+    !matches!(container.replication, ReplicationConfig::StandAlone(_))
         && share > 0.0
         && (by_blocks || by_bytes)
 }

@@ -129,6 +129,7 @@ impl Core {
         self.copy_is_there(container, index, has_changed, now);
         if is_damage {
             self.cannot_send(container, index);
+            self.forget_repair(container, index);
         }
         // Until everybody has reported, a sound copy says nothing about the container: all are looked at then.
         let is_news = has_changed && !self.safe_mode.is_active();
@@ -193,6 +194,7 @@ impl Core {
             has_extra_blocks: false,
             has_pending_deletions: report.has_pending_deletions(),
             deleted_checksum: report.deleted_blocks_checksum(),
+            undecodable: u32::try_from(report.undecodable_blocks()).unwrap_or(u32::MAX),
             sequence: report.block_commit_sequence_id.unwrap_or(0).cast_signed(),
             used_bytes: report.used.unwrap_or(0).max(0).cast_unsigned(),
             keys: report.key_count.unwrap_or(0).max(0).cast_unsigned(),

@@ -116,6 +116,8 @@ pub struct Replica {
     pub has_pending_deletions: bool,
     /// Checksum over the ids of its deleted blocks; 0 if it is not reported.
     pub deleted_checksum: u32,
+    /// Blocks that its last reconstruction or repair could not decode.
+    pub undecodable: u32,
     /// Bytes in use.
     pub used_bytes: u64,
     /// Blocks.
@@ -133,7 +135,10 @@ impl Replica {
             let content = (it.sequence, it.tail, it.log_term, it.checksum, it.has_extra_blocks);
             (it.state, it.index, it.empty, content, it.has_extra_blocks && it.has_pending_deletions)
         };
+        // Erasure-coded replicas have no sequence id, and are compared by their blocks.
+        let blocks = |it: &Self| (it.keys, it.has_pending_deletions, it.undecodable);
         facts(self) != facts(other)
+            || self.index > 0 && self.is_settled() && blocks(self) != blocks(other)
     }
 }
 

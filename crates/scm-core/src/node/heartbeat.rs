@@ -131,6 +131,7 @@ impl Core {
             let before = node.sent.replace(sent).unwrap_or(sent);
             self.bytes_sent += sent.saturating_sub(before);
         }
+        node.repairs_cells = report.repairs_cells();
         let had_disks = node.has_disks_for_pipeline(&self.rules);
         node.storage.clone_from(&report.storage_report);
         node.metadata_storage.clone_from(&report.metadata_storage_report);

@@ -13,7 +13,7 @@ use hdds_types::{
 };
 
 use super::{Command, Node, NodeIndex};
-use crate::ledger::{Container, ReplicaState};
+use crate::ledger::Container;
 use crate::{Core, Millis};
 
 /// Containers looked at under one lock.
@@ -434,13 +434,9 @@ impl Core {
                 && !self.awaits_close(container, node.index, now);
         }
         // Parts that others lost do not keep it here.
-        let own = container.replica(node.index).map(|replica| replica.index);
-        container.replicas.iter().any(|replica| {
-            Some(replica.index) == own
-                && replica.state == ReplicaState::Closed
-                && self.nodes.at(replica.node).is_some_and(Node::is_usable)
-        }) || node.operational == OperationalState::EnteringMaintenance
-            && !self.examine(container, &[], now).health.lacks_copies()
+        self.is_index_elsewhere(container, node.index, now)
+            || node.operational == OperationalState::EnteringMaintenance
+                && !self.examine(container, &[], now).health.lacks_copies()
     }
 
     /// Its closed pipelines go as soon as their members had their time, not with the next round over all.

@@ -68,6 +68,8 @@ pub struct Node {
     pub metadata_storage: Vec<MetadataStorageReportProto>,
     /// Bytes of containers that it has sent to others, as it told last.
     pub sent: Option<u64>,
+    /// It repairs erasure-coded replicas in place, and reconstructs from corrupt ones. Java datanodes and earlier releases do not.
+    pub repairs_cells: bool,
     /// How busy its Raft logs are.
     pub logs: LogWork,
     /// Blocks that it was given lately.

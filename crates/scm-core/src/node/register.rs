@@ -129,6 +129,7 @@ impl Core {
             storage: Vec::new(),
             metadata_storage: Vec::new(),
             sent: None,
+            repairs_cells: false,
             logs: LogWork::default(),
             intake: super::Intake::default(),
             queue: CommandQueue::default(),

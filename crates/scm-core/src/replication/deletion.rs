@@ -127,7 +127,7 @@ impl Core {
             && let DeleteReason::Surplus(node) | DeleteReason::MakesRoom(node) = reason
         {
             let makes_room = reason == DeleteReason::MakesRoom(node);
-            return Self::check_index_redundant(container, ec, copies, find(node)?, makes_room);
+            return self.check_index_redundant(container, ec, copies, find(node)?, makes_room);
         }
         match reason {
             DeleteReason::Surplus(node) if self.is_undecided(container, copies) => {

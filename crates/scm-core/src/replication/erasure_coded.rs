@@ -2,10 +2,14 @@
 //!
 //! | a replica index is | step |
 //! |---|---|
-//! | lost or corrupt | reconstructed from the others |
+//! | corrupt or incomplete | repaired in place (`repair.rs`); reconstructed elsewhere if its datanode cannot do that |
+//! | lost | reconstructed from the others, corrupt ones included |
 //! | only on a datanode that is going out of service | replicated |
 //! | in a crowded rack | replicated to a less crowded one, which makes it a duplicate |
 //! | on several datanodes | the surplus is deleted |
+//!
+//! A corrupt replica has mostly intact cells, and a healthy one may have corrupt cells that no scan has found. So while a replica
+//! index is not healthy, the replicas that a deletion counts on are read whole before it.
 
 use std::cmp::Reverse;
 
@@ -14,13 +18,16 @@ use smallvec::SmallVec;
 
 use super::deletion::Permit;
 use super::examine::{Copies, Held, SURPLUS, victim_rank};
+use super::reconstruction::Sources;
 use super::{Copying, DeleteReason, Health, Kind, Plan, Reconstruction, Step};
-use crate::Core;
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{NodeIndex, Rack};
 use crate::placement::{most_in_one_rack, replicas_in};
+use crate::{Core, Millis};
 
 type Indexes = SmallVec<[u8; 4]>;
+/// Datanodes whose replicas must be read whole before a deletion.
+type Unverified = Vec<NodeIndex>;
 
 /// The replica indexes of a container, by where their best replica is.
 #[derive(Default)]
@@ -80,6 +87,7 @@ impl Core {
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
+        now: Millis,
         plan: &mut Plan,
     ) {
         if copies.is_empty() && !container.was_reported() {
@@ -98,16 +106,30 @@ impl Core {
             self.replicate_index(container, copies, (*index, &census), because, plan);
         }
         plan.urgency = u8::try_from(readable.saturating_sub(data)).unwrap_or(SURPLUS - 1);
-        if readable < data {
-            let is_missing = readable + census.corrupt < data;
-            plan.health = if is_missing { Health::Missing } else { Health::Unhealthy };
-            plan.obstacle = Some("fewer replica indexes are healthy than it has data blocks");
-            return;
+        let mut to_verify = Unverified::new();
+        let has_surplus = readable >= data
+            && self.remove_duplicates(container, ec, copies, &census, &mut to_verify, plan);
+        if readable + census.corrupt >= data {
+            self.plan_reconstruction(container, ec, copies, &census, &mut to_verify, plan);
         }
-        let has_surplus = self.remove_duplicates(container, copies, &census, plan);
-        if !census.lost.is_empty() || !leaving.is_empty() {
+        // A deletion changes what the replicas are compared with.
+        if !plan.steps.iter().any(|it| matches!(it.step, Step::Delete(_))) {
+            self.plan_repairs(container, (ec, copies), &to_verify, now, plan);
+        }
+        let is_undecodable =
+            |it: &Held<'_>| it.replica.undecodable > 0 && census.lost.contains(&it.replica.index);
+        if readable + census.corrupt < data {
+            plan.health = Health::Missing;
+            plan.obstacle = Some("fewer replica indexes are left than it has data blocks");
+        } else if copies.iter().any(is_undecodable) {
+            plan.health = Health::Unhealthy;
+            plan.obstacle = Some(
+                "some blocks have too few intact cells to be decoded; the logs of the datanodes name them",
+            );
+        } else if readable < data {
+            plan.health = Health::Unhealthy;
+        } else if !census.lost.is_empty() || !leaving.is_empty() {
             plan.health = Health::UnderReplicated;
-            self.plan_reconstruction(container, ec, copies, &census, plan);
         } else if has_surplus {
             (plan.health, plan.urgency) = (Health::OverReplicated, SURPLUS);
         } else if let Some(index) = self.crowded_index(copies, &census) {
@@ -119,9 +141,51 @@ impl Core {
         }
     }
 
+    /// Whether a datanode in service has all that the replica on `node` has, or all of it that can be decoded.
+    pub(crate) fn is_index_elsewhere(
+        &self,
+        container: &Container,
+        node: NodeIndex,
+        now: Millis,
+    ) -> bool {
+        let (copies, own) = (self.copies_of(container, now), container.replica(node));
+        let replaces = |it: &Held<'_>, own: &Replica| match it.replica.state {
+            ReplicaState::Closed => it.good,
+            ReplicaState::Unhealthy => {
+                !own.is_sound()
+                    && it.replica.keys >= own.keys
+                    && self.is_verified(container, &copies, it, true)
+            }
+            _ => false,
+        };
+        let mut usable = copies.iter().filter(|it| it.node.is_usable());
+        own.is_some_and(|own| usable.any(|it| it.replica.index == own.index && replaces(it, own)))
+    }
+
     fn is_index_coming(&self, container: &Container, index: u8) -> bool {
         let orders = self.replication.pending.of(container.id);
         orders.iter().any(|order| order.kind == Kind::Copy && order.index == index)
+    }
+
+    /// The replicas that can be read, except the one on `without`.
+    pub(super) fn sources(
+        &self,
+        ec: Ec,
+        copies: &Copies<'_>,
+        without: Option<NodeIndex>,
+    ) -> Sources {
+        let mut copies = copies.clone();
+        copies.retain(|copy| Some(copy.replica.node) != without);
+        let healthy: Vec<_> =
+            indexes(ec).filter_map(|index| Some((index, source(&copies, index)?))).collect();
+        let readable = copies.iter().filter(|copy| copy.is_readable());
+        let mut others: Vec<_> = readable.map(|it| (it.replica.index, it.replica.node)).collect();
+        others.retain(|it| {
+            !healthy.contains(it)
+                && indexes(ec).any(|index| index == it.0)
+                && !planted!(self, CorruptReplicasAreNoSources)
+        });
+        Sources { healthy, others }
     }
 
     fn plan_reconstruction(
@@ -130,28 +194,41 @@ impl Core {
         ec: Ec,
         copies: &Copies<'_>,
         census: &Census,
+        to_verify: &mut Unverified,
         plan: &mut Plan,
     ) {
         let mut missing = census.lost.clone();
-        missing.retain(|index| !self.is_index_coming(container, *index));
+        missing.retain(|index| {
+            let is_repaired =
+                |it: &Held<'_>| it.replica.index == *index && self.awaits_repair(container, it);
+            !self.is_index_coming(container, *index) && !copies.iter().any(is_repaired)
+        });
         if missing.is_empty() {
             return;
         }
-        let sources: Vec<_> =
-            indexes(ec).filter_map(|index| Some((index, source(copies, index)?))).collect();
-        if sources.len() < ec.data as usize {
+        let sources = self.sources(ec, copies, None);
+        let has_source =
+            |index: &u8| sources.healthy.iter().chain(&sources.others).any(|it| it.0 == *index);
+        if indexes(ec).filter(has_source).count() < ec.data as usize {
             plan.obstacle = Some("too few replicas are closed and reachable to reconstruct from");
             return;
         }
         let deletes_already = plan.steps.iter().any(|it| matches!(it.step, Step::Delete(_)));
-        let spare = copies.iter().map(|copy| copy.replica.node).find(|node| {
-            !deletes_already
-                && self.check_deletion(container, copies, DeleteReason::MakesRoom(*node)).is_ok()
-        });
-        if spare.is_none() && self.free_datanodes(container) == 0 {
+        let is_crowded = self.free_datanodes(container) == 0;
+        let mut spare = None;
+        for victim in copies.iter().filter(|_| !deletes_already) {
+            match self.unverified_for(container, ec, copies, victim, true) {
+                Ok(nodes) if nodes.is_empty() => spare = spare.or(Some(victim.replica.node)),
+                Ok(nodes) if is_crowded => to_verify.extend(nodes),
+                _ => {}
+            }
+        }
+        if spare.is_none() && is_crowded {
             plan.obstacle = Some("every datanode in service has a replica already");
         }
-        let step = Reconstruction { sources, missing, beside: census.racks.clone(), spare };
+        let needs_other_sources = sources.healthy.len() < ec.data as usize;
+        let beside = census.racks.clone();
+        let step = Reconstruction { sources, needs_other_sources, missing, beside, spare };
         plan.add(Step::Reconstruct(step), "these replica indexes are lost or corrupt");
     }
 
@@ -194,8 +271,10 @@ impl Core {
     fn remove_duplicates(
         &self,
         container: &Container,
+        ec: Ec,
         copies: &Copies<'_>,
         census: &Census,
+        to_verify: &mut Unverified,
         plan: &mut Plan,
     ) -> bool {
         let has_twin = |copy: &&Held<'_>| {
@@ -212,13 +291,18 @@ impl Core {
             let is_moved = self.replication.is_moved(container.id, copy.replica.node);
             // With more blocks than its twin, it has missed deletions.
             let excess = (replicas_in(&racks, copy.node.rack), copy.replica.keys);
-            (is_closed(copy.replica), !is_moved, Reverse(excess), victim_rank(container, copy.node))
+            let is_whole = copy.good && is_closed(copy.replica);
+            (is_whole, !is_moved, Reverse(excess), victim_rank(container, copy.node))
         });
-        let mut reasons = duplicates.iter().map(|copy| DeleteReason::Surplus(copy.replica.node));
-        match reasons.find(|reason| self.check_deletion(container, copies, *reason).is_ok()) {
-            Some(reason) => {
-                plan.add(Step::Delete(reason), "another datanode has its replica index")
+        let mut deletable = duplicates.iter().filter_map(|victim| {
+            Some((victim, self.unverified_for(container, ec, copies, victim, false).ok()?))
+        });
+        match deletable.next() {
+            Some((victim, unverified)) if unverified.is_empty() => {
+                let reason = DeleteReason::Surplus(victim.replica.node);
+                plan.add(Step::Delete(reason), "another datanode has its replica index");
             }
+            Some((_, unverified)) => to_verify.extend(unverified),
             None if census.lost.is_empty() => {
                 plan.obstacle = Some("no duplicate is known to be complete, so all are kept");
             }
@@ -229,39 +313,75 @@ impl Core {
 
     /// Whether a replica may go: for another of its index, or if it is corrupt and `makes_room`, for a reconstruction.
     pub(super) fn check_index_redundant(
+        &self,
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
         victim: &Held<'_>,
         makes_room: bool,
     ) -> Result<Permit, &'static str> {
+        let Replica { node, index, .. } = *victim.replica;
+        let is_safe = self.unverified_for(container, ec, copies, victim, makes_room)?.is_empty();
+        let permit = Permit::Replica { node, index, force: true, kept: None };
+        is_safe.then_some(permit).ok_or("the replicas that replace it are not verified")
+    }
+
+    /// The replicas that must be verified before `victim` may go; an error if it must stay whatever they show.
+    fn unverified_for(
+        &self,
+        container: &Container,
+        ec: Ec,
+        copies: &Copies<'_>,
+        victim: &Held<'_>,
+        makes_room: bool,
+    ) -> Result<Unverified, &'static str> {
         let Replica { node, index, keys, .. } = *victim.replica;
         if container.state != ContainerState::Closed || !victim.can_go() {
             return Err(
                 "the container is not closed, or the datanode is not healthy and in service",
             );
         }
-        let permit = Permit::Replica { node, index, force: true, kept: None };
+        let is_unverified = |it: &&Held<'_>| {
+            self.is_repairable(it) && !self.is_verified(container, copies, it, true)
+        };
+        let sources = self.sources(ec, copies, Some(node)).healthy;
         if makes_room {
-            let sources = indexes(ec).filter_map(|index| source(copies, index)).count();
-            let is_safe =
-                !victim.good && sources >= ec.data as usize && !copies.iter().any(|it| it.doomed);
-            return is_safe.then_some(permit).ok_or("it is healthy, or cannot be reconstructed");
+            if victim.good
+                || self.awaits_repair(container, victim)
+                || sources.len() < ec.data as usize
+                || copies.iter().any(|it| it.doomed)
+            {
+                return Err(
+                    "it is healthy, or can be repaired in place, or cannot be reconstructed",
+                );
+            }
+            if victim.replica.empty || planted!(self, CorruptReplicaMakesRoom) {
+                return Ok(Unverified::new());
+            }
+            let is_source = |it: &&Held<'_>| sources.contains(&(it.replica.index, it.replica.node));
+            let unverified = copies.iter().filter(is_source).filter(is_unverified);
+            return (sources.len() > ec.data as usize)
+                .then(|| unverified.map(|it| it.replica.node).collect())
+                .ok_or("the other replicas would have no redundancy left");
         }
-        // Every replica lists every block, but a late writer may have recreated one with nothing but its own block.
-        let others = copies.iter().filter(|it| it.replica.index != index && is_closed(it.replica));
-        let mut counts: Vec<u64> = others.map(|copy| copy.replica.keys).collect();
-        counts.sort_unstable();
-        let least = counts.get(counts.len() / 2).map_or(keys, |median| keys.min(*median));
-        let replaces = |it: &Held<'_>| {
+        // A replica with more blocks than all others, which are complete in number, has missed deletions.
+        let others =
+            || copies.iter().filter(|it| it.replica.node != node && it.replica.is_settled());
+        let is_whole = sources.len() == indexes(ec).count();
+        let has_missed_deletions =
+            is_whole && victim.replica.delete_transaction < container.delete_transaction;
+        let most = others().map(|it| it.replica.keys).max().unwrap_or(0);
+        let least = if has_missed_deletions { most.min(keys) } else { keys };
+        let replaces = |it: &&Held<'_>| {
             it.replica.node != node
                 && it.can_go()
                 && is_closed(it.replica)
                 && it.replica.keys >= least
         };
-        let is_replaced = healthy(copies, index).any(replaces);
-        is_replaced
-            .then_some(permit)
-            .ok_or("no other replica in service is known to hold its index")
+        let twin = healthy(copies, index).filter(replaces).min_by_key(is_unverified);
+        let twin = twin.ok_or("no other replica in service is known to hold its index")?;
+        let is_certain = is_whole && twin.replica.keys >= most || victim.replica.empty;
+        let twin = Some(twin).filter(|it| !is_certain && is_unverified(it));
+        Ok(twin.map(|it| it.replica.node).into_iter().collect())
     }
 }

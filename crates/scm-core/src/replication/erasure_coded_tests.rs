@@ -116,6 +116,21 @@ fn an_excluded_datanode_is_used_only_if_the_others_are_too_few() {
 }
 
 #[test]
+fn an_open_container_whose_blocks_are_deleted_is_closed() {
+    let mut world = cluster(&["/a"; 5]);
+    let AllocatedBlock { container, local, .. } = allocate(&mut world, &request()).unwrap();
+    let blocks = [crate::block::DeletedKeyBlock { container, local, sizes: None }];
+    let call = world.core.plan_deletion(&blocks).or_else(|| {
+        world.settle();
+        world.core.plan_deletion(&blocks)
+    });
+    world.apply(call.unwrap());
+    world.core.delete_blocks(world.now);
+    world.settle();
+    assert_eq!(world.core.ledger.container(container).unwrap().state, ContainerState::Closing);
+}
+
+#[test]
 fn too_few_datanodes_are_counted_in_the_error() {
     let mut world = cluster(&["/a"; 5]);
     let wide = BlockRequest { replication: ec("rs-6-3-1024k"), ..request() };
@@ -146,24 +161,146 @@ fn one_command_reconstructs_all_lost_indexes() {
     assert_eq!(world.core.replication.health(ID), Health::Healthy);
 }
 
+/// From now on these datanodes repair in place.
+fn upgrade(world: &mut World, numbers: impl IntoIterator<Item = u8>) {
+    for number in numbers {
+        let report = hdds::NodeReportProto { repairs_cells: Some(true), ..node_report(100 << 30) };
+        let mut heartbeat = world.heartbeat(number);
+        heartbeat.node_report = Some(report);
+        world.beat(&heartbeat);
+    }
+}
+
+/// The datanodes that are told to repair their replicas, each with whether it reads all cells. All report success.
+fn repairs(world: &mut World) -> Vec<(u8, bool)> {
+    let (mut commands, mut repairs) = (turn(world), Vec::new());
+    assert_eq!(deletions(&commands), [] as [u8; 0]);
+    commands.sort_by_key(|(number, _)| *number);
+    for (number, command) in commands {
+        let Some(it) = command.reconstruct_ec_containers_command_proto else { continue };
+        assert!(it.in_place(), "{it:?}");
+        repairs.push((number, it.verify_data()));
+        let status = hdds::CommandStatus {
+            cmd_id: it.cmd_id,
+            status: hdds::command_status::Status::Executed.into(),
+            r#type: command.command_type,
+            ..Default::default()
+        };
+        let mut heartbeat = world.heartbeat(number);
+        heartbeat.command_status_reports =
+            vec![hdds::CommandStatusReportsProto { cmd_status: vec![status] }];
+        world.beat(&heartbeat);
+    }
+    repairs
+}
+
+fn with_blocks(index: u8, blocks: i64) -> ContainerReplicaProto {
+    ContainerReplicaProto { key_count: Some(blocks), ..unit(index, State::Closed) }
+}
+
+/// Datanode n reports index n with the nth number of blocks.
+fn report_blocks(world: &mut World, blocks: [i64; 5]) {
+    (1..).zip(blocks).for_each(|(index, it)| drop(world.report(index, with_blocks(index, it))));
+}
+
 #[test]
-fn a_corrupt_replica_makes_room_only_while_the_others_can_replace_it() {
+fn a_closed_replica_without_the_blocks_of_its_group_is_repaired_in_place() {
     let mut world = with_container(&["/a"; 5]);
-    for index in 1..=3 {
+    upgrade(&mut world, 1..=5);
+    report_blocks(&mut world, [0, 29, 29, 29, 29]);
+    assert_eq!(world.core.replication.health(ID), Health::UnderReplicated);
+    assert!(repairs(&mut world).contains(&(1, false)));
+    world.report(1, with_blocks(1, 29));
+    assert_eq!((repairs(&mut world), world.core.replication.health(ID)), (vec![], Health::Healthy));
+}
+
+#[test]
+fn an_incomplete_replica_of_a_java_datanode_is_reconstructed_without_it_and_then_deleted() {
+    let mut world = with_container(&["/a"; 6]);
+    report_blocks(&mut world, [29, 11, 29, 29, 29]);
+    assert_eq!(reconstructions(&turn(&mut world)), [(vec![1, 3, 4, 5], vec![(6, 2)])]);
+    world.report(6, with_blocks(2, 29));
+    assert_eq!(deletions(&turn(&mut world)), [2]);
+}
+
+#[test]
+fn an_orphan_costs_one_comparison_and_pending_deletions_none() {
+    let mut world = with_container(&["/a"; 6]);
+    upgrade(&mut world, 1..=6);
+    report_blocks(&mut world, [29; 5]);
+    for index in 2..=5 {
+        let pending = Some(true);
+        world.report(
+            index,
+            ContainerReplicaProto { has_pending_deletions: pending, ..with_blocks(index, 29) },
+        );
+    }
+    world.report(1, with_blocks(1, 20));
+    assert_eq!((repairs(&mut world), world.core.replication.health(ID)), (vec![], Health::Healthy));
+    report_blocks(&mut world, [20, 20, 21, 20, 20]);
+    assert_eq!(repairs(&mut world).len(), 5);
+    world.pass(world.core.rules.order_timeout_ms);
+    assert_eq!((repairs(&mut world), world.core.replication.health(ID)), (vec![], Health::Healthy));
+}
+
+#[test]
+fn a_corrupt_replica_is_repaired_in_place_when_no_datanode_is_free() {
+    let mut world = with_container(&["/a"; 5]);
+    upgrade(&mut world, 1..=5);
+    kill(&mut world, &[3]);
+    world.report(1, unit(1, State::Unhealthy));
+    assert_eq!(repairs(&mut world), [(1, true)]);
+    let undecodable_blocks = Some(2);
+    world.report(1, ContainerReplicaProto { undecodable_blocks, ..unit(1, State::Unhealthy) });
+    assert_eq!(
+        (repairs(&mut world), world.core.replication.health(ID)),
+        (vec![], Health::Unhealthy)
+    );
+    let text = world.core.explain_container(ID, world.now).unwrap().join("\n");
+    assert!(text.contains("2 undecodable blocks"), "{text}");
+}
+
+#[test]
+fn a_corrupt_replica_of_a_java_datanode_makes_room_only_beside_verified_redundancy() {
+    let mut world = with_container(&["/a"; 5]);
+    upgrade(&mut world, 4..=5);
+    for index in 1..=2 {
         world.report(index, unit(index, State::Unhealthy));
     }
-    assert_eq!(deletions(&turn(&mut world)), [] as [u8; 0]);
-    assert_eq!(world.core.replication.health(ID), Health::Unhealthy);
-    world.report(3, unit(3, State::Closed));
-    let [first] = deletions(&turn(&mut world))[..] else { panic!() };
-    world.report(first, unit(first, State::Deleted));
+    assert_eq!(repairs(&mut world), []);
+    world.report(2, unit(2, State::Closed));
+    assert_eq!(repairs(&mut world), [(4, true), (5, true)]);
+    assert_eq!(deletions(&turn(&mut world)), [1]);
+}
+
+#[test]
+fn corrupt_replicas_are_sources_for_a_datanode_that_can_read_them() {
+    let mut world = with_container(&["/a"; 8]);
+    upgrade(&mut world, [7]);
+    for index in 1..=2 {
+        world.report(index, unit(index, State::Unhealthy));
+    }
+    kill(&mut world, &[3]);
     let commands = turn(&mut world);
-    assert!(deletions(&commands).is_empty() && reconstructions(&commands).len() == 1);
+    assert_eq!(reconstructions(&commands), [(vec![4, 5], vec![(7, 1)])]);
+    let command =
+        commands.iter().find_map(|it| it.1.reconstruct_ec_containers_command_proto.as_ref());
+    assert_eq!(command.unwrap().other_sources.len(), 2);
+}
+
+#[test]
+fn a_duplicate_in_a_degraded_container_goes_only_after_its_twin_is_verified() {
+    let mut world = with_container(&["/a"; 5]);
+    upgrade(&mut world, 1..=5);
+    world.report(5, unit(1, State::Unhealthy));
+    assert_eq!(repairs(&mut world), [(1, true)]);
+    assert_eq!(deletions(&turn(&mut world)), [5]);
 }
 
 #[test]
 fn a_replica_that_a_late_writer_recreated_never_replaces_the_complete_one() {
     let mut world = with_container(&["/a"; 6]);
+    report_blocks(&mut world, [10; 5]);
     let mut recreated = unit(2, State::Closed);
     recreated.key_count = Some(1);
     world.report(6, recreated);

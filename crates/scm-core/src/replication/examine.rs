@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::compare::matches_closed;
 use super::life_cycle::has_closed_replica;
-use super::{DeleteReason, Health, Kind, Order, Reconciliation, Reconstruction};
+use super::{DeleteReason, Health, Kind, Order, Reconciliation, Reconstruction, Repair};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Node, NodeIndex, Rack};
 use crate::{Core, Millis};
@@ -40,6 +40,8 @@ pub enum Step {
     Copy(Copying),
     /// Lost replicas of an erasure-coded container are decoded from the others.
     Reconstruct(Reconstruction),
+    /// A replica of an erasure-coded container rebuilds the cells that it lacks.
+    Repair(Repair),
 }
 
 /// Copies to make.
@@ -168,7 +170,7 @@ impl Core {
             }
             ContainerState::QuasiClosed | ContainerState::Closed => {
                 self.close_left_copies(container, &copies, fresh, now, &mut plan);
-                self.examine_closed(container, &copies, &mut plan);
+                self.examine_closed(container, &copies, now, &mut plan);
             }
         }
         if let Some(pipeline) = self.pipeline_that_fails_to_close(container, &copies, now) {
@@ -252,6 +254,12 @@ impl Core {
             })
         };
         let mut copies: Copies<'a> = container.replicas.iter().filter_map(held).collect();
+        if let ReplicationConfig::Ec(ec) = container.replication {
+            for at in 0..copies.len() {
+                let is_complete = !self.is_incomplete(container, ec, &copies, &copies[at]);
+                copies[at].good &= is_complete;
+            }
+        }
         let has_good = copies.iter().any(|copy| copy.good);
         let sound = copies.iter().filter(|copy| copy.replica.is_sound());
         let best = sound.map(|copy| copy.replica.sequence).max();
@@ -305,7 +313,13 @@ impl Core {
         }
     }
 
-    fn examine_closed(&self, container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
+    fn examine_closed(
+        &self,
+        container: &Container,
+        copies: &Copies<'_>,
+        now: Millis,
+        plan: &mut Plan,
+    ) {
         let is_undecided = self.is_undecided(container, copies);
         if is_undecided && has_closed_replica(container, copies) {
             return plan
@@ -317,7 +331,9 @@ impl Core {
             return;
         }
         match container.replication {
-            ReplicationConfig::Ec(ec) => self.examine_erasure_coded(container, ec, copies, plan),
+            ReplicationConfig::Ec(ec) => {
+                self.examine_erasure_coded(container, ec, copies, now, plan)
+            }
             _ if is_undecided => self.examine_stuck(container, copies, plan),
             _ => self.examine_full_copies(container, copies, plan),
         }

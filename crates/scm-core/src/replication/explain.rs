@@ -43,6 +43,7 @@ impl Core {
                 (Kind::Copy, None) => format!("replicating to {node}"),
                 (Kind::Delete, _) => format!("deleting the replica on {node}"),
                 (Kind::Reconcile, _) => format!("reconciling the replica on {node}"),
+                (Kind::Repair, _) => format!("repairing the replica on {node}"),
                 (Kind::Close { .. }, _) => format!("closing the replica on {node}"),
             };
             lines.push(format!("In progress for {seconds} s, times out in {rest} s: {what}"));
@@ -85,12 +86,18 @@ impl Core {
                 (false, _) if replica.last_sequence() < container.sequence => {
                     ", does not count: it is behind the container's sequence id"
                 }
+                (false, _) if replica.index > 0 && replica.is_sound() => {
+                    ", does not count: it has fewer blocks than the other replica indexes"
+                }
                 (false, _) => ", does not count",
                 _ => "",
             };
             let mut facts = format!("{} blocks", replica.keys);
             if replica.index > 0 {
                 facts += &format!(", replica index {}", replica.index);
+            }
+            if replica.undecodable > 0 {
+                facts += &format!(", {} undecodable blocks", replica.undecodable);
             }
             if replica.checksum != 0 {
                 facts += &format!(", checksum {:x}", replica.checksum);
@@ -142,6 +149,9 @@ impl Core {
             Step::Reconstruct(wanted) => {
                 let indexes: Vec<String> = wanted.missing.iter().map(u8::to_string).collect();
                 format!("reconstruct replica index {}", indexes.join(" and "))
+            }
+            Step::Repair(repair) => {
+                format!("verify and repair the replica on {}", self.name(repair.node))
             }
             Step::Copy(copying) => {
                 let sources: Vec<String> =

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use super::divergence::Attempts;
 use super::health::Book;
 use super::pending::Pending;
+use super::repair::RepairAttempts;
 use super::retry::Failures;
 use super::{Copying, DeleteReason, Health, Kind, Order, Plan, Planned, Step};
 use crate::ledger::Replica;
@@ -48,6 +49,7 @@ pub struct Manager {
     pub(super) origins_lost: FxHashSet<ContainerId>,
     pub(super) reconciled: FxHashMap<ContainerId, Attempts>,
     pub(super) failures: FxHashMap<ContainerId, Failures>,
+    pub(super) repairs: FxHashMap<ContainerId, Vec<RepairAttempts>>,
     book: Book,
     /// To be looked at soon, with the datanodes that have just reported.
     suspects: BTreeMap<ContainerId, SmallVec<[NodeIndex; 2]>>,
@@ -157,6 +159,7 @@ impl Default for Manager {
             origins_lost: FxHashSet::default(),
             reconciled: FxHashMap::default(),
             failures: FxHashMap::default(),
+            repairs: FxHashMap::default(),
             book: Book::default(),
             suspects: BTreeMap::new(),
             reviews: VecDeque::new(),
@@ -294,6 +297,7 @@ impl Core {
             self.replication.moved.remove(&id);
         }
         self.cannot_send(id, node);
+        self.forget_repair(id, node);
         self.suspect(id, None);
     }
 
@@ -337,6 +341,7 @@ impl Core {
         if plan.steps.is_empty() && !self.is_being_copied(id) {
             self.replication.failures.remove(&id);
         }
+        self.forget_needless_repairs(id);
         let mut waits = false;
         for planned in &plan.steps {
             waits |= !planned.at_once || self.take_step(id, planned, now) != Outcome::Done;
@@ -373,7 +378,7 @@ impl Core {
                         self.note_failure(id, &order);
                     }
                     Kind::Delete => self.replication.totals.deletions_late += 1,
-                    Kind::Close { .. } | Kind::Reconcile => {}
+                    Kind::Close { .. } | Kind::Reconcile | Kind::Repair => {}
                 }
             }
             self.suspect(id, None);
@@ -521,6 +526,7 @@ impl Core {
             Step::Reconcile(ref reconciliation) => {
                 self.order_reconciliation(id, reconciliation, now)
             }
+            Step::Repair(ref repair) => self.order_repair(id, repair, now),
             Step::Copy(_) | Step::Reconstruct(_) => Outcome::Later,
         }
     }

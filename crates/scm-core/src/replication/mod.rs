@@ -28,6 +28,7 @@ mod life_cycle;
 mod manager;
 mod pending;
 mod reconstruction;
+mod repair;
 mod retry;
 #[cfg(test)]
 mod safety_tests;
@@ -44,3 +45,4 @@ pub use health::Health;
 pub use manager::{Manager, Totals};
 pub(crate) use pending::{Kind, Order};
 pub use reconstruction::Reconstruction;
+pub use repair::Repair;

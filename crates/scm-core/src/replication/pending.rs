@@ -18,6 +18,8 @@ pub(crate) enum Kind {
     Delete,
     /// The replica there is to fetch what it lacks.
     Reconcile,
+    /// The erasure-coded replica there is to rebuild the cells that it lacks.
+    Repair,
     /// The copy there is to close.
     Close {
         /// For good.
@@ -92,7 +94,7 @@ impl Pending {
         self.loads.get(&node).map_or(0, |load| load.deleting)
     }
 
-    /// Replicas that a datanode has to reconcile.
+    /// Replicas that a datanode has to reconcile or repair.
     pub(crate) fn reconciling(&self, node: NodeIndex) -> usize {
         self.loads.get(&node).map_or(0, |load| load.reconciling)
     }
@@ -135,7 +137,9 @@ impl Pending {
                 step(&mut self.deletions);
                 step(&mut self.loads.entry(order.node).or_default().deleting);
             }
-            Kind::Reconcile => step(&mut self.loads.entry(order.node).or_default().reconciling),
+            Kind::Reconcile | Kind::Repair => {
+                step(&mut self.loads.entry(order.node).or_default().reconciling);
+            }
             Kind::Close { .. } => {}
         }
     }

@@ -10,11 +10,22 @@ use crate::node::{Command, NodeIndex, Rack};
 use crate::placement::Candidate;
 use crate::{Core, Millis, convert};
 
+/// The replicas that are read, each with its replica index.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Sources {
+    /// One closed replica for each index that has one.
+    pub healthy: Vec<(u8, NodeIndex)>,
+    /// Corrupt, incomplete and duplicate replicas. Only datanodes that repair cells read them.
+    pub others: Vec<(u8, NodeIndex)>,
+}
+
 /// Replicas to decode from the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reconstruction {
-    /// One closed replica for each index that has one.
-    pub sources: Vec<(u8, NodeIndex)>,
+    /// What they are decoded from.
+    pub sources: Sources,
+    /// The healthy sources are too few, so the targets must be datanodes that read the others.
+    pub needs_other_sources: bool,
     /// The replica indexes to make.
     pub missing: SmallVec<[u8; 4]>,
     /// Racks of the replicas that stay.
@@ -45,11 +56,15 @@ impl Core {
             }
             return Outcome::Later;
         }
-        let Some(coordinator) = self.choose_source(&targets) else {
+        let mut able = targets.clone();
+        able.retain(|node| self.repairs_cells(*node));
+        let Some(coordinator) = self.choose_source(if able.is_empty() { &targets } else { &able })
+        else {
             self.replication.totals.replications_deferred += 1;
             return Outcome::Later;
         };
-        let command = self.reconstruct_command(id, wanted, &targets);
+        let command = self.reconstruct_command(id, &wanted.sources, &targets, &wanted.missing);
+        let command = command.map(Command::ReconstructContainer);
         let Some((to, command)) = self.nodes.id(coordinator).zip(command) else {
             return Outcome::Later;
         };
@@ -62,6 +77,7 @@ impl Core {
             let order = Order::on(*target, Kind::Copy, now, until);
             self.replication.pending.add(id, Order { source, index, bytes, command, ..order });
             self.replication.totals.copies_ordered += 1;
+            self.note_reconstruction(id, *target);
         }
         if targets.len() == wanted.missing.len() {
             return Outcome::Done;
@@ -78,6 +94,7 @@ impl Core {
         field: &[Candidate],
     ) -> Vec<NodeIndex> {
         let (mut field, mut targets) = (field.to_vec(), Vec::new());
+        field.retain(|it| !wanted.needs_other_sources || self.repairs_cells(it.node));
         let (sources, beside) = (SmallVec::new(), wanted.beside.clone());
         let mut next = Copying { sources, index: 0, count: 1, beside, spare: None };
         for index in &wanted.missing {
@@ -90,25 +107,31 @@ impl Core {
         targets
     }
 
-    fn reconstruct_command(
+    fn repairs_cells(&self, node: NodeIndex) -> bool {
+        self.nodes.at(node).is_some_and(|node| node.repairs_cells)
+    }
+
+    pub(super) fn reconstruct_command(
         &self,
         id: ContainerId,
-        wanted: &Reconstruction,
+        sources: &Sources,
         targets: &[NodeIndex],
-    ) -> Option<Command> {
+        indexes: &[u8],
+    ) -> Option<Box<ReconstructEcContainersCommandProto>> {
         let details = |node: &NodeIndex| Some((*self.nodes.at(*node)?.details).clone());
         let source = |(index, node): &(u8, NodeIndex)| {
             let (datanode_details, replica_index) = (details(node)?, i32::from(*index));
             Some(DatanodeDetailsAndReplicaIndexProto { datanode_details, replica_index })
         };
         let (.., ec) = convert::replication_proto(self.ledger.container(id)?.replication);
-        Some(Command::ReconstructContainer(Box::new(ReconstructEcContainersCommandProto {
+        Some(Box::new(ReconstructEcContainersCommandProto {
             container_id: id.0.cast_signed(),
-            sources: wanted.sources.iter().map(source).collect::<Option<_>>()?,
+            sources: sources.healthy.iter().map(source).collect::<Option<_>>()?,
+            other_sources: sources.others.iter().map(source).collect::<Option<_>>()?,
             targets: targets.iter().map(details).collect::<Option<_>>()?,
-            missing_container_indexes: wanted.missing.iter().copied().take(targets.len()).collect(),
+            missing_container_indexes: indexes.iter().copied().take(targets.len()).collect(),
             ec_replication_config: ec?,
             ..Default::default()
-        })))
+        }))
     }
 }

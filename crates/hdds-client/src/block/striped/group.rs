@@ -231,7 +231,8 @@ impl BlockGroup {
                     *fetch = result.map_or_else(
                         |error| {
                             tracing::debug!(block = %self.block, stripe, unit, %error, "failed to read a cell; decoding it");
-                            last = Some(error);
+                            // A checksum error says more than that a datanode is gone.
+                            last = last.take().filter(is_corrupt).or(Some(error));
                             Fetch::Failed
                         },
                         Fetch::Done,
@@ -294,4 +295,8 @@ impl BlockGroup {
         let all: Option<Vec<Bytes>> = wanted.iter().map(data).collect();
         all.ok_or_else(|| failure(self.block, "a cell was not decoded"))
     }
+}
+
+fn is_corrupt(error: &BlockError) -> bool {
+    matches!(error, BlockError::NoReplica { last, .. } if matches!(**last, BlockError::Corrupt { .. }))
 }

@@ -1,0 +1,32 @@
+//! Another way to the datanodes than gRPC, for simulations and tests.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use hdds_proto::datanode::{
+    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
+};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tonic::Status;
+
+use crate::Node;
+
+/// Carries commands to the port 9859 of datanodes.
+pub trait Transport: Send + Sync {
+    /// The response to a command, or why none came.
+    fn exchange(&self, to: &Node, request: Request)
+    -> BoxFuture<'static, Result<Response, String>>;
+}
+
+/// Serves a [`super::CommandStream`], one command after the other.
+pub(super) async fn forward(
+    (transport, node): (Arc<dyn Transport>, Node),
+    mut queue: UnboundedReceiver<Request>,
+    responses: &UnboundedSender<Result<Response, Status>>,
+) -> Result<(), Status> {
+    while let Some(request) = queue.recv().await {
+        let response = transport.exchange(&node, request).await.map_err(Status::unavailable)?;
+        let _ = responses.send(Ok(response));
+    }
+    Ok(())
+}
