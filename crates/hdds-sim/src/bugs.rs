@@ -22,6 +22,16 @@ pub enum Bug {
     WaitsForEveryOrigin,
     /// Each repaired chunk raises the BCSID of the replica.
     RepairRaisesBcsid,
+    /// A write for another datanode leaves a reservation, which a reconstruction takes over, and no replica index is checked.
+    RejectedWriteReserves,
+    /// A CLOSED erasure-coded replica counts whatever blocks it has.
+    IncompleteReplicasCount,
+    /// A corrupt erasure-coded replica is deleted to make room as soon as the others seem enough to decode.
+    CorruptReplicaMakesRoom,
+    /// A corrupt erasure-coded replica is neither a source nor repaired in place.
+    CorruptReplicasAreNoSources,
+    /// A block that cannot be decoded fails the whole reconstruction.
+    OneBlockFailsReconstruction,
 }
 
 thread_local! {
@@ -39,6 +49,13 @@ impl Bug {
             Self::ChunksAreNotSynced => (None, Some(StoreBug::ChunksAreNotSynced)),
             Self::FailedSyncIsRetried => (None, Some(StoreBug::FailedSyncIsRetried)),
             Self::RepairRaisesBcsid => (None, Some(StoreBug::RepairRaisesBcsid)),
+            Self::RejectedWriteReserves => (None, Some(StoreBug::RejectedWriteReserves)),
+            Self::OneBlockFailsReconstruction => {
+                (None, Some(StoreBug::OneBlockFailsReconstruction))
+            }
+            Self::IncompleteReplicasCount => (Some(ScmBug::IncompleteReplicasCount), None),
+            Self::CorruptReplicaMakesRoom => (Some(ScmBug::CorruptReplicaMakesRoom), None),
+            Self::CorruptReplicasAreNoSources => (Some(ScmBug::CorruptReplicasAreNoSources), None),
         };
         OF_SCM.set(scm);
         PLANTED.set(store);

@@ -19,11 +19,10 @@ use scm_core::block::{AllocatedBlock, Allocation, BlockRequest, DeletedKeyBlock}
 
 use crate::oracle::{BlockKey, Content};
 use crate::random::Random;
-use crate::striped::{self, Requests};
 use crate::world::{Event, World, node_number};
 
 /// The largest block, in bytes.
-const BLOCK_BYTES_MAX: u64 = 2_000;
+pub const BLOCK_BYTES_MAX: u64 = 2_000;
 
 /// A request of a writer.
 struct Step {
@@ -47,8 +46,6 @@ struct Writing {
 #[derive(Default)]
 pub struct Writer {
     replicated: Option<Writing>,
-    /// A block group with its length and its datanodes, and the requests that remain.
-    striped: Option<(BlockKey, usize, Vec<usize>, Requests)>,
 }
 
 /// The requests that write `data` as a block.
@@ -102,11 +99,6 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
 impl World {
     /// The turn of a client.
     pub fn write(&mut self, writer: usize) {
-        if self.writers[writer].striped.is_some() {
-            self.continue_group(writer);
-            let pause = self.latency();
-            return self.after(pause, Event::Writer(writer));
-        }
         let writing = self.writers[writer].replicated.take();
         let writing = match writing {
             Some(writing) => self.continue_block(writing),
@@ -116,8 +108,16 @@ impl World {
                 self.delete_blocks(block.as_slice());
                 None
             }
+            None if self.is_erasure_coded && self.random.percent(15) => {
+                if let Some((key, data, _)) = self.random.choose(self.oracle.groups()) {
+                    self.read_group(key, data, false);
+                }
+                None
+            }
             None if self.is_erasure_coded && self.random.percent(80) => {
-                self.begin_group(writer);
+                if self.write_group(writer) {
+                    return;
+                }
                 None
             }
             None => self.begin_block(),
@@ -132,7 +132,8 @@ impl World {
         self.after(pause, Event::Writer(writer));
     }
 
-    fn allocate(&mut self, replication: ReplicationConfig) -> Option<AllocatedBlock> {
+    /// A new block, if SCM has one now.
+    pub fn allocate(&mut self, replication: ReplicationConfig) -> Option<AllocatedBlock> {
         let request = BlockRequest {
             size: BLOCK_BYTES_MAX,
             count: 1,
@@ -150,44 +151,13 @@ impl World {
         blocks.pop().filter(|_| matches!(allocation, Allocation::Done))
     }
 
-    fn draw_data(&mut self) -> Vec<u8> {
+    /// The content of a block.
+    pub fn draw_data(&mut self) -> Vec<u8> {
         let len = self.random.within(1..=BLOCK_BYTES_MAX);
         let mut data: Vec<u8> =
             (0..len.div_ceil(8)).flat_map(|_| self.random.number().to_le_bytes()).collect();
         data.truncate(len as usize);
         data
-    }
-
-    fn begin_group(&mut self, writer: usize) {
-        let Some(allocated) = self.allocate(ReplicationConfig::Ec(striped::EC)) else { return };
-        let (block, data) = ((allocated.container, allocated.local), self.draw_data());
-        let members = allocated.pipeline.members.iter();
-        let nodes: Vec<usize> = members.map(|member| node_number(member.uuid())).collect();
-        let contents = striped::encode(&data);
-        let units = nodes.iter().copied().zip(1..).zip(contents.iter().map(Vec::as_slice));
-        let requests = self.plan_group(block, data.len() as u64, &units.collect::<Vec<_>>());
-        self.oracle.block_is_allocated(block, Content::Striped(contents));
-        nodes.iter().for_each(|node| self.missed.replica_is_written(block.0, *node));
-        self.writers[writer].striped = Some((block, data.len(), nodes, requests));
-    }
-
-    fn continue_group(&mut self, writer: usize) {
-        let Some((block, len, nodes, mut requests)) = self.writers[writer].striped.take() else {
-            return;
-        };
-        let commit = requests.front().filter(|it| it.1.put_block.is_some()).map(|it| it.0);
-        if !self.send_next(&mut requests, None) {
-            return self.oracle.block_is_finished(block);
-        }
-        if let Some((node, index)) = nodes.iter().zip(1..).find(|(node, _)| commit == Some(**node))
-        {
-            self.oracle.unit_is_committed(block, *node, index);
-        }
-        if requests.is_empty() {
-            self.oracle.group_is_acknowledged(block, len);
-        } else {
-            self.writers[writer].striped = Some((block, len, nodes, requests));
-        }
     }
 
     fn begin_block(&mut self) -> Option<Writing> {

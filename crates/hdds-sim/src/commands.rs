@@ -82,7 +82,7 @@ impl World {
         } else if let Some(replicate) = command.replicate_container_command_proto {
             self.replicate(node, &replicate);
         } else if let Some(command) = command.reconstruct_ec_containers_command_proto {
-            self.reconstruct(node, &command);
+            self.reconstruct(node, command);
         } else if let Some(command) = command.reconcile_container_command_proto {
             self.reconcile(node, &command);
         } else if let Some(delete) = command.delete_blocks_command_proto {

@@ -131,6 +131,21 @@ impl World {
         });
     }
 
+    /// The real reader returns every block group that no fault has destroyed.
+    pub fn verify_reads(&mut self) {
+        let groups: Vec<_> = self.oracle.groups().collect();
+        if groups.is_empty() {
+            return;
+        }
+        groups
+            .into_iter()
+            .for_each(|(key, data, is_excused)| self.read_group(key, data, !is_excused));
+        self.wait_until(|world| match world.tasks.of_clients.len() {
+            0 => Ok(()),
+            count => Err(format!("{count} reads do not end")),
+        });
+    }
+
     fn describe(&self, container: &Container) -> String {
         let (core, id) = (self.scms.core(), container.id);
         let explained = core.explain_container(id, self.now).unwrap_or_default().join(" ");
@@ -161,11 +176,11 @@ impl World {
                 return Err(format!("block {key:?} is unreadable; {}", self.describe(container)));
             }
         }
-        let whole = replicas.iter().filter(|((operational, _, replica), has_all)| {
-            *has_all
-                && *operational == OperationalState::InService
-                && replica.state() == container_store::ReplicaState::Closed
+        let whole = replicas.iter().filter(|((operational, ..), has_all)| {
+            *has_all && *operational == OperationalState::InService
         });
+        let whole = whole.map(|((.., replica), _)| replica);
+        let closed = whole.clone().filter(|it| it.state() == container_store::ReplicaState::Closed);
         // Nothing can be repaired from a replica that is corrupt or gone.
         let best = container.replicas.iter().map(|it| it.sequence.max(it.tail)).max().unwrap_or(0);
         let best_term = container.replicas.iter().map(|it| it.log_term).max().unwrap_or(0);
@@ -176,15 +191,16 @@ impl World {
         });
         let (is_whole, has_source) = match container.replication {
             ReplicationConfig::Ec(ec) => {
-                let whole: BTreeSet<_> =
-                    whole.map(|((.., replica), _)| replica.replica_index()).collect();
-                let sources = replicas.iter().map(|((.., replica), _)| replica);
-                let sources =
-                    sources.filter(|it| it.state() != container_store::ReplicaState::Unhealthy);
-                let sources: BTreeSet<_> = sources.map(|it| it.replica_index()).collect();
-                (whole.len() == (ec.data + ec.parity) as usize, sources.len() >= ec.data as usize)
+                let indexes = (ec.data + ec.parity) as usize;
+                let closed: BTreeSet<_> = closed.map(|it| it.replica_index()).collect();
+                let whole: BTreeSet<_> = whole.map(|it| it.replica_index()).collect();
+                let (excused, kept): (Vec<_>, Vec<_>) =
+                    self.oracle.blocks_of(id).partition(|(_, block)| block.is_excused);
+                // A block that is lost keeps the container unhealthy, but not the others from being rebuilt.
+                let can_improve = !kept.is_empty() && (excused.is_empty() || whole.len() < indexes);
+                (closed.len() == indexes, can_improve)
             }
-            _ => (whole.count() >= 3, has_source),
+            _ => (closed.count() >= 3, has_source),
         };
         let is_settled = match (container.state, core.replication.health(id)) {
             (ContainerState::Deleted, _) => true,

@@ -1,5 +1,8 @@
 //! What goes wrong.
 
+use std::path::Path;
+
+use container_store::Container;
 use hdds_types::{ContainerId, OperationalState};
 use ratis_core::Millis;
 use scm_core::node::{HostName, Task};
@@ -12,7 +15,7 @@ use crate::world::{Event, Outage, World};
 const SECOND: Millis = 1_000;
 const DAY: Millis = 86_400 * SECOND;
 /// Datanodes of a run, lost ones included.
-const NODES_MAX: usize = 9;
+pub const NODES_MAX: usize = 9;
 
 /// A datanode as an operator names it.
 pub fn operator_name(node: usize) -> HostName {
@@ -37,7 +40,10 @@ impl World {
         }
         let running = (0..self.nodes.len()).filter(|node| self.nodes[*node].process.is_some());
         if let Some(node) = self.random.choose(running) {
-            match self.random.below(100) {
+            match self.random.below(if self.is_erasure_coded { 140 } else { 100 }) {
+                100..112 => self.replace_at_same_address(node),
+                112..135 => self.corrupt_several_replicas(),
+                135.. => self.leave_empty_replica(node),
                 0..22 => self.interrupt(node, true),
                 22..34 => self.cut_power_of_many(),
                 34..42 => self.interrupt(node, false),
@@ -65,7 +71,7 @@ impl World {
     }
 
     /// Stops a datanode within its next few writes to a disk, or in a moment.
-    fn blow_fuse(&mut self, node: usize, outage: Outage, at_once: bool) {
+    pub fn blow_fuse(&mut self, node: usize, outage: Outage, at_once: bool) {
         if self.nodes[node].outage.is_some() {
             return;
         }
@@ -213,10 +219,19 @@ impl World {
         let chunks = container.dir().join("chunks");
         let machine = self.nodes[node].machine.clone();
         let Some(file) = self.random.choose(machine.host().entries(&chunks)) else { return };
-        tracing::info!(node, path = %file.path.display(), "FAULT: a bit flips");
-        machine.flip_bit(&file.path, self.random.number() as usize);
-        self.oracle.replica_is_corrupt(node, container.id());
-        self.process(node).changed.lock().insert(container.id());
+        self.flip_bit_in(node, &container, &file.path);
+    }
+
+    /// Flips a bit in a file of a replica.
+    pub fn flip_bit_in(&mut self, node: usize, replica: &Container, path: &Path) {
+        tracing::info!(node, path = %path.display(), "FAULT: a bit flips");
+        self.nodes[node].machine.flip_bit(path, self.random.number() as usize);
+        let block = path.file_stem().and_then(|name| name.to_str()?.parse().ok());
+        match block.filter(|_| replica.replica_index() > 0) {
+            Some(local) => self.oracle.cell_is_corrupt(node, (replica.id(), local)),
+            None => self.oracle.replica_is_corrupt(node, replica.id()),
+        }
+        self.process(node).changed.lock().insert(replica.id());
         self.audit(node);
     }
 

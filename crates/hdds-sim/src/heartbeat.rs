@@ -29,7 +29,12 @@ fn node_report(process: &Process) -> NodeReportProto {
         ..Default::default()
     };
     let storage_report = process.store.storage_reports();
-    NodeReportProto { storage_report, metadata_storage_report: vec![logs], ..Default::default() }
+    NodeReportProto {
+        storage_report,
+        metadata_storage_report: vec![logs],
+        repairs_cells: Some(true),
+        ..Default::default()
+    }
 }
 
 fn pipeline_report(process: &Process) -> PipelineReportsProto {
@@ -47,7 +52,7 @@ impl World {
         let node = &self.nodes[number];
         DatanodeDetailsProto {
             uuid: Some(node.id.to_string()),
-            ip_address: format!("192.0.2.{number}"),
+            ip_address: format!("192.0.2.{}", node.address),
             host_name: host_name(number),
             ports: vec![Port { name: "RATIS".to_owned(), value: 9858 }],
             persisted_op_state: Some(convert::operational_state_proto(node.operational).into()),

@@ -9,8 +9,8 @@
 //! ```
 //! A run has three phases: clients write while faults occur; faults end and the cluster must recover; everything is deleted and no
 //! data may remain. What is simulated instead of real: RocksDB (`database`), the threads and sockets of `multiraft` (`member`) and of
-//! the datanode (`process`, `heartbeat`, `commands`), SCM's own Raft log (`scm`), and the coordinator of an EC
-//! reconstruction (`striped`).
+//! the datanode (`process`, `heartbeat`, `commands`), SCM's own Raft log (`scm`), and the writer of replicated blocks
+//! (`client`). Erasure-coded blocks are written, read, reconstructed and repaired by the real code (`striped`, `tasks`).
 //!
 //! Start reading at [`run`], then `faults`, `oracle` and `ending`.
 
@@ -21,6 +21,7 @@ mod commands;
 mod database;
 mod disk;
 mod ending;
+mod erasure_faults;
 mod faults;
 mod heartbeat;
 mod machine;
@@ -31,6 +32,7 @@ mod random;
 mod reclaim;
 mod scm;
 mod striped;
+mod tasks;
 mod trace;
 mod world;
 
@@ -81,7 +83,9 @@ fn simulate(mut world: World) -> Result<Summary, String> {
     world.after(6_000, Event::Fault);
     let duration = world.random.within(20_000..=120_000);
     world.run(duration);
-    for phase in [World::end_faults, World::verify_recovery, World::verify_deletion] {
+    for phase in
+        [World::end_faults, World::verify_recovery, World::verify_reads, World::verify_deletion]
+    {
         if world.oracle.violation.is_none() {
             phase(&mut world);
         }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use container_store::{Container, ContainerStore, ReplicaState};
 use hdds_proto::datanode::DatanodeBlockId;
 use hdds_types::ContainerId;
@@ -32,8 +33,16 @@ enum Holding {
 pub enum Content {
     /// The same on each.
     Replicated(Vec<u8>),
-    /// By replica index.
-    Striped(Vec<Vec<u8>>),
+    /// The data of the group, and what each replica index has of them.
+    Striped(Bytes, Vec<Vec<u8>>),
+}
+
+impl Content {
+    /// Of a block group with these data.
+    pub fn striped(data: Bytes) -> Self {
+        let units = if data.is_empty() { Vec::new() } else { crate::striped::encode(&data) };
+        Self::Striped(data, units)
+    }
 }
 
 /// A block that is not deleted.
@@ -45,6 +54,8 @@ pub struct Block {
     holders: BTreeMap<usize, Holding>,
     /// The replica index that a holder has, if the block is erasure coded.
     indexes: BTreeMap<usize, u32>,
+    /// Replica indexes of which a cell has become corrupt. SCM may delete a duplicate of one before that is found.
+    corrupt_indexes: BTreeSet<u32>,
     /// When a fault last took a disk that had it.
     lost_holder_at: Option<Millis>,
     /// A fault has taken the last disk that had it.
@@ -56,7 +67,7 @@ impl Block {
     pub fn replicas_needed(&self) -> usize {
         match self.content {
             Content::Replicated(_) => 1,
-            Content::Striped(_) => crate::striped::EC.data as usize,
+            Content::Striped(..) => crate::striped::EC.data as usize,
         }
     }
 
@@ -74,7 +85,7 @@ impl Block {
         let Some((len, bcsid)) = self.acknowledged else { return false };
         let data = match &self.content {
             Content::Replicated(data) => &data[..len],
-            Content::Striped(units) => &units[replica.replica_index() as usize - 1],
+            Content::Striped(_, units) => &units[replica.replica_index() as usize - 1],
         };
         let id = DatanodeBlockId {
             container_id: key.0.0.cast_signed(),
@@ -121,6 +132,7 @@ impl Oracle {
         let block = Block {
             content,
             indexes: BTreeMap::new(),
+            corrupt_indexes: BTreeSet::new(),
             acknowledged: None,
             is_finished: false,
             holders: BTreeMap::new(),
@@ -140,13 +152,14 @@ impl Oracle {
         }
     }
 
-    /// All its datanodes have.
-    pub fn group_is_acknowledged(&mut self, key: BlockKey, len: usize) {
-        let Some(block) = self.blocks.get_mut(&key) else { return };
-        tracing::info!(?key, len, holders = ?block.indexes, "acknowledged");
-        self.acknowledged += 1;
-        (block.acknowledged, block.is_excused, block.is_finished) =
-            (Some((len, 0)), block.is_lost(), true);
+    /// The acknowledged block groups, each with its data and whether a fault excuses its loss.
+    pub fn groups(&self) -> impl Iterator<Item = (BlockKey, Bytes, bool)> {
+        self.blocks.iter().filter_map(|(key, block)| match &block.content {
+            Content::Striped(data, _) if !data.is_empty() => {
+                Some((*key, data.clone(), block.is_excused))
+            }
+            _ => None,
+        })
     }
 
     /// Its client has finished or given up.
@@ -212,6 +225,18 @@ impl Oracle {
         self.corrupt.insert((node, id));
     }
 
+    /// A fault has changed one block of an erasure-coded replica. Its other blocks count as before.
+    pub fn cell_is_corrupt(&mut self, node: usize, key: BlockKey) {
+        self.has_lost_hardware = true;
+        self.corrupt.insert((node, key.0));
+        if let Some(block) = self.blocks.get_mut(&key)
+            && block.holders.remove(&node).is_some()
+        {
+            block.is_excused |= block.is_lost();
+            block.corrupt_indexes.extend(block.indexes.get(&node));
+        }
+    }
+
     /// A datanode deletes a replica.
     pub fn replica_is_deleted(&mut self, node: usize, id: ContainerId) {
         let mut last = None;
@@ -222,6 +247,8 @@ impl Oracle {
             {
                 block.is_excused |=
                     block.lost_holder_at.is_some_and(|at| self.now < at + UNNOTICED_MS);
+                let index = block.indexes.get(&node);
+                block.is_excused |= index.is_some_and(|it| block.corrupt_indexes.contains(it));
                 last = last.or((!block.is_excused).then_some(*key));
             }
         }
@@ -241,7 +268,8 @@ impl Oracle {
             let Some((_, bcsid)) = block.acknowledged else { continue };
             if !block.is_readable((store, replica), *key) {
                 // The replica of a deposed leader can reach beyond a block that only the lost origins had.
-                let is_given_up = block.is_excused && self.closed_by_operator.contains(&id);
+                let is_given_up = block.is_excused
+                    && (self.closed_by_operator.contains(&id) || block.replicas_needed() > 1);
                 let is_due = is_trusted && !is_given_up && bcsid <= replica.committed_bcsid();
                 missing = missing.or(is_due.then_some(*key));
             } else if state.is_closed() || !self.unreliable.contains(&node) {
@@ -287,6 +315,23 @@ impl World {
         self.oracle.acknowledged += u64::from(block.acknowledged.is_none());
         (block.acknowledged, block.is_excused) = (Some((len, at.index)), holders.is_empty());
         block.holders = holders;
+    }
+
+    /// All datanodes of a group have committed these data.
+    pub fn acknowledge_group(&mut self, key: BlockKey, data: Bytes) {
+        let Some(block) = self.oracle.blocks.get_mut(&key) else { return };
+        tracing::info!(?key, len = data.len(), holders = ?block.indexes, "acknowledged");
+        self.oracle.acknowledged += 1;
+        (block.acknowledged, block.is_excused, block.is_finished) =
+            (Some((data.len(), 0)), block.is_lost(), true);
+        block.content = Content::striped(data);
+        // Its client may have waited for a timeout, while replicas were closed and copied.
+        for node in 0..self.nodes.len() {
+            if let Some(process) = &self.nodes[node].process {
+                process.changed.lock().insert(key.0);
+            }
+            self.audit(node);
+        }
     }
 
     /// Audits the replicas of a datanode that have changed.

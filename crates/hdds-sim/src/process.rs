@@ -21,6 +21,7 @@ use ratis_proto::common::RaftPeerProto;
 use crate::database;
 use crate::machine::{MOUNTS, Machine};
 use crate::member::Member;
+use crate::tasks::Task;
 
 /// The cluster.
 pub const CLUSTER: &str = "CID-8d0e5b9c-0000-4000-8000-000000000001";
@@ -58,6 +59,10 @@ pub struct Process {
     pub registered: Vec<bool>,
     /// Containers that changed since the oracle looked.
     pub changed: Arc<Mutex<BTreeSet<ContainerId>>>,
+    /// Its async code.
+    pub tasks: Vec<Task>,
+    /// The reconstructions among that, by container and targets.
+    pub reconstructions: BTreeSet<(i64, Vec<usize>)>,
     /// Groups that have a directory and do not run.
     stopped: BTreeSet<GroupId>,
     pipelines: Pipelines,
@@ -93,6 +98,8 @@ impl Process {
             commands: VecDeque::new(),
             registered: vec![false; scms],
             changed,
+            tasks: Vec::new(),
+            reconstructions: BTreeSet::new(),
             stopped: logs.groups()?.into_iter().collect(),
             logs,
             scrubber: (Scrubber::new(Duration::from_secs(10)), Instant::now()),
@@ -194,6 +201,8 @@ impl Process {
         // Failures are retried by the next round or scan.
         unplanted.for_each(|container| drop(store.plant_tree(&container)));
         suspects.for_each(|container| drop(store.scan_data(&container, &|_| true)));
+        self.dispatcher.verify_reported_chunks();
+        self.dispatcher.run_requested_scans(|container, _| store.scan_data(container, &|_| true));
         self.resume_removals(now);
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::FutureExt;
+use hdds_proto::datanode::ContainerCommandResponseProto;
 use hdds_types::{ContainerId, DatanodeId, OperationalState};
 use multiraft::GroupId;
 use ratis_core::{Millis, PeerId};
@@ -18,6 +19,7 @@ use crate::process::{Process, Settings};
 use crate::random::Random;
 use crate::reclaim::MissedDeletions;
 use crate::scm::{self, Scms};
+use crate::tasks::{Call, Caller, Tasks};
 
 /// When a run begins, in milliseconds since 1970.
 pub const START: Millis = 1_795_219_200_000;
@@ -40,10 +42,8 @@ pub enum NodeEvent {
     Command,
     /// The archive of a replica arrives from a datanode.
     Archive(usize, ContainerId, Vec<u8>),
-    /// A target has rejected a replica as corrupt.
+    /// A target has rejected a replica as corrupt, or the scanner gets to it.
     Scan(ContainerId),
-    /// The reconstruction that it coordinates has these requests left.
-    Reconstruct(crate::striped::Requests),
 }
 
 /// Something that happens.
@@ -62,6 +62,12 @@ pub enum Event {
     ScmCommit,
     /// A client goes on.
     Writer(usize),
+    /// The tasks have a turn.
+    Tasks { is_tick: bool },
+    /// The command of a task arrives.
+    Call(Box<Call>),
+    /// Its response arrives, or it fails.
+    Response(Caller, Box<Result<ContainerCommandResponseProto, String>>),
     /// The next fault.
     Fault,
 }
@@ -81,6 +87,8 @@ pub struct Outage {
 pub struct Node {
     /// Its id.
     pub id: DatanodeId,
+    /// The last part of its IP address: its number, or the address of the datanode that it has replaced.
+    pub address: usize,
     /// Its machine.
     pub machine: Machine,
     /// Its settings at the next start.
@@ -117,6 +125,8 @@ pub struct World {
     pub scms: Scms,
     /// The clients.
     pub writers: Vec<Writer>,
+    /// Async code.
+    pub tasks: Tasks,
     /// What must be true.
     pub oracle: Oracle,
     /// The deletions that a replica has missed for good.
@@ -152,6 +162,7 @@ impl World {
             random,
             nodes: Vec::new(),
             writers: Vec::new(),
+            tasks: Tasks::default(),
             oracle: Oracle::default(),
             missed: MissedDeletions::default(),
             is_turbulent: true,
@@ -172,6 +183,7 @@ impl World {
         let number = self.nodes.len();
         self.nodes.push(Node {
             id: DatanodeId(Uuid::from_u128(FIRST_ID + number as u128)),
+            address: number,
             machine: Machine::new(self.clock.clone(), self.random.number()),
             settings,
             process: None,
@@ -257,6 +269,13 @@ impl World {
                 self.scms.commit(self.now);
             }
             Event::Writer(writer) => self.write(writer),
+            Event::Tasks { is_tick } => self.run_tasks(is_tick),
+            Event::Call(call) => self.serve_call(*call),
+            Event::Response(caller, response) => {
+                // Its task may have ended.
+                drop(caller.send(*response));
+                self.run_tasks(false);
+            }
             Event::Fault => self.inject_fault(),
         }
     }
@@ -323,11 +342,11 @@ impl World {
             NodeEvent::Archive(source, container, archive) => {
                 self.import(node, source, container, &archive)
             }
-            NodeEvent::Reconstruct(requests) => self.continue_reconstruction(node, requests),
             NodeEvent::Scan(container) => {
                 let store = &self.process(node).store;
+                let replica = store.get(container).filter(|it| !it.accepts_writes());
                 // What it finds is reported.
-                drop(store.require(container).and_then(|it| store.scan_data(&it, &|_| true)));
+                drop(replica.map(|it| store.scan_data(&it, &|_| true)));
             }
         }
     }

@@ -36,3 +36,43 @@ fn a_seed_decides_the_whole_run() {
         assert_eq!(hdds_sim::run(seed), hdds_sim::run(seed), "seed {seed}");
     }
 }
+
+#[test]
+fn a_seed_decides_the_real_writer_and_reconstruction_too() {
+    for seed in 0..SEEDS / 20 {
+        assert_eq!(
+            hdds_sim::run_erasure_coded(seed),
+            hdds_sim::run_erasure_coded(seed),
+            "seed {seed}"
+        );
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_bugs_of_erasure_coding_are_found() {
+    use hdds_sim::bugs::Bug;
+
+    let bugs = [
+        Bug::RejectedWriteReserves,
+        Bug::IncompleteReplicasCount,
+        Bug::CorruptReplicaMakesRoom,
+        Bug::CorruptReplicasAreNoSources,
+        Bug::OneBlockFailsReconstruction,
+    ];
+    for bug in bugs {
+        // A bug stays in its thread.
+        let find = std::thread::spawn(move || {
+            bug.plant();
+            (0..2_000).find_map(|seed| Some((seed, hdds_sim::run_erasure_coded(seed).err()?)))
+        });
+        let (seed, violation) =
+            find.join().unwrap().unwrap_or_else(|| panic!("{bug:?} is not found"));
+        println!("{bug:?}: seed {seed}: {violation:.150}");
+        assert_eq!(
+            hdds_sim::run_erasure_coded(seed).err(),
+            None,
+            "seed {seed} fails without {bug:?}"
+        );
+    }
+}
