@@ -5,6 +5,8 @@ import dataclasses
 import json
 import pathlib
 import random
+import re
+import shutil
 import signal
 import time
 from collections.abc import Iterator
@@ -279,4 +281,159 @@ def hung_datanode(options: Options) -> str:
         return f"{objects.verify()}; the writes took {seconds} s"
 
 
-ALL = (power_cut, conversion, conversion_without_sync, hung_datanode, secure, s3, java_datanodes, java_scm)
+@contextlib.contextmanager
+def one_container(options: Options, datanodes: int, settings: dict[str, object] | None = None) -> Iterator[tuple[Machines, Objects, int]]:
+    """A cluster with eight keys of one stripe in one open container."""
+    single = {"ozone.scm.ec.pipeline.minimum": 1, "ozone.scm.ec.pipeline.per.volume.factor": 0}
+    with machines(options, SETTINGS | single | (settings or {}), datanodes, on_images=False) as daemons:
+        daemons.begin(datanodes)
+        daemons.await_registration(*daemons.datanodes)
+        daemons.admin.run("sh", "bucket", "set-replication-config", BUCKET, *EC)
+        objects = Objects(daemons)
+        objects.put([3 * CELL] * 8)
+        [container] = daemons.admin.query("container", "list", "--all", *EC)
+        yield daemons, objects, container["containerID"]
+
+
+def directories(daemons: Machines, container: int) -> dict[int, tuple[str, pathlib.Path]]:
+    """The running datanode and the directory of each replica index."""
+    found = {}
+    for name in set(daemons.datanodes) & daemons.processes.keys():
+        for descriptor in (daemons.root / "data" / name).glob(f"**/current/*/{container}/metadata/{container}.container"):
+            found[int(re.search(r"^replicaIndex: (\d+)", descriptor.read_text(), re.MULTILINE)[1])] = name, descriptor.parents[1]
+    return found
+
+
+def flip_bit(directory: pathlib.Path, key: int) -> None:
+    file = sorted(directory.glob("chunks/*.block"))[key]
+    data = bytearray(file.read_bytes())
+    data[0] ^= 1
+    file.write_bytes(data)
+
+
+def await_blocks(daemons: Machines, container: int, state: str, indexes: int, blocks: int) -> None:
+    """So many replica indexes on running datanodes are in this state with so many blocks."""
+
+    def look() -> dict[str, tuple[int, str, int]]:
+        replicas = daemons.admin.replicas(container).items()
+        return {name: (row["replicaIndex"], row["state"], row["keyCount"]) for name, row in replicas if name in daemons.processes}
+
+    daemons.until(
+        f"{indexes} replica indexes are {state} with {blocks} blocks",
+        lambda: len({index for index, *rest in look().values() if rest == [state, blocks]}) == indexes,
+        look,
+    )
+
+
+def replace(daemons: Machines, *names: str) -> None:
+    """By empty datanodes at the same addresses."""
+    lose(daemons, *names)
+    for name in names:
+        shutil.rmtree(daemons.root / "data" / name)
+    daemons.up(*names)
+
+
+def replaced_datanodes(options: Options) -> str:
+    """Two datanodes are replaced at their addresses while a client writes to their old ids. The keys then depend on the new ones."""
+    timings = {"ozone.scm.stale.node.interval": "15s", "ozone.scm.dead.node.interval": "20s"}
+    with one_container(options, 5, timings) as (daemons, objects, container):
+        before = directories(daemons, container)
+        replace(daemons, before[1][0], before[2][0])
+        daemons.until("the new datanodes register", lambda: len(daemons.admin.query("datanode", "list", "--json")) == 7)
+        # It may fail until the old ids are stale.
+        with contextlib.suppress(RuntimeError):
+            objects.put([3 * CELL])
+        daemons.until("SCM finds the old ids dead", lambda: str(daemons.admin.query("datanode", "list", "--json")).count("DEAD") == 2)
+        await_blocks(daemons, container, "CLOSED", 5, 8)
+        await_complete(daemons)
+        lose(daemons, before[3][0], before[4][0])
+        return objects.verify()
+
+
+def empty_replica(options: Options) -> str:
+    """A datanode starts with a CLOSED replica without blocks, as earlier releases left one. No datanode is free."""
+    with one_container(options, 5) as (daemons, objects, container):
+        await_complete(daemons)
+        before = directories(daemons, container)
+        name, directory = before[1]
+        descriptor = directory / "metadata" / f"{container}.container"
+        text = descriptor.read_text()
+        daemons.admin.run("admin", "replicationmanager", "stop")
+        replace(daemons, name)
+        daemons.until("the new datanode registers", lambda: len(daemons.admin.query("datanode", "list", "--json")) == 6)
+        daemons.down(name)
+        (directory / "chunks").mkdir(parents=True)
+        descriptor.parent.mkdir()
+        descriptor.write_text(text)
+        daemons.up(name)
+        daemons.until("SCM finds the old id dead", lambda: "DEAD" in str(daemons.admin.query("datanode", "list", "--json")))
+        await_blocks(daemons, container, "CLOSED", 1, 0)
+        explained = daemons.admin.run("admin", "container", "info", container, "--explain")
+        require("It is UNDER_REPLICATED" in explained, f"the empty replica counts: {explained}")
+        daemons.admin.run("admin", "replicationmanager", "start")
+        await_blocks(daemons, container, "CLOSED", 5, 8)
+        lose(daemons, before[2][0], before[3][0])
+        return objects.verify()
+
+
+def bit_errors_without_spare(options: Options) -> str:
+    """Of five datanodes one is dead, and two have a bit error each. A reader finds one, and a requested scan the other."""
+    with one_container(options, 5, {"ozone.client.verify.checksum": "false"}) as (daemons, objects, container):
+        daemons.configure(daemons.conf.name, {"ozone.client.verify.checksum": "true"})
+        await_complete(daemons)
+        before = directories(daemons, container)
+        files = [file for index in (1, 5) for file in before[index][1].glob("chunks/*.block")]
+        intact = {file: digest(file.read_bytes()) for file in files}
+
+        def corrupt() -> int:
+            return sum(digest(file.read_bytes()) != intact[file] for file in files)
+
+        lose(daemons, before[3][0])
+        daemons.until("SCM finds it dead", lambda: before[3][0] not in daemons.admin.replicas(container))
+        flip_bit(before[1][1], 0)
+        flip_bit(before[5][1], 4)
+        objects.verify()
+        daemons.until("the cell that the reader reported is repaired", lambda: corrupt() <= 1)
+        scan = daemons.admin.attempt("admin", "container", "scan", "--wait", container)
+        require(scan.stdout.count(": HEALTHY;") >= 3 and scan.returncode == ("CORRUPT" in scan.stdout), f"the scan failed: {scan}")
+        daemons.until("both cells are repaired", lambda: corrupt() == 0)
+        await_blocks(daemons, container, "CLOSED", 4, 8)
+        lose(daemons, before[2][0])
+        return objects.verify()
+
+
+def bit_errors_in_sources(options: Options) -> str:
+    """One datanode is dead, and three of the other four replicas are known to be corrupt, each in another key."""
+    with one_container(options, 6) as (daemons, objects, container):
+        await_complete(daemons)
+        before = directories(daemons, container)
+        daemons.admin.run("admin", "replicationmanager", "stop")
+        for index in (1, 2, 4):
+            flip_bit(before[index][1], index)
+        require(daemons.admin.attempt("admin", "container", "scan", "--wait", container).returncode == 1, "the scan found nothing")
+        lose(daemons, before[3][0])
+        daemons.until("SCM finds it dead", lambda: before[3][0] not in daemons.admin.replicas(container))
+        daemons.admin.run("admin", "replicationmanager", "start")
+        await_blocks(daemons, container, "CLOSED", 5, 8)
+        lose(daemons, before[4][0], before[5][0])
+        return objects.verify()
+
+
+def undecodable_block(options: Options) -> str:
+    """Two datanodes are dead and a third has a bit error. The other keys are rebuilt, and the last once a datanode returns."""
+    with one_container(options, 7) as (daemons, objects, container):
+        await_complete(daemons)
+        before = directories(daemons, container)
+        flip_bit(before[4][1], 7)
+        lose(daemons, before[1][0], before[2][0])
+        await_blocks(daemons, container, "UNHEALTHY", 2, 7)
+        explained = daemons.admin.run("admin", "container", "info", container, "--explain")
+        require("1 undecodable blocks" in explained and "It is UNHEALTHY" in explained, f"the loss is not reported: {explained}")
+        daemons.up(before[1][0])
+        await_blocks(daemons, container, "CLOSED", 5, 8)
+        lose(daemons, before[3][0], before[5][0])
+        return objects.verify()
+
+
+REPAIRS = (replaced_datanodes, empty_replica, bit_errors_without_spare, bit_errors_in_sources, undecodable_block)
+ALL = (power_cut, conversion, conversion_without_sync, hung_datanode, secure, s3, *REPAIRS, java_datanodes, java_scm)

@@ -1,10 +1,13 @@
 """The faults. Each is begun, lasts a while, and is ended; after that the cluster has to work without a hand.
 
-A fault damages at most one datanode: three replicas promise no more. Power cuts and outages hit any number, since what was acknowledged
+A fault damages at most one datanode: three replicas promise no more. Bit errors in erasure-coded containers are the
+exception. Power cuts and outages hit any number, since what was acknowledged
 has to be durable.
 """
 
+import contextlib
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -483,6 +486,54 @@ class LostDatanode(Fault):
         self.place.start_daemon(self.target)
 
 
+class ReplacedDatanode(LostDatanode):
+    """The empty one starts at once, so that writers reach it while SCM still counts on the old one."""
+
+    name = "datanode replaced empty at the same address"
+    hold = (0, 1)
+
+
+class FlipSeveral(Fault):
+    """In up to four replicas of an erasure-coded container, but in at most two of each block: that many can be decoded."""
+
+    name = "bit errors in several replicas"
+    needs = "spares"
+    targets = ("datanodes",)
+    hold = (0, 4)
+    effect = attribution.CORRUPTION
+    takes_replicas = True
+
+    def begin(self) -> None:
+        containers: dict[str, list[list[pathlib.Path]]] = {}
+        for name in self.place.datanodes:
+            for descriptor in self.place.files(name, "*.container"):
+                with contextlib.suppress(FileNotFoundError):
+                    blocks = sorted(descriptor.parent.with_name("chunks").glob("*.block"))
+                    if blocks and re.search(r"^replicaIndex: [1-9]", descriptor.read_text(), re.MULTILINE):
+                        containers.setdefault(descriptor.stem, []).append(blocks)
+        self.note, self.container = "no erasure-coded container", None
+        if not containers:
+            return
+        container = self.container = self.random.choice(sorted(containers))
+        replicas, flipped = containers[container], []
+        for blocks in self.random.sample(replicas, min(len(replicas), self.random.randint(2, 4))):
+            again = [file for file in blocks if flipped.count(file.name) == 1 and self.random.random() < 0.5]
+            if files := again or [file for file in blocks if file.name not in flipped]:
+                file = self.random.choice(files)
+                # It may be deleted meanwhile, or empty.
+                with contextlib.suppress(FileNotFoundError, ValueError):
+                    flip(file, self.random)
+                    flipped.append(file.name)
+        self.note = f"container {container}, {' '.join(flipped)}"
+        self.place.damaged.add(container)
+        # Only a closed container is scanned and repaired.
+        self.place.admin.attempt("admin", "container", "close", container)
+
+    def end(self) -> None:
+        if self.container:
+            self.place.admin.attempt("admin", "container", "scan", "--wait", self.container, seconds=40)
+
+
 class LostDisk(Fault):
     """While the datanode runs; a new disk comes with its next start."""
 
@@ -532,3 +583,4 @@ ALL = (
     LostDatanode,
     LostDisk,
 )
+ERASURE_CODED = (ReplacedDatanode, FlipSeveral)

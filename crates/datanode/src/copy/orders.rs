@@ -69,7 +69,7 @@ impl CopyOrder {
 }
 
 impl Task {
-    /// What SCM is told when it has ended. A new replica shows in a container report; without a status, SCM would wait for a
+    /// The status that is reported when it has ended. A new replica shows in a container report; without a status, SCM would wait for a
     /// failure or a repair in place to time out.
     pub fn status(&self, has_succeeded: bool) -> Option<CommandStatus> {
         let (cmd_id, kind, is_in_place) = match self {

@@ -148,7 +148,7 @@ impl Reconstruction {
         for block in sources.blocks() {
             let rebuilt = self.reconstruct_block(&mut sources, block, written).await;
             if !rebuilt.with_context(|| format!("block {block}"))? {
-                // What a datanode that is away may have is not given up.
+                // A source that did not respond may have the missing cells.
                 sources.check_reachable()?;
                 ensure!(!planted!(OneBlockFailsReconstruction), "failed to decode block {block}");
                 undecodable.push(block.local.0.cast_signed());

@@ -41,7 +41,7 @@ pub(super) struct Source {
     nodes: Vec<Node>,
     /// Index into `nodes` of the replica that answered last.
     preferred: AtomicUsize,
-    /// The datanodes that were told of a checksum error.
+    /// The datanodes to which a checksum error was reported.
     reported: Mutex<BTreeSet<String>>,
 }
 
