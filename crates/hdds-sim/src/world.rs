@@ -325,6 +325,9 @@ impl World {
                 self.nodes[node].is_queued[0] = false;
                 self.nodes[node].machine.run_jobs();
                 self.process(node).members.values_mut().for_each(|member| member.work(now));
+                if !self.process(node).tasks.is_empty() {
+                    self.after(0, Event::Tasks { is_tick: false });
+                }
             }
             NodeEvent::Command => {
                 self.nodes[node].is_queued[1] = false;
