@@ -545,13 +545,17 @@ class LostDisk(Fault):
     takes_replicas = True
 
     def begin(self):
-        disk = self.random.choice(self.place.disks_of(self.target))
-        self.note = disk.name
-        shutil.rmtree(disk, ignore_errors=True)
-        environment.sync(disk.parent)
+        self.disk = self.random.choice(self.place.disks_of(self.target))
+        self.note = self.disk.name
+        shutil.rmtree(self.disk, ignore_errors=True)
+        environment.sync(self.disk.parent)
 
     def end(self):
         self.place.kill(self.target)
+        self.disk.mkdir(exist_ok=True)
+        (self.disk / "replacement").touch()
+        environment.sync(self.disk)
+        environment.sync(self.disk.parent)
         self.place.start_daemon(self.target)
 
 

@@ -52,7 +52,7 @@ pub async fn report(
     let prober = Prober::new(conf, user)?.with_health(http.clone());
     let block_layer = async {
         let scms = prober.scms().await?;
-        let storage = match scms.iter().find(|scm| scm.role == Role::Leader) {
+        let storage = match members::leading_scm(&scms) {
             Some(leader) => Some(Storage::query(conf, &leader.rpc, user, &http).await),
             None => None,
         };

@@ -59,6 +59,9 @@ pub struct Member {
     pub error: Option<String>,
     /// `None` if its HTTP port does not report that.
     pub readiness: Option<Readiness>,
+    /// `None` for one that is down, and for one of Java Ozone unless it is the leading SCM.
+    #[serde(skip)]
+    pub(crate) cluster_id: Option<String>,
     #[serde(skip)]
     pub(crate) findings: Findings,
     /// What the findings of other daemons call it.
@@ -70,6 +73,20 @@ impl Member {
     pub(crate) fn has(&self, condition: Condition) -> bool {
         self.readiness.as_ref().is_some_and(|it| it.conditions.contains(&condition))
     }
+}
+
+/// The cluster that most of these members belong to; that of the first in a tie.
+pub(crate) fn common_cluster<'a>(members: impl Iterator<Item = &'a Member>) -> Option<&'a str> {
+    let ids: Vec<&str> = members.filter_map(|member| member.cluster_id.as_deref()).collect();
+    let count = |id: &&str| ids.iter().filter(|other| *other == id).count();
+    ids.iter().copied().rev().max_by_key(count)
+}
+
+/// The leader, and of several the one of the cluster that most SCMs belong to.
+pub(crate) fn leading_scm(scms: &[Member]) -> Option<&Member> {
+    let cluster = common_cluster(scms.iter());
+    let leaders = scms.iter().filter(|scm| scm.role == Role::Leader);
+    leaders.min_by_key(|scm| scm.cluster_id.as_deref() != cluster)
 }
 
 fn as_text<S: serde::Serializer>(address: &HostPort, serializer: S) -> Result<S::Ok, S::Error> {
@@ -201,12 +218,14 @@ impl<'a> Prober<'a> {
             role: Role::Down,
             error: None,
             readiness: None,
+            cluster_id: None,
             findings: Findings::default(),
             peer_names: Vec::new(),
         })
     }
 
     async fn probe(&self, member: Member, protocol: &'static str, request: Vec<u8>) -> Member {
+        let mut cluster_id = None;
         let call = async {
             let address = match member.rpc.resolve().await {
                 Ok(address) => address,
@@ -216,7 +235,12 @@ impl<'a> Prober<'a> {
             };
             let id = self.rpc.next_call();
             match self.rpc.call(address, protocol, "submitRequest", id, request.into()).await {
-                Ok(_) => (Role::Leader, None),
+                Ok(_) if protocol == OM_PROTOCOL => (Role::Leader, None),
+                Ok(response) => {
+                    let response = container::ScmContainerLocationResponse::decode(response).ok();
+                    cluster_id = response.and_then(|it| Some(it.get_scm_info_response?.cluster_id));
+                    (Role::Leader, None)
+                }
                 Err(error) => role_after(error),
             }
         };
@@ -228,7 +252,8 @@ impl<'a> Prober<'a> {
         let (called, (readiness, findings)) =
             join(tokio::time::timeout(PROBE_TIMEOUT, call), health).await;
         let (role, error) = called.unwrap_or_else(|_| (Role::Down, Some("timed out".to_owned())));
-        Member { role, error, readiness, findings, ..member }
+        let cluster_id = cluster_id.or_else(|| findings.diagnosis.cluster_id.clone());
+        Member { role, error, readiness, cluster_id, findings, ..member }
     }
 }
 

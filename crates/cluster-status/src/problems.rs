@@ -10,6 +10,7 @@ use serde::Serialize;
 
 pub(crate) use self::daemons::Daemons;
 use crate::findings::Findings;
+use crate::members::{common_cluster, leading_scm};
 use crate::{Datanode, Member, Members, Role, Storage};
 
 const START_DATANODE: &str = "start `ozone datanode` there, or check its network";
@@ -92,13 +93,16 @@ fn disk_full(subject: &str, directory: &str) -> Problem {
 pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -> Vec<Problem> {
     let datanodes = storage.and_then(|it| it.as_ref().ok()).map(|it| it.datanodes.as_slice());
     let daemons = Daemons::new(members, datanodes.unwrap_or_default());
-    let mut problems = of_service("om", "Ozone Manager", &members.ozone_managers, &daemons);
+    let mut problems = of_clusters(members);
+    problems.extend(of_service("om", "Ozone Manager", &members.ozone_managers, &daemons));
     problems.extend(of_service("scm", "SCM", &members.scms, &daemons));
     problems.extend(daemons.problems());
     match storage {
         Some(Ok(storage)) => {
-            let leader = members.scms.iter().find(|scm| scm.role == Role::Leader);
+            let leader = leading_scm(&members.scms);
             let scm = leader.map(|scm| scm.findings.clone()).unwrap_or_default();
+            let datanodes = storage.datanodes.iter().chain(&storage.unregistered);
+            problems.extend(datanodes.flat_map(of_empty_volumes));
             problems.extend(of_writes(storage, &scm));
             problems.extend(storage.datanodes.iter().flat_map(of_datanode));
             problems.extend(of_containers(storage, &scm));
@@ -116,6 +120,32 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
         None => {}
     }
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+    problems
+}
+
+/// The members that belong to another cluster than most.
+fn of_clusters(members: &Members) -> Vec<Problem> {
+    let Members { ozone_managers, scms } = members;
+    let Some(common) = common_cluster(ozone_managers.iter().chain(scms)) else { return Vec::new() };
+    let mut problems = Vec::new();
+    for (command, title, members) in [("om", "Ozone Manager", ozone_managers), ("scm", "SCM", scms)]
+    {
+        for member in members {
+            let Some(id) = member.cluster_id.as_deref().filter(|id| *id != common) else {
+                continue;
+            };
+            problems.push(problem(
+                // Clients do not know the cluster id, and may be served by it.
+                if member.role == Role::Leader { Severity::Critical } else { Severity::Warning },
+                &member_subject(title, member),
+                &format!("belongs to the cluster {id}, not to {common}"),
+                "the other daemons do not work with it",
+                &format!(
+                    "check its address. If it was initialized by mistake: stop it, `ozone repair reset --{command}`, then `ozone {command} --bootstrap`"
+                ),
+            ));
+        }
+    }
     problems
 }
 
@@ -164,6 +194,7 @@ fn of_service(
                 let action = if has_leader { "the other members serve" } else { "requests wait" };
                 let advice = match members.len() {
                     1 => format!("start `ozone {command}`. If its disk is lost: `ozone repair restore DIR --{command}`"),
+                    all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: `ozone repair restore DIR --{command}`"),
                     _ => format!("start `ozone {command}`. If its disk is lost: `ozone {command} --bootstrap`"),
                 };
                 let down = problem(severity, subject, &format!("down: {error}"), action, &advice);
@@ -211,6 +242,17 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             problem(Severity::Warning, &subject, message, "SCM waits for it", START_DATANODE)
                 .lasting(seconds)
         }));
+    } else if let Some(full) = scm.of(Kind::NoSpace).find(|it| it.object == copies.to_string()) {
+        problems.push(
+            problem(
+                Severity::Critical,
+                "writes",
+                &format!("out of space with replication factor {copies}. {}", full.error),
+                "writes wait and then fail; they resume once enough datanodes have space",
+                "delete data, or add a disk or a datanode; `ozone admin datanode usageinfo --most-used`",
+            )
+            .lasting(Some(full.for_seconds)),
+        );
     } else if !storage.open_pipelines.contains_key(&copies) {
         problems.push(
             problem(
@@ -230,6 +272,22 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
         problems.push(stopped.lasting(scm.seconds(Kind::ReplicationStopped, "")));
     }
     problems
+}
+
+fn of_empty_volumes(node: &Datanode) -> impl Iterator<Item = Problem> {
+    node.findings.of(Kind::VolumeEmpty).map(|finding| {
+        let directory = &finding.object;
+        problem(
+            Severity::Warning,
+            &datanode_subject(&node.host, &node.id),
+            &format!("volume {directory} is empty; its disk may not be mounted"),
+            "nothing is written there, and its containers count as lost",
+            &format!(
+                "mount the disk, or if it was replaced: `touch {directory}/replacement`. Then restart the datanode"
+            ),
+        )
+        .lasting(Some(finding.for_seconds))
+    })
 }
 
 fn of_datanode(node: &Datanode) -> Vec<Problem> {
@@ -261,7 +319,13 @@ fn of_datanode(node: &Datanode) -> Vec<Problem> {
     if let Some(absent) = absent {
         return vec![absent.lasting(node.seconds_since_heartbeat)];
     }
-    let failed = node.failed_volumes.iter().map(|volume| {
+    // Those have a problem of their own, which names the cause.
+    let lacks = |kind| {
+        move |volume: &&String| {
+            !node.findings.of(kind).any(|it| std::path::Path::new(volume).starts_with(&it.object))
+        }
+    };
+    let failed = node.failed_volumes.iter().filter(lacks(Kind::VolumeEmpty)).map(|volume| {
         let action = "its containers are replicated from other datanodes";
         warning(
             &format!("volume {volume} has failed"),
@@ -270,7 +334,7 @@ fn of_datanode(node: &Datanode) -> Vec<Problem> {
         )
         .lasting(node.findings.seconds(Kind::VolumeFailed, volume))
     });
-    let full = node.full_volumes.iter().map(|volume| {
+    let full = node.full_volumes.iter().filter(lacks(Kind::NoInodes)).map(|volume| {
         let advice =
             "free space, or add a disk or a datanode and run `ozone admin containerbalancer start`";
         warning(&format!("volume {volume} is full"), "new blocks go to other volumes", advice)

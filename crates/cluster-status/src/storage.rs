@@ -115,6 +115,9 @@ pub struct Storage {
     pub datanodes: Vec<Datanode>,
     /// Members of open pipelines that have not: the host name for each UUID.
     pub unregistered_datanodes: BTreeMap<String, String>,
+    /// Those of them whose HTTP port is known. One without a usable volume runs, but does not register.
+    #[serde(skip)]
+    pub(crate) unregistered: Vec<Datanode>,
     /// Of all their volumes.
     pub capacity_bytes: u64,
     /// By containers.
@@ -184,6 +187,12 @@ impl Storage {
         for node in &nodes {
             unregistered_datanodes.remove(node.node_id.uuid());
         }
+        let unregistered = unregistered_datanodes.iter().filter_map(|(id, host)| {
+            let member = pipelines.iter().flat_map(|it| &it.members).find(|it| it.uuid() == id)?;
+            let http = Some(http_address(member, http.scheme(), by_name)?);
+            Some(Datanode { id: id.clone(), host: host.clone(), http, ..Datanode::default() })
+        });
+        let unregistered = unregistered.collect();
         let datanode = |node: Node| {
             Datanode::of(http_address(&node.node_id, http.scheme(), by_name), node, heartbeat)
         };
@@ -193,6 +202,7 @@ impl Storage {
         let mut storage = Self {
             datanodes: without_replaced(nodes).map(datanode).collect(),
             unregistered_datanodes,
+            unregistered,
             capacity_bytes: sum(|node| node.capacity()),
             used_bytes: sum(|node| node.used()),
             remaining_bytes: sum(|node| node.remaining()),
@@ -212,13 +222,15 @@ impl Storage {
 
     /// Adds the findings of the datanodes, and their unhealthy replicas.
     async fn add_details(&mut self, scm: &ScmClient, http: &PageClient) {
-        let running = self.datanodes.iter_mut().filter(|node| node.is_running());
-        let findings =
-            stream::iter(running).for_each_concurrent(CONNECTIONS_MAX, |node| async move {
-                if let Some(address) = node.http.as_ref().map(HostPort::to_string) {
-                    node.findings = Findings::fetch(http, &address, DETAILS_TIMEOUT).await;
-                }
-            });
+        let (running, others): (Vec<_>, Vec<_>) =
+            self.datanodes.iter_mut().partition(|node| node.is_running());
+        let others = others.into_iter().filter(|node| !node.is_out_of_service());
+        let all = running.into_iter().chain(others).chain(&mut self.unregistered);
+        let findings = stream::iter(all).for_each_concurrent(CONNECTIONS_MAX, |node| async move {
+            if let Some(address) = node.http.as_ref().map(HostPort::to_string) {
+                node.findings = Findings::fetch(http, &address, DETAILS_TIMEOUT).await;
+            }
+        });
         let samples = self.container_samples.get("UNDER_REPLICATED").into_iter().flatten();
         let replicas = samples
             .take(CONTAINERS_EXAMINED_MAX)

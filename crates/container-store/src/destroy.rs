@@ -294,6 +294,11 @@ pub(crate) fn scratch(volume: &Volume, path: &Path) -> io::Result<()> {
     ignore_missing(removed)
 }
 
+/// Removes the empty files that hold inodes back on a volume, which need not be open yet.
+pub(crate) fn inode_reserve(host: &ozone_host::Host, cluster_dir: &Path) -> io::Result<()> {
+    host.remove_dir_all(&cluster_dir.join(crate::volume::INODE_RESERVE))
+}
+
 /// At the start: finishes deletions, and removes archives that were in transit.
 pub(crate) fn leftovers(volume: &Volume) {
     let warn = |path: &Path, error: &dyn std::fmt::Display| {

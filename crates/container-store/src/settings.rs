@@ -51,6 +51,8 @@ pub struct StoreSettings {
     pub volumes: Vec<VolumeSettings>,
     /// `hdds.datanode.container.db.dir`, none: disks for the databases of the others, of the same form.
     pub database_dirs: Vec<PathBuf>,
+    /// Directories of both kinds that were volumes and are empty now. They count as failed, and nothing is written to them.
+    pub absent_dirs: Vec<PathBuf>,
     /// `ozonide.datanode.disk.fault.patience`, 20 s: how long writes wait for a disk that refuses before it
     /// is given up.
     pub fault_patience: Duration,
@@ -96,6 +98,7 @@ impl StoreSettings {
             volumes,
             metadata,
             database_dirs: Vec::new(),
+            absent_dirs: Vec::new(),
             fault_patience: Duration::from_secs(20),
             layout: LAYOUT_VERSION,
             container_bytes_max: 5 << 30,

@@ -50,6 +50,9 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
         }
     });
     every(node, services, LOSS_INTERVAL, |_, services| services.store.check_suspect_volumes());
+    every(node, services, CAPACITY_INTERVAL, |_, services| {
+        services.store.volumes().iter().for_each(|volume| volume.manage_inode_reserve());
+    });
     every(node, services, REMOVAL_RETRY_INTERVAL, |_, services| {
         tokio::runtime::Handle::current().block_on(services.raft.resume_removals());
     });

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hdds_security::certificate;
 use multiraft::SilentFollower;
 use ozone_http::axum::Router;
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
@@ -42,6 +43,14 @@ fn observe(node: &Node) -> Observation {
     let scms = node.settings.scms.iter().map(|scm| Check::Connection(scm.to_string()));
     let checks = scms.chain([Check::Directory(node.settings.metadata.clone())]);
     let mut seen = Observation::new(&crate::readiness::of(node).into(), checks.collect());
+    for directory in node.absent_volumes.lock().iter() {
+        seen.findings.push(Finding::new(Kind::VolumeEmpty, directory.to_string_lossy()));
+    }
+    let tls = node.security.as_ref().and_then(|security| security.tls());
+    let now = node.settings.store.host.wall_millis();
+    let invalid = tls.and_then(|tls| certificate::why_invalid(&tls.own_chain(), now));
+    seen.findings
+        .extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
     let Some(services) = node.services() else { return seen };
     for volume in services.store.volumes().iter().filter(|volume| !volume.is_failed()) {
         let directories = [Some(volume.root()), volume.database_path().parent()];

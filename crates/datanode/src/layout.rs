@@ -58,6 +58,9 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> any
             || (is_cut && cluster_id.starts_with(&cluster)),
         "{shown} belongs to cluster {cluster}, but SCM's is {cluster_id}"
     );
+    if !is_known {
+        check_disks(cluster_id, around.disks)?;
+    }
     let written: Option<u32> = stored.get("layoutVersion").and_then(|text| text.parse().ok());
     // A cut 10 reads as 1.
     let layout = written.filter(|layout| !is_cut || *layout > 9);
@@ -76,6 +79,20 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> any
         write(&path, stored, cluster_id, found)?;
     }
     Ok(found)
+}
+
+/// A datanode that has lost its metadata belongs to the cluster of its disks, not to that of the first SCM that responds.
+fn check_disks(cluster_id: &str, disks: &[PathBuf]) -> anyhow::Result<()> {
+    let cluster_of =
+        |disk: &PathBuf| properties::read(&disk.join("hdds/VERSION")).ok()??.remove("clusterID");
+    let clusters: Vec<String> = disks.iter().filter_map(cluster_of).collect();
+    // A torn file has the beginning of the id.
+    anyhow::ensure!(
+        clusters.is_empty() || clusters.iter().any(|it| cluster_id.starts_with(it.as_str())),
+        "cluster id mismatch: the volumes belong to {}, but SCM to {cluster_id}; check the SCM addresses",
+        clusters.join(", ")
+    );
+    Ok(())
 }
 
 /// Notes a finalized layout.
@@ -250,5 +267,13 @@ mod tests {
             assert_eq!(place.open_in("CID-1", Some(cluster)).unwrap(), expected);
             assert_eq!(place.open_in("CID-1", Some(10)).unwrap(), expected, "a stored layout wins");
         }
+    }
+
+    #[test]
+    fn a_datanode_that_lost_its_metadata_stays_in_the_cluster_of_its_disks() {
+        let place = Place(tempfile::tempdir().unwrap());
+        place.write("d1/hdds/VERSION", "clusterID=CID-1\n");
+        assert!(place.open("CID-2").is_err());
+        place.open("CID-1").unwrap();
     }
 }

@@ -21,6 +21,7 @@ mod grpc;
 pub mod heartbeat;
 mod http;
 pub mod identity;
+mod known_volumes;
 pub mod layout;
 mod metrics;
 pub mod node;

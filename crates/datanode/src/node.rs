@@ -18,7 +18,7 @@ use ozone_daemon::permissions;
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_reconfig::Interval;
-use ozone_transport::{Dialer, Peers};
+use ozone_transport::{Addressee, Dialer, Peers};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -33,6 +33,7 @@ use crate::grpc;
 use crate::heartbeat::commands::Commands;
 use crate::heartbeat::{Leadership, Outbox};
 use crate::identity::Identity;
+use crate::known_volumes::{self, KnownVolumes};
 use crate::layout::{self, Surroundings};
 use crate::metrics::HeartbeatMetrics;
 use crate::pipeline::Pipelines;
@@ -123,6 +124,8 @@ pub struct Node {
     pub stop: CancellationToken,
     /// Everything that must end before the disks are closed.
     pub tasks: TaskTracker,
+    /// Directories that were volumes, and were empty when the disks were last opened.
+    pub(crate) absent_volumes: Mutex<Vec<PathBuf>>,
     listener: Mutex<Option<TcpListener>>,
     services: OnceLock<Arc<Services>>,
     starting: tokio::sync::Mutex<()>,
@@ -166,6 +169,7 @@ impl Node {
             security,
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            absent_volumes: Mutex::default(),
             listener: Mutex::new(Some(listener)),
             services: OnceLock::new(),
             starting: tokio::sync::Mutex::new(()),
@@ -183,7 +187,9 @@ impl Node {
     /// # Errors
     /// A defect of the cryptography.
     pub fn dialer(&self) -> anyhow::Result<Dialer> {
-        self.security.as_ref().map_or_else(|| Ok(Dialer::default()), |security| security.dialer())
+        let dialer = self.security.as_ref().map(|security| security.dialer()).transpose()?;
+        let cluster = self.services.get().map(|services| Addressee::cluster(&services.cluster_id));
+        Ok(cluster.into_iter().fold(dialer.unwrap_or_default(), Dialer::to))
     }
 
     /// Where `datanode.id` lives.
@@ -210,7 +216,11 @@ impl Node {
             );
             return Ok(services);
         }
-        let (store, layout) = self.open_disks(cluster_id, cluster_layout).await?;
+        let volumes = self.check_volumes().await?;
+        let mut logs = self.settings.ratis_storage.clone();
+        logs.retain(|log| !volumes.is_absent(log));
+        anyhow::ensure!(!logs.is_empty(), "every volume with Raft logs is empty; check the mounts");
+        let (store, layout) = self.open_disks(cluster_id, cluster_layout, volumes).await?;
         self.open_container_log(&store);
         let store = Arc::new(store);
         let close_threshold = self.settings.close_threshold;
@@ -220,6 +230,7 @@ impl Node {
         let own = self.identity.lock().id;
         let pipelines = Arc::new(Pipelines::new(own, dispatcher.clone(), self.outbox.clone()));
         let mut raft_settings = self.settings.raft(&self.identity.lock());
+        (raft_settings.storage, raft_settings.cluster_id) = (logs, Some(cluster_id.to_owned()));
         raft_settings.tls = self.security.as_ref().and_then(|security| security.tls());
         let port = |peers| match &self.security {
             Some(security) => security.port(peers),
@@ -258,13 +269,15 @@ impl Node {
         }
         if let Some(listener) = self.listener.lock().take() {
             let dispatcher = services.dispatcher.clone();
-            let served = grpc::serve(listener, for_clients, dispatcher, self.stop.clone());
+            let own = Addressee::datanode(&own.to_string());
+            let served = grpc::serve(listener, for_clients, own, dispatcher, self.stop.clone());
             self.tasks.spawn(served);
         }
         let settings = &self.settings;
         self.tasks.spawn(copy::serve(
             copies,
             for_copies,
+            Addressee::cluster(cluster_id),
             services.store.clone(),
             &self.copies,
             settings.store.container_bytes_max,
@@ -280,8 +293,9 @@ impl Node {
     async fn restrict_directories(&self) -> anyhow::Result<()> {
         let (settings, mode) = (&self.settings, self.settings.data_mode);
         let disks = settings.disks().into_iter().chain(settings.store.database_dirs.clone());
-        let directories: Vec<PathBuf> =
+        let mut directories: Vec<PathBuf> =
             disks.map(|disk| disk.join("hdds")).chain(settings.ratis_storage.clone()).collect();
+        directories.retain(|it| !self.absent_volumes.lock().contains(it));
         let restrict = move || directories.iter().for_each(|it| permissions::restrict(it, mode));
         Ok(tokio::task::spawn_blocking(restrict).await?)
     }
@@ -324,10 +338,21 @@ impl Node {
         }
     }
 
+    async fn check_volumes(&self) -> anyhow::Result<KnownVolumes> {
+        let settings = self.settings.clone();
+        let volumes = tokio::task::spawn_blocking(move || KnownVolumes::check(&settings)).await??;
+        let before = std::mem::replace(&mut *self.absent_volumes.lock(), volumes.absent().to_vec());
+        for directory in volumes.absent().iter().filter(|it| !before.contains(it)) {
+            tracing::error!("{}", known_volumes::describe(directory));
+        }
+        Ok(volumes)
+    }
+
     async fn open_disks(
         &self,
         cluster_id: &str,
         cluster_layout: Option<u32>,
+        volumes: KnownVolumes,
     ) -> anyhow::Result<(ContainerStore, u32)> {
         let settings = self.settings.clone();
         let cluster = cluster_id.to_owned();
@@ -343,12 +368,17 @@ impl Node {
             let layout = layout::open(&settings.metadata, &cluster, &around)?;
             let changes = Arc::new(move |replica| outbox.container_changed(&replica));
             let store = ContainerStore::open(
-                StoreSettings { layout, ..settings.store.clone() },
+                StoreSettings {
+                    layout,
+                    absent_dirs: volumes.absent().to_vec(),
+                    ..settings.store.clone()
+                },
                 &cluster,
                 &datanode,
                 &open_database,
                 changes,
             )?;
+            volumes.record()?;
             store.set_layout(layout);
             anyhow::Ok((store, layout))
         });

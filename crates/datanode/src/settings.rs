@@ -107,6 +107,8 @@ pub struct DatanodeSettings {
     pub database_cache_bytes: u64,
     /// Log directories: `hdds.container.ratis.datanode.storage.dir`, else see `raft_logs.rs`.
     pub ratis_storage: Vec<PathBuf>,
+    /// The setting names them, so they may be disks of their own.
+    pub(crate) has_log_volumes: bool,
     /// `ozonide.datanode.small.blocks.packed`: whether new containers have their small blocks in packs, which Java Ozone
     /// cannot read. Where it is not set, SCM says so if its cluster began with Ozonide.
     pub packs_small_blocks: Option<bool>,
@@ -165,7 +167,8 @@ impl DatanodeSettings {
             .map(|entry| location::directory(entry))
             .collect();
         let store = StoreSettings::load(conf, metadata.clone())?;
-        if ratis_storage.is_empty() {
+        let has_log_volumes = !ratis_storage.is_empty();
+        if !has_log_volumes {
             let disks: Vec<PathBuf> = store.volumes.iter().map(|disk| disk.root.clone()).collect();
             ratis_storage = raft_logs::directories(&metadata, &disks)?;
         }
@@ -218,6 +221,7 @@ impl DatanodeSettings {
                 .size("hdds.datanode.metadata.rocksdb.cache.size", 1 << 30)?
                 .min(DATABASE_CACHE_BYTES_MAX),
             ratis_storage,
+            has_log_volumes,
             packs_small_blocks: match conf.get(PACKED)? {
                 None => None,
                 Some(_) => Some(conf.boolean(PACKED, false)?),

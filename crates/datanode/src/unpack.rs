@@ -9,6 +9,7 @@ use hdds_types::ContainerId;
 use ozone_config::Configuration;
 use ozone_daemon::properties;
 
+use crate::known_volumes::KnownVolumes;
 use crate::layout::{self, Surroundings};
 use crate::node::rocks;
 use crate::settings::DatanodeSettings;
@@ -37,8 +38,9 @@ pub fn unpack(conf: &Configuration, mut tell: impl FnMut(Unpacked)) -> anyhow::R
         cluster_layout: None,
     };
     let layout = layout::open(&settings.metadata, &cluster, &around)?;
+    let absent_dirs = KnownVolumes::check(&settings)?.absent().to_vec();
     let store = ContainerStore::open(
-        StoreSettings { layout, ..settings.store.clone() },
+        StoreSettings { layout, absent_dirs, ..settings.store.clone() },
         &cluster,
         &datanode,
         &rocks(settings.database_cache_bytes),

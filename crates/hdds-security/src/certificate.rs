@@ -107,6 +107,30 @@ pub fn first_end(certificates: &[CertificateDer<'_>]) -> u64 {
     u64::try_from(seconds.unwrap_or(0)).unwrap_or(0).saturating_mul(1000)
 }
 
+/// Why peers reject this chain at a time in milliseconds since 1970, if one of its certificates is not valid then.
+pub fn why_invalid(chain: &[CertificateDer<'_>], now_ms: u64) -> Option<String> {
+    let now = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
+    chain.iter().find_map(|certificate| {
+        let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+        let (serial, validity) = (&parsed.serial, parsed.validity());
+        if now < validity.not_before.timestamp() {
+            return Some(format!(
+                "certificate {serial} is not valid before {}",
+                validity.not_before
+            ));
+        }
+        (now > validity.not_after.timestamp())
+            .then(|| format!("certificate {serial} expired on {}", validity.not_after))
+    })
+}
+
+/// The cluster that the subject of a certificate names. That of an external root CA names none.
+pub fn cluster_id(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let organization = parsed.subject().iter_organization().next()?.as_str().ok()?;
+    organization.starts_with("CID-").then(|| organization.to_owned())
+}
+
 /// As text: one PEM block each, an empty line between them, as Java writes chains.
 pub fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
     use base64::Engine as _;

@@ -15,16 +15,25 @@ fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Whether a stored time lies further ahead than clocks differ, so that one of the two clocks is wrong.
+pub fn is_in_future(time: u64, now: u64) -> bool {
+    const CLOCK_SKEW_MAX_MS: u64 = 5 * 60_000;
+    time.saturating_sub(now) > CLOCK_SKEW_MAX_MS
+}
+
 impl KeyRotation {
     /// Whether SCM makes another key. `newest`: when the newest one was made.
     pub fn is_due(&self, newest: Option<u64>, now: u64) -> bool {
-        newest.is_none_or(|made| now.saturating_sub(made) >= ms(self.interval))
+        newest.is_none_or(|made| {
+            now.saturating_sub(made) >= ms(self.interval) || is_in_future(made, now)
+        })
     }
 
     /// How long a daemon with a key that was made at `made` waits before it asks for the next.
     pub fn next_look(&self, made: u64, now: u64) -> Duration {
         // The successor is made when SCM next looks.
         let left = made.saturating_add(ms(self.interval)).saturating_sub(now);
+        let left = if is_in_future(made, now) { 0 } else { left };
         Duration::from_millis(left).max(self.check.min(self.interval))
     }
 }

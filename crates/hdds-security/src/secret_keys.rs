@@ -7,6 +7,7 @@ use parking_lot::RwLock;
 use uuid::Uuid;
 
 use crate::SecretKey;
+use crate::rotation::is_in_future;
 
 /// Keys by id, and the one to sign with. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -29,13 +30,14 @@ impl SecretKeys {
         self.0.read().all.get(&id).cloned()
     }
 
-    /// Learns a key. The newest is signed with; those that have expired are forgotten.
+    /// Learns a key. The newest that is not from the future is signed with; those that have expired are forgotten.
     pub fn add(&self, key: SecretKey, now_ms: u64) -> Arc<SecretKey> {
         let key = Arc::new(key);
         let mut known = self.0.write();
         known.all.retain(|_, old| !old.is_expired(now_ms));
         known.all.insert(key.id, key.clone());
-        if known.current.as_ref().is_none_or(|current| current.created_ms < key.created_ms) {
+        let rank = |key: &SecretKey| (!is_in_future(key.created_ms, now_ms), key.created_ms);
+        if known.current.as_ref().is_none_or(|current| rank(current) < rank(&key)) {
             known.current = Some(key.clone());
         }
         key

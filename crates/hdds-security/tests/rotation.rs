@@ -157,3 +157,18 @@ fn a_root_that_most_scms_do_not_trust_signs_nothing() {
     let news = Announcement { at: 0, trusting: 1, members: 3 };
     assert!(!ROOTS.may_sign(news, 56 * DAY, 55 * DAY));
 }
+
+#[test]
+fn a_key_from_a_clock_that_was_ahead_gets_a_successor_at_once() {
+    let (now, ahead) = (1_000 * DAY, 1_400 * DAY);
+    assert!(ROTATION.is_due(Some(ahead), now));
+    assert!(!ROTATION.is_due(Some(now + 1_000), now), "clocks differ a little");
+    assert_eq!(ROTATION.next_look(ahead, now), ROTATION.check);
+
+    let keys = SecretKeys::default();
+    let [future, _] = [ahead, ahead + 1]
+        .map(|at| keys.add(SecretKey::generate("HmacSHA256", at, KEY_LIFE).unwrap(), now));
+    let successor = keys.add(SecretKey::generate("HmacSHA256", now, KEY_LIFE).unwrap(), now);
+    assert_eq!(keys.current().unwrap().id, successor.id);
+    assert!(keys.get(future.id).is_some(), "its tokens stay valid");
+}

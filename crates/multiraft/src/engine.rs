@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use ozone_transport::{Dialer, Peers};
+use ozone_transport::{Addressee, Dialer, Peers};
 use parking_lot::{Mutex, RwLock};
 use ratis::Channels;
 use ratis::peer::AdminClient;
@@ -125,6 +125,8 @@ impl MultiRaft {
                 return Err(StartError::Listen { address, source });
             }
         };
+        let cluster = settings.cluster_id.as_deref().map(Addressee::cluster);
+        let dialer = cluster.iter().cloned().fold(dialer, Dialer::to);
         let engine = Arc::new_cyclic(|this| Engine {
             this: this.clone(),
             settings: Arc::new(settings),
@@ -148,14 +150,14 @@ impl MultiRaft {
             admin: settings.admin_address,
         };
         let limits = Limits { message_bytes_max: settings.message_bytes_max };
-        let services = match Services::start(addresses, limits, tls.as_ref(), engine.clone()).await
-        {
-            Ok(services) => services,
-            Err((address, source)) => {
-                engine.stop().await;
-                return Err(StartError::Listen { address, source });
-            }
-        };
+        let services =
+            match Services::start(addresses, limits, tls.as_ref(), cluster, engine.clone()).await {
+                Ok(services) => services,
+                Err((address, source)) => {
+                    engine.stop().await;
+                    return Err(StartError::Listen { address, source });
+                }
+            };
         let addresses = services.addresses;
         *engine.services.lock() = Some(services);
         *engine.ticker.lock() =

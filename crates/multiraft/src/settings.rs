@@ -17,6 +17,8 @@ pub struct RaftSettings {
     pub server_address: SocketAddr,
     /// With it all services speak TLS; who calls server and admin services must show a certificate, too.
     pub tls: Option<Credentials>,
+    /// With it, peers of another cluster are rejected. The Ozone Managers of two clusters may have the same group and peer ids.
+    pub cluster_id: Option<String>,
     /// Client service.
     pub client_address: Option<SocketAddr>,
     /// Admin service.
@@ -105,6 +107,7 @@ impl RaftSettings {
             id,
             server_address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             tls: None,
+            cluster_id: None,
             client_address: None,
             admin_address: None,
             storage,

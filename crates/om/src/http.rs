@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use hadoop_rpc::server::RpcServer;
+use hdds_security::certificate;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
 use ozone_http::axum::{Router, response::IntoResponse, routing::get};
-use ozone_http::diagnosis::{self, Check, Observation};
+use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ozone_http::health::{self, Condition, Probe, Readiness};
 use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests};
 use serde_json::{Map, Value, json};
@@ -41,7 +42,12 @@ pub(crate) fn serve(
         readiness: health::with_disks(readiness(service), disks(service)),
     };
     let settings = service.settings.http_server.clone();
-    HttpServer::serve(ports, &settings, daemon, own_routes(service))
+    HttpServer::serve(
+        ports,
+        &settings,
+        daemon,
+        ozone_http::cluster::only_for(&service.cluster_id, own_routes(service)),
+    )
 }
 
 fn disks(service: &Service) -> [PathBuf; 2] {
@@ -54,12 +60,22 @@ fn diagnosis(service: &Service) -> Router {
     let checks: Vec<Check> = scms.chain(disks(service).map(Check::Directory)).collect();
     let (readiness, raft) = (readiness(service), service.raft.server.clone());
     let metrics = service.metrics.clone();
+    let (scm, scm_blocks) = (service.scm.clone(), service.scm_blocks.clone());
+    let (cluster_id, access) = (service.cluster_id.clone(), service.access.clone());
     diagnosis::routes(move || {
-        let conversions = metrics.conversions.findings();
+        let mut findings = metrics.conversions.findings();
+        for (scm, error) in [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat() {
+            findings.push(Finding::new(Kind::OtherCluster, scm.to_string()).because(error));
+        }
+        let tls = access.secured.as_ref().and_then(|secured| secured.security.tls());
+        let invalid = tls.and_then(|tls| certificate::why_invalid(&tls.own_chain(), now_ms()));
+        findings.extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
+        let cluster_id = Some(cluster_id.clone());
         let (readiness, raft, checks) = (readiness(), raft.clone(), checks.clone());
         async move {
             let mut seen = Observation::new(&readiness.await, checks);
-            seen.findings.extend(conversions);
+            seen.findings.extend(findings);
+            seen.cluster_id = cluster_id;
             for follower in raft.silent_followers().await {
                 seen.unreachable(follower.id, follower.silence);
             }

@@ -56,7 +56,7 @@ async fn prepare(conf: &Configuration) -> anyhow::Result<Initialized> {
     let settings = Settings::read(conf)?;
     let conf = &SecuritySettings::logged_in(conf, Service::OzoneManager, &settings.rpc.host)?;
     let scm = ScmBlockClient::from_conf(conf, &users::process_user())?;
-    let info = scm.get_scm_info().await.context("failed to get the cluster id from SCM")?;
+    let info = scm.get_agreed_scm_info().await.context("failed to get the cluster id from SCM")?;
     let path = version_path(&settings.directory);
     if is_torn(&settings)? {
         complete(&settings, info.cluster_id.clone())?;

@@ -18,6 +18,7 @@ mod admin;
 mod allocator;
 mod audit;
 mod blocks;
+mod cluster;
 mod compaction;
 mod current;
 mod database;

@@ -55,6 +55,8 @@ pub(crate) struct Service {
     pub locations: Locations,
     pub topology: Topology,
     pub scm: ScmClient,
+    pub scm_blocks: ScmBlockClient,
+    pub cluster_id: String,
     pub metrics: Arc<OmMetrics>,
     pub audit: Option<Arc<AuditLog>>,
 }
@@ -62,6 +64,7 @@ pub(crate) struct Service {
 /// What is open before there is a [`Service`].
 pub(crate) struct Opened<'a> {
     pub settings: Arc<Settings>,
+    pub cluster_id: &'a str,
     pub storage: &'a Storage,
     pub raft: Arc<RaftHandle>,
     pub security: Option<Arc<Security>>,
@@ -79,6 +82,7 @@ impl Service {
         let blocks = Arc::new(BlockAllocator::new(settings, opened.scm_blocks.clone()));
         let upgrade = opened.storage.installer.upgrade.clone();
         let scm = ScmClient::from_conf(conf, &users::process_user())?;
+        scm.expect_cluster(opened.cluster_id);
         let (entries_max, ttl) = (settings.location_cache_entries, settings.location_cache_ttl);
         Ok(Self {
             preparer: Arc::new(Preparer {
@@ -111,6 +115,8 @@ impl Service {
             membership,
             upgrade,
             scm,
+            scm_blocks: opened.scm_blocks.clone(),
+            cluster_id: opened.cluster_id.to_owned(),
             metrics,
         })
     }

@@ -35,6 +35,9 @@ use crate::{audit, locations, updates, vault};
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
 
+/// A method that Java Ozone lacks. The response is the cluster id as text.
+const GET_CLUSTER_ID: &str = "getClusterId";
+
 /// Serves clients.
 pub struct OzoneManagerProtocol(pub Arc<Service>);
 
@@ -89,7 +92,7 @@ impl OzoneManagerProtocol {
 #[async_trait]
 impl Protocol for OzoneManagerProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["submitRequest"]
+        &["submitRequest", GET_CLUSTER_ID]
     }
 
     fn placement(&self, _method: &str, request: &Bytes) -> Placement {
@@ -99,9 +102,12 @@ impl Protocol for OzoneManagerProtocol {
     async fn call(
         &self,
         mut context: CallContext,
-        _method: &str,
+        method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
+        if method == GET_CLUSTER_ID {
+            return Ok(self.0.cluster_id.clone().into());
+        }
         let mut request = parse(request)?;
         if self.checks_gateway_groups(&context, &request) {
             self.0.access.resolve_groups(&context.user).await;

@@ -84,6 +84,7 @@ impl Security {
         let host = settings.rpc.host.clone();
         let (principal, _) = SecuritySettings::principal(conf, Daemon::OzoneManager, &host)?;
         let scm_blocks = ScmBlockClient::from_conf(conf, "")?;
+        scm_blocks.expect_cluster(&version.cluster_id);
         let member = Member::OzoneManager(
             OzoneManagerDetailsProto {
                 uuid: version.om_id.clone(),

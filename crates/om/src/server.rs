@@ -33,7 +33,7 @@ use crate::service::{
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
 use crate::storage::{self, Storage};
-use crate::{encryption, http, init, reconfig, users};
+use crate::{cluster, encryption, http, init, reconfig, users};
 
 /// How long a shutdown waits for the background services to finish their round.
 const SERVICES_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
@@ -87,20 +87,26 @@ impl Om {
         let settings = Arc::new(Settings::read(conf)?);
         let conf = &SecuritySettings::logged_in(conf, Daemon::OzoneManager, &settings.rpc.host)?;
         let version = initialize(conf, &settings, start).await?;
+        let cluster_id = version.cluster_id.as_str();
+        cluster::check_scms(conf, cluster_id).await?;
         storage::recover(&settings)?;
         let address = settings.rpc.resolve().await.context("ozone.om.address")?;
         let http_ports = Ports::open(&settings.http_server).await?;
         let security = Security::open(conf, &settings, &version).await?.map(Arc::new);
         let tls = security.as_deref().and_then(Security::tls).cloned();
-        let storage = Storage::open(&settings, &version, member_client(conf, &settings)?)?;
-        let raft = Arc::new(storage.start_raft(&settings, address, tls.clone(), start).await?);
+        let pages = member_client(conf, &settings)?.of_cluster(cluster_id);
+        let storage = Storage::open(&settings, &version, pages.clone())?;
+        let raft = storage.start_raft(&settings, cluster_id, address, tls.clone(), start);
+        let raft = Arc::new(raft.await?);
 
         let scm_blocks = ScmBlockClient::from_conf(conf, &users::process_user())?;
+        scm_blocks.expect_cluster(cluster_id);
         let datanodes = datanode_client(conf, tls.as_ref())?;
         let service = Arc::new(Service::new(
             conf,
             &Opened {
                 settings,
+                cluster_id,
                 storage: &storage,
                 raft,
                 security,
@@ -117,7 +123,7 @@ impl Om {
         background.extend(spawn_member_services(&service, &stop));
         match start {
             Start::Member => {}
-            Start::Newcomer { .. } => Newcomer::of(conf, &service.settings)?.join().await?,
+            Start::Newcomer { .. } => Newcomer::of(conf, &service.settings)?.join(&pages).await?,
             Start::Replacement => {
                 background
                     .push(tokio::spawn(empty::rejoin(service.membership.clone(), stop.clone())));

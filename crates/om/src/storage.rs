@@ -94,12 +94,15 @@ impl Storage {
     pub async fn start_raft(
         &self,
         settings: &Settings,
+        cluster_id: &str,
         rpc: SocketAddr,
         tls: Option<Credentials>,
         start: Start,
     ) -> anyhow::Result<RaftHandle> {
         let group = group_id(&settings.service);
-        let server = start_server(settings, rpc, tls, self.machine.clone(), group, start).await?;
+        let server =
+            start_server(settings, cluster_id, rpc, tls, self.machine.clone(), group, start)
+                .await?;
         let (upgrade, buffer) = (self.installer.upgrade.clone(), self.buffer.clone());
         let raft = RaftHandle::new(settings, server, group, upgrade, buffer)?;
         if start == Start::Member && settings.members.len() == 1 {
@@ -129,6 +132,7 @@ fn keep_log(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
 
 async fn start_server(
     settings: &Settings,
+    cluster_id: &str,
     rpc: SocketAddr,
     tls: Option<Credentials>,
     machine: Arc<OmStateMachine>,
@@ -143,6 +147,7 @@ async fn start_server(
         server_address: SocketAddr::new(rpc.ip(), settings.ratis_port),
         own_thread: true,
         tls,
+        cluster_id: Some(cluster_id.to_owned()),
         gather_max: GATHER_MAX,
         ..RaftSettings::new(id, vec![settings.ratis_directory.clone()])
     };

@@ -1,6 +1,7 @@
 //! The life of a key over RPC: a whole OM with RocksDB and its Raft log, against a stand-in for SCM.
 
 mod encrypted;
+mod other_cluster;
 mod outages;
 mod ring;
 mod scm;

@@ -145,6 +145,11 @@ pub fn is_nearly_full(directory: &Path) -> bool {
         .is_ok_and(|it| it.available < AVAILABLE_BYTES_MIN)
 }
 
+/// Whether the file system of `directory` is down to the inodes that must stay free.
+pub fn lacks_inodes(directory: &Path) -> bool {
+    ozone_host::Host::default().inodes(directory).is_some_and(|inodes| inodes.spare() == 0)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

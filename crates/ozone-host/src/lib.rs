@@ -83,6 +83,24 @@ pub struct Capacity {
     pub available: u64,
 }
 
+/// The inodes of a file system. Every file takes one.
+#[derive(Clone, Copy, Debug)]
+pub struct Inodes {
+    /// All.
+    pub total: u64,
+    /// Free for this process.
+    pub available: u64,
+}
+
+impl Inodes {
+    /// Those that new data may take. One percent stays free, within bounds: closing a container, flushing a database and
+    /// deleting blocks all create files.
+    pub fn spare(&self) -> u64 {
+        let kept = (self.total / 100).clamp(1_000, 100_000).min(self.total / 4);
+        self.available.saturating_sub(kept)
+    }
+}
+
 /// Runs jobs in place of threads.
 pub trait Scheduler: Send + Sync {
     /// Queues a job. Jobs run in the order of the calls.
@@ -110,6 +128,10 @@ pub trait Platform: Send + Sync {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// The size of the file system that holds `path`.
     fn capacity(&self, path: &Path) -> io::Result<Capacity>;
+    /// The inodes of the file system that holds `path`; `None` if it has no limit, or does not respond.
+    fn inodes(&self, _path: &Path) -> Option<Inodes> {
+        None
+    }
     /// The monotonic clock.
     fn now(&self) -> Instant;
     /// The wall clock.

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::{Capacity, Entry, File, FileHandle, Kind, Metadata, OpenMode, Platform};
+use crate::{Capacity, Entry, File, FileHandle, Inodes, Kind, Metadata, OpenMode, Platform};
 
 pub(crate) struct OperatingSystem;
 
@@ -71,6 +71,11 @@ impl Platform for OperatingSystem {
             capacity: stat.f_frsize.saturating_mul(stat.f_blocks),
             available: stat.f_frsize.saturating_mul(stat.f_bavail),
         })
+    }
+
+    fn inodes(&self, path: &Path) -> Option<Inodes> {
+        let stat = rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0)?;
+        Some(Inodes { total: stat.f_files, available: stat.f_favail })
     }
 
     fn now(&self) -> Instant {

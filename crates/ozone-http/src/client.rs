@@ -13,6 +13,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use ozone_config::Configuration;
+use ozone_transport::Addressee;
 
 use crate::https::Policy;
 
@@ -51,6 +52,7 @@ pub struct PageClient {
     client: HttpClient<Full<Bytes>>,
     is_secure: bool,
     login: Option<Arc<Login>>,
+    cluster: Option<Addressee>,
 }
 
 /// A daemon answers, but not with the page.
@@ -85,7 +87,13 @@ impl PageClient {
         is_secure: bool,
         login: Option<Arc<Login>>,
     ) -> anyhow::Result<Self> {
-        Ok(Self { client: http_client(conf, is_secure)?, is_secure, login })
+        Ok(Self { client: http_client(conf, is_secure)?, is_secure, login, cluster: None })
+    }
+
+    /// The same, for daemons of this cluster only: see [`crate::cluster::only_for`].
+    #[must_use]
+    pub fn of_cluster(self, cluster_id: &str) -> Self {
+        Self { cluster: Some(Addressee::cluster(cluster_id)), ..self }
     }
 
     /// The same without a login.
@@ -119,6 +127,9 @@ impl PageClient {
             let proof = tokio::task::spawn_blocking(move || login.authorization(&host)).await??;
             let proof = HeaderValue::try_from(proof)?;
             request.headers_mut().insert(header::AUTHORIZATION, proof);
+        }
+        if let Some(cluster) = &self.cluster {
+            cluster.add_to(request.headers_mut());
         }
         *request.uri_mut() = uri;
         Ok(self.client.request(request).await?)

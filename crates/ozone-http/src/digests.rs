@@ -85,6 +85,12 @@ pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &Ours) -> Vec
     silent
 }
 
+/// Whether the daemon at `address` responds that it belongs to another cluster than `client`.
+pub async fn is_of_other_cluster(client: &PageClient, address: &str) -> bool {
+    let response = timeout(ANSWER_TIMEOUT, client.send(address, PATH, Default::default())).await;
+    matches!(response, Ok(Ok(response)) if response.status() == crate::cluster::MISMATCH)
+}
+
 /// Compares the digests of this member with those of the others.
 pub struct Comparison {
     client: PageClient,

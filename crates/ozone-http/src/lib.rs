@@ -12,6 +12,7 @@
 
 pub mod checkpoint;
 mod client;
+pub mod cluster;
 mod conf;
 pub mod diagnosis;
 pub mod digests;

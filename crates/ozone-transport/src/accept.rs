@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, FuturesUnordered, Stream, StreamExt};
 use rustls::ServerConfig;
@@ -70,6 +70,27 @@ where
     Ok(Connection::Tls(Box::new(Yielding::new(InPieces(stream)))))
 }
 
+/// The failed handshakes of a port. A peer with a bad certificate retries many times a second.
+#[derive(Default)]
+struct Failures {
+    logged: Option<Instant>,
+    unlogged: u64,
+}
+
+impl Failures {
+    const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+    /// Counts one. Returns those since the last line of the log if another is due.
+    fn add(&mut self, now: Instant) -> Option<u64> {
+        self.unlogged += 1;
+        if self.logged.is_some_and(|logged| now - logged < Self::LOG_INTERVAL) {
+            return None;
+        }
+        self.logged = Some(now);
+        Some(std::mem::take(&mut self.unlogged))
+    }
+}
+
 /// Wraps connections in TLS if there is a configuration for it. Slow or wrong handshakes hold up nobody else.
 pub fn protect<S>(
     incoming: impl Stream<Item = io::Result<S>> + Send + Unpin,
@@ -78,23 +99,26 @@ pub fn protect<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let state = (incoming, tls, FuturesUnordered::new());
-    stream::unfold(state, |(mut incoming, tls, mut handshakes)| async move {
+    let state = (incoming, tls, FuturesUnordered::new(), Failures::default());
+    stream::unfold(state, |(mut incoming, tls, mut handshakes, mut failures)| async move {
         let Some(tls) = tls else {
             let next = incoming.next().await?.map(Yielding::new).map(Connection::Plain);
-            return Some((next, (incoming, None, handshakes)));
+            return Some((next, (incoming, None, handshakes, failures)));
         };
         loop {
             tokio::select! {
                 next = incoming.next(), if handshakes.len() < HANDSHAKES_MAX => match next? {
                     Ok(stream) => handshakes.push(secured(stream, tls.clone())),
-                    Err(error) => return Some((Err(error), (incoming, Some(tls), handshakes))),
+                    Err(error) => return Some((Err(error), (incoming, Some(tls), handshakes, failures))),
                 },
                 Some(agreed) = handshakes.next() => match agreed {
                     Ok(connection) => {
-                        return Some((Ok(connection), (incoming, Some(tls), handshakes)));
+                        return Some((Ok(connection), (incoming, Some(tls), handshakes, failures)));
                     }
-                    Err(error) => tracing::info!(%error, "TLS handshake failed"),
+                    Err(error) => match failures.add(Instant::now()) {
+                        Some(failures) => tracing::warn!(%error, failures, "TLS handshake failed"),
+                        None => tracing::debug!(%error, "TLS handshake failed"),
+                    },
                 },
             }
         }
@@ -167,5 +191,16 @@ impl<S: Connected + AsyncRead> Connected for Connection<S> {
             Self::Plain(plain) => plain.stream.connect_info(),
             Self::Tls(tls) => tls.stream.0.get_ref().0.get_ref().connect_info(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn failed_handshakes_are_logged_once_a_minute_with_their_count() {
+        let (mut failures, start) = (super::Failures::default(), std::time::Instant::now());
+        let at = |tenths: u64| start + std::time::Duration::from_millis(100 * tenths);
+        let logged: Vec<u64> = (0..1_500).filter_map(|tenths| failures.add(at(tenths))).collect();
+        assert_eq!(logged, [1, 600, 600]);
     }
 }

@@ -9,9 +9,14 @@ use tonic::body::Body;
 use tonic::transport::channel::ResponseFuture;
 use tower::Service;
 
+use crate::Addressee;
+
 /// Made by a [`crate::Dialer`]. Clones share the connection.
 #[derive(Clone, Debug)]
-pub struct Channel(pub(crate) tonic::transport::Channel);
+pub struct Channel {
+    pub(crate) inner: tonic::transport::Channel,
+    pub(crate) addressee: Option<Addressee>,
+}
 
 impl Service<Request<Body>> for Channel {
     type Response = Response<Body>;
@@ -19,11 +24,14 @@ impl Service<Request<Body>> for Channel {
     type Future = MapOk<ResponseFuture, fn(Response<Body>) -> Response<Body>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.0.poll_ready(context)
+        self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request).map_ok(without_details)
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(addressee) = &self.addressee {
+            addressee.add_to(request.headers_mut());
+        }
+        self.inner.call(request).map_ok(without_details)
     }
 }
 

@@ -83,6 +83,11 @@ impl Credentials {
         self.0.rcu(|held| Held { own: held.own.clone(), roots: roots.clone(), is_external });
     }
 
+    /// The certificates in use, the own one first; empty before there are any.
+    pub fn own_chain(&self) -> Vec<CertificateDer<'static>> {
+        self.0.load().own.as_ref().map(|own| own.cert.clone()).unwrap_or_default()
+    }
+
     /// Whether there is anybody to trust.
     pub fn has_roots(&self) -> bool {
         !self.0.load().roots.is_empty()

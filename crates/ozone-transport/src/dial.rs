@@ -20,7 +20,7 @@ use tower::Service;
 
 use crate::pieces::{InPieces, buffered};
 use crate::yielding::Yielding;
-use crate::{Channel, Credentials, Peers};
+use crate::{Addressee, Channel, Credentials, Peers};
 
 /// The kernel asks a silent other side: after this time, this often, and so many times.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
@@ -42,6 +42,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 #[derive(Clone, Default)]
 pub struct Dialer {
     tls: Option<Secure>,
+    addressee: Option<Addressee>,
 }
 
 impl std::fmt::Debug for Dialer {
@@ -53,7 +54,7 @@ impl std::fmt::Debug for Dialer {
 impl Dialer {
     /// With TLS. The default is without.
     pub fn secure(tls: Arc<ClientConfig>) -> Self {
-        Self { tls: Some(Secure { tls, trust: None }) }
+        Self { tls: Some(Secure { tls, trust: None }), addressee: None }
     }
 
     /// With TLS, as somebody who has no certificate and learns from `trust` whom to believe: at first, and again when
@@ -64,12 +65,22 @@ impl Dialer {
     pub fn trusting(trust: Arc<dyn Trust>) -> Result<Self, rustls::Error> {
         let credentials = Credentials::default();
         let tls = credentials.client(Peers::Anybody)?;
-        Ok(Self { tls: Some(Secure { tls, trust: Some((credentials, trust)) }) })
+        Ok(Self { tls: Some(Secure { tls, trust: Some((credentials, trust)) }), addressee: None })
+    }
+
+    /// The same, for channels whose requests only this addressee serves.
+    #[must_use]
+    pub fn to(self, addressee: Addressee) -> Self {
+        Self { addressee: Some(addressee), ..self }
+    }
+
+    fn wrap(&self, inner: tonic::transport::Channel) -> Channel {
+        Channel { inner, addressee: self.addressee.clone() }
     }
 
     /// A channel that connects when it is used.
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
-        Channel(match &self.tls {
+        self.wrap(match &self.tls {
             None => endpoint.connect_lazy(),
             Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
         })
@@ -78,7 +89,7 @@ impl Dialer {
     /// As [`Self::channel`], for responses with bulk data. The TCP options of `endpoint` are ignored.
     pub fn bulk_channel(&self, endpoint: &Endpoint) -> Channel {
         match self.tls {
-            None => Channel(endpoint.connect_with_connector_lazy(Plain)),
+            None => self.wrap(endpoint.connect_with_connector_lazy(Plain)),
             Some(_) => self.channel(endpoint),
         }
     }
@@ -102,7 +113,7 @@ impl Dialer {
     /// # Errors
     /// Nobody answers, or not with a certificate that we trust.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        Ok(Channel(match &self.tls {
+        Ok(self.wrap(match &self.tls {
             None => endpoint.connect().await?,
             Some(tls) => endpoint.connect_with_connector(tls.clone()).await?,
         }))

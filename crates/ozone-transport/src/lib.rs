@@ -9,6 +9,7 @@
 //! as Java's do. Clients also want the name that they dialled.
 
 mod accept;
+mod addressee;
 mod chain;
 mod channel;
 mod credentials;
@@ -18,6 +19,7 @@ mod trust_store;
 mod yielding;
 
 pub use accept::{Connection, connections, protect, secured};
+pub use addressee::Addressee;
 pub use channel::{Channel, forget_details};
 pub use credentials::{Credentials, Peers, certificates};
 pub use dial::{Dialer, Duplex, Trust};

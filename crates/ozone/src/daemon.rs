@@ -12,7 +12,7 @@ use ozone_config::{ConfigError, Configuration, Daemon};
 use ozone_daemon::stop::Stop;
 use ozone_daemon::{limits, logging};
 use s3_gateway::Gateway;
-use scm::{Preparation, Scm};
+use scm::{Preparation, Scm, Uninitialized};
 
 use crate::entrypoint;
 
@@ -69,7 +69,11 @@ pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
                 true => Preparation::Init(args.cluster_id.as_deref()),
                 false => Preparation::Bootstrap,
             };
-            match scm::prepare(&conf, asked).await? {
+            let uninitialized = Uninitialized::announce(&conf).await;
+            entrypoint::wait().await?;
+            let prepared = scm::prepare(&conf, asked).await?;
+            uninitialized.close().await;
+            match prepared {
                 None => tracing::info!(
                     "nothing to do: ozone.scm.primordial.node.id names the SCM that runs --init; all others run --bootstrap"
                 ),
@@ -112,6 +116,7 @@ pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
 /// The daemon could not be prepared or started.
 pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
+        entrypoint::wait().await?;
         if args.init {
             let initialized = om::init(&conf).await?;
             tracing::info!(?initialized, "Ozone Manager is initialized");
@@ -155,6 +160,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
 /// The daemon could not be started.
 pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
+        entrypoint::wait().await?;
         let datanode = Datanode::start(&conf).await.context("failed to start the datanode")?;
         tracing::info!(
             address = %datanode.rpc_address(),
@@ -181,6 +187,7 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
 /// The gateway could not be started.
 pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
+        entrypoint::wait().await?;
         let gateway = Gateway::start(&conf).await.context("failed to start the S3 gateway")?;
         tracing::info!(address = %gateway.address(), "S3 gateway is running");
         Ok(Some(gateway))
@@ -221,11 +228,7 @@ fn run<D>(
     let runtime = runtime(workers)?;
     let ended = runtime.block_on(async {
         let mut stop = Stop::listen()?.within(SHUTDOWN_TIMEOUT);
-        let starting = async {
-            entrypoint::wait().await?;
-            start(conf).await
-        };
-        match stop.before(Box::pin(starting)).await {
+        match stop.before(Box::pin(start(conf))).await {
             Ok(Ok(Some(daemon))) => {
                 crate::background::report_started();
                 if !is_secure {

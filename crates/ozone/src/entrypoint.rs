@@ -9,7 +9,7 @@ use hdds_client::addresses::{self, HostPort};
 use hdds_client::scm::ScmError;
 use ozone_config::Configuration;
 use ozone_daemon::directories;
-use scm::Preparation;
+use scm::{Preparation, Uninitialized};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -49,12 +49,13 @@ pub async fn wait() -> anyhow::Result<()> {
     }
 }
 
-/// Runs `scm --init` or `--bootstrap` if `ENSURE_SCM_INITIALIZED` or `ENSURE_SCM_BOOTSTRAPPED` asks for it.
+/// Runs `scm --init` or `--bootstrap` if `ENSURE_SCM_INITIALIZED` or `ENSURE_SCM_BOOTSTRAPPED` asks for it, after
+/// [`wait`].
 pub async fn ensure_scm(conf: &Configuration) -> anyhow::Result<()> {
     let init = names_missing_file("ENSURE_SCM_INITIALIZED");
     let bootstrap = names_missing_file("ENSURE_SCM_BOOTSTRAPPED");
     if !(init || bootstrap) || is_initialized(conf, "ozone.scm.db.dirs", "scm")? {
-        return Ok(());
+        return wait().await;
     }
     // SCMs that share one environment would each create a cluster.
     if init && bootstrap && conf.get("ozone.scm.primordial.node.id")?.is_none() {
@@ -64,8 +65,11 @@ pub async fn ensure_scm(conf: &Configuration) -> anyhow::Result<()> {
              cluster, or run `ozone scm --init` on one and `ozone scm --bootstrap` on the others"
         );
     }
+    // Before the wait: `WAITFOR` may name the SCM that needs this one's response to create the cluster.
+    let uninitialized = Uninitialized::announce(conf).await;
+    wait().await?;
     let prepare = async || {
-        if init && let Some(initialized) = scm::prepare(conf, Preparation::Init(None)).await? {
+        if init && let Some(initialized) = scm::prepare(conf, Preparation::AutomaticInit).await? {
             return Ok(Some(initialized));
         }
         scm::prepare(conf, Preparation::Bootstrap).await
@@ -75,6 +79,7 @@ pub async fn ensure_scm(conf: &Configuration) -> anyhow::Result<()> {
     {
         tracing::info!(cluster = %initialized.cluster_id, "SCM is initialized");
     }
+    uninitialized.close().await;
     Ok(())
 }
 

@@ -90,6 +90,7 @@ impl Gateway {
             );
         };
         let client = OzoneClient::new(conf, &OmAddress::default())?;
+        client.om().stay_with_first_cluster();
         client.om().set_pipeline_timeout(http::errors::PIPELINE_TIMEOUT);
         let is_guarded = settings.signatures;
         let host = address.ip().to_string();

@@ -31,6 +31,8 @@ pub struct Rules {
     pub commands_per_heartbeat_max: usize,
     /// Bytes of a full container (`ozone.scm.container.size`).
     pub container_bytes: u64,
+    /// Bytes for which an Ozone Manager requests a block (`ozone.scm.block.size`).
+    pub block_bytes: u64,
     /// A container that was made and not reported counts against a datanode's room for this long.
     pub pending_container_ms: Millis,
     /// Open containers per pipeline and owner and volume (`ozone.scm.pipeline.owner.container.count`).
@@ -133,6 +135,7 @@ impl Default for Rules {
             command_queue_max: 100_000,
             commands_per_heartbeat_max: 5_000,
             container_bytes: 5 << 30,
+            block_bytes: 256 << 20,
             pending_container_ms: 10 * MINUTE,
             containers_per_owner: 3,
             ec_pipelines_min: 5,

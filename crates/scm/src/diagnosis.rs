@@ -2,24 +2,37 @@
 
 use std::path::PathBuf;
 
-use hdds_types::PipelineState;
+use hdds_security::certificate;
+use hdds_types::{PipelineState, ReplicationConfig, ReplicationFactor};
 use ozone_http::axum::Router;
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ozone_http::health::Probe;
-use scm_core::Core;
+use ozone_transport::Credentials;
 use scm_core::replication::Health;
+use scm_core::{Core, Millis};
 
+use crate::clock::wall_now;
 use crate::http::About;
 
 /// `disks` are the directories of the database and of the Raft log.
-pub fn routes(about: About, readiness: Probe, disks: [PathBuf; 2]) -> Router {
+pub fn routes(
+    about: About,
+    readiness: Probe,
+    disks: [PathBuf; 2],
+    tls: Option<Credentials>,
+) -> Router {
     let checks = disks.map(Check::Directory);
     diagnosis::routes(move || {
         let (readiness, raft, checks) = (readiness(), about.raft.clone(), checks.to_vec());
-        let findings = about.shared.read(findings);
+        let mut findings = about.shared.with(|core, now| findings(core, now));
+        let invalid =
+            tls.as_ref().and_then(|tls| certificate::why_invalid(&tls.own_chain(), wall_now()));
+        findings.extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
+        let cluster_id = about.shared.read(|core| core.identity.cluster_id.clone());
         async move {
             let mut seen = Observation::new(&readiness.await, checks);
             seen.findings.extend(findings);
+            seen.cluster_id = Some(cluster_id);
             for follower in raft.silent_followers().await {
                 seen.unreachable(follower.address, follower.silence);
             }
@@ -28,7 +41,7 @@ pub fn routes(about: About, readiness: Probe, disks: [PathBuf; 2]) -> Router {
     })
 }
 
-fn findings(core: &Core) -> Vec<Finding> {
+fn findings(core: &Core, now: Millis) -> Vec<Finding> {
     let open = || core.ledger.pipelines().filter(|it| it.state == PipelineState::Open);
     let pipelines = [1_usize, 3]
         .into_iter()
@@ -39,5 +52,10 @@ fn findings(core: &Core) -> Vec<Finding> {
         .filter(|health| core.replication.with_health(*health).next().is_some())
         .map(|health| Finding::new(Kind::Containers, health.name()));
     let stopped = (!core.replication.running).then(|| Finding::new(Kind::ReplicationStopped, ""));
-    pipelines.chain(containers).chain(stopped).collect()
+    let factors = [ReplicationFactor::One, ReplicationFactor::Three];
+    let no_space = factors.map(ReplicationConfig::Ratis).into_iter().filter_map(|it| {
+        let finding = Finding::new(Kind::NoSpace, it.required_nodes().to_string());
+        Some(finding.because(core.space_shortage(it, now)?))
+    });
+    pipelines.chain(containers).chain(stopped).chain(no_space).collect()
 }

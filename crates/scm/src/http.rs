@@ -95,6 +95,8 @@ pub struct Sources {
     pub machine: Arc<Machine>,
     /// The audit log, if there is one.
     pub audit: Option<Arc<ozone_daemon::audit::AuditLog>>,
+    /// Its certificates, if it uses TLS.
+    pub tls: Option<ozone_transport::Credentials>,
     /// The three RPC servers.
     pub rpc: [Box<dyn Fn(&mut Records) + Send + Sync>; 3],
 }
@@ -111,11 +113,13 @@ pub async fn start(
 ) -> anyhow::Result<HttpServer> {
     let registry = ozone_http::registry("StorageContainerManager", &about.host);
     let (machine, pages) = (Arc::clone(&sources.machine), Arc::clone(&sources.pages));
+    let tls = sources.tls.clone();
+    let cluster_id = about.shared.read(|core| core.identity.cluster_id.clone());
     crate::metrics::register(&registry, &about, sources);
     let database = ozone_daemon::directories::metadata_directory(conf, crate::storage::DB_DIRS)?;
     let disks = [database, settings.ratis_directory.clone()];
     let readiness = readiness(about.clone(), machine.clone());
-    let diagnosis = crate::diagnosis::routes(about.clone(), readiness.clone(), disks.clone());
+    let diagnosis = crate::diagnosis::routes(about.clone(), readiness.clone(), disks.clone(), tls);
     let readiness = health::with_disks(readiness, disks);
     let checkpoints = HttpCheckpoints { machine: machine.clone(), shared: about.shared.clone() };
     let daemon = Daemon {
@@ -127,7 +131,8 @@ pub async fn start(
     };
     *pages.lock() = Some(daemon.clone());
     let routes = digests::page(move || machine.digests()).merge(checkpoint::routes(checkpoints));
-    HttpServer::start(&settings.http, daemon, routes.merge(diagnosis)).await
+    let routes = ozone_http::cluster::only_for(&cluster_id, routes.merge(diagnosis));
+    HttpServer::start(&settings.http, daemon, routes).await
 }
 
 fn readiness(about: About, machine: Arc<Machine>) -> Probe {

@@ -44,7 +44,7 @@ mod takeover_tests;
 #[cfg(test)]
 mod tests;
 
-pub use prepare::{Preparation, prepare};
+pub use prepare::{Preparation, Uninitialized, prepare};
 pub use server::Scm;
 pub use settings::ScmSettings;
 pub use storage::{Initialized, begins_service, bootstrap, init, init_with};

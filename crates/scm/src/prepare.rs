@@ -1,21 +1,30 @@
 //! `ozone scm --init` and `--bootstrap`: an empty directory never begins a new cluster beside an existing one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use futures_util::future::{BoxFuture, join_all};
-use hdds_client::addresses::ScmPort;
-use hdds_client::scm::{ScmBlockClient, ScmClientSettings, ScmError};
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use hadoop_rpc::server::{CallContext, Protocol, RpcError, RpcServer, ServerSettings};
+use hdds_client::addresses::{HostPort, ScmPort};
+use hdds_client::scm::cluster::{NOT_INITIALIZED, ScmStatus};
+use hdds_client::scm::{ScmBlockClient, ScmClientSettings, block};
 use hdds_client::security::{SecuritySettings, Service};
 use ozone_config::Configuration;
 use ozone_daemon::location::Location;
 use ozone_daemon::{directories, properties};
+use tokio::time::Instant;
 
-use crate::rpc::class;
+use crate::authorization::RULES;
 use crate::settings::ScmSettings;
 use crate::storage::{self, CLUSTER_ID, DB_DIRS, Initialized};
 
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a majority of empty SCMs waits for the others, one of which may be the survivor of a cluster.
+const MINORITY_WAIT: Duration = Duration::from_secs(30);
 
 /// What the command line asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,16 +32,35 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Preparation<'a> {
     /// `--init`, with or without a cluster id.
     Init(Option<&'a str>),
+    /// `ENSURE_SCM_INITIALIZED`. No operator has stated that the cluster is new, so the other SCMs must confirm it.
+    AutomaticInit,
     /// `--bootstrap`.
     Bootstrap,
 }
 
-/// What the other SCMs of the configuration do.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Peers {
-    Unreachable,
-    WithoutLeader,
-    Serving,
+/// The other SCMs of the configuration.
+struct Peers(Vec<(HostPort, ScmStatus)>);
+
+impl Peers {
+    fn have_leader(&self) -> bool {
+        self.0.iter().any(|(_, status)| matches!(status, ScmStatus::Leader(_)))
+    }
+
+    fn have_cluster(&self) -> bool {
+        let is_unknown =
+            |it: &ScmStatus| matches!(it, ScmStatus::Unreachable | ScmStatus::NotInitialized);
+        !self.0.iter().all(|(_, status)| is_unknown(status))
+    }
+
+    fn unreachable(&self) -> Vec<String> {
+        let silent = self.0.iter().filter(|(_, status)| *status == ScmStatus::Unreachable);
+        silent.map(|(scm, _)| scm.to_string()).collect()
+    }
+
+    /// Whether they and this SCM have an empty majority, and none is known to have data.
+    fn are_mostly_empty(&self) -> bool {
+        !self.have_cluster() && 2 * self.unreachable().len() < self.0.len() + 1
+    }
 }
 
 /// Prepares the directory of this SCM. An empty one joins the others where they serve, whichever command asks. `None` if
@@ -45,64 +73,136 @@ pub fn prepare<'a>(
     asked: Preparation<'a>,
 ) -> BoxFuture<'a, anyhow::Result<Option<Initialized>>> {
     Box::pin(async move {
-        let is_primordial = storage::begins_service(conf)?;
-        let is_empty = async || {
-            anyhow::Ok(
-                storage::read(conf, &directories::metadata_directory(conf, DB_DIRS)?)?.is_none(),
-            )
-        };
-        let cluster_id = match (asked, is_primordial) {
-            (Preparation::Init(_), Some(false)) => return Ok(None),
+        let cluster_id = match (asked, storage::begins_service(conf)?) {
+            (Preparation::Init(_) | Preparation::AutomaticInit, Some(false)) => return Ok(None),
             (Preparation::Init(cluster_id), _) => cluster_id,
+            (Preparation::AutomaticInit, _) => None,
             (Preparation::Bootstrap, Some(true))
-                if !is_empty().await? || peers(conf).await? == Peers::Unreachable =>
+                if !is_empty(conf)? || !peers(conf).await?.have_cluster() =>
             {
                 return Ok(None);
             }
             (Preparation::Bootstrap, _) => return storage::bootstrap(conf).await.map(Some),
         };
-        if is_empty().await? {
-            match peers(conf).await? {
-                Peers::Serving => return storage::bootstrap(conf).await.map(Some),
-                Peers::WithoutLeader => bail!(
-                    "another SCM of this service is running without a leader, so no new cluster is created. Bring a majority \
-                     back, or run `ozone repair recover --scm` on the survivor (docs/recovery.md)"
-                ),
-                Peers::Unreachable if cluster_id.is_none() => reject_existing_cluster(conf)?,
-                Peers::Unreachable => {}
+        if is_empty(conf)? {
+            let peers = match asked {
+                Preparation::AutomaticInit => await_peers(|| peers(conf)).await?,
+                _ => peers(conf).await?,
+            };
+            if peers.have_leader() {
+                return storage::bootstrap(conf).await.map(Some);
+            }
+            if peers.have_cluster() {
+                bail!("{WITHOUT_LEADER}");
+            }
+            if cluster_id.is_none() {
+                reject_existing_cluster(conf)?;
             }
         }
         storage::init_with(conf, cluster_id).map(Some)
     })
 }
 
+const WITHOUT_LEADER: &str = "another SCM of this service is running without a leader, so no new cluster is created. Bring a \
+                              majority back, or run `ozone repair recover --scm` on the survivor (docs/recovery.md)";
+
+fn is_empty(conf: &Configuration) -> anyhow::Result<bool> {
+    Ok(storage::read(conf, &directories::metadata_directory(conf, DB_DIRS)?)?.is_none())
+}
+
+/// Probes until the peers have a leader, or have confirmed that there is no cluster.
+async fn await_peers<F>(probe: impl Fn() -> F) -> anyhow::Result<Peers>
+where
+    F: Future<Output = anyhow::Result<Peers>>,
+{
+    let (mut empty_since, mut logged) = (None, None::<Instant>);
+    loop {
+        let peers = probe().await?;
+        let unreachable = peers.unreachable();
+        empty_since = peers.are_mostly_empty().then(|| empty_since.unwrap_or_else(Instant::now));
+        let is_new = empty_since
+            .is_some_and(|since| unreachable.is_empty() || since.elapsed() >= MINORITY_WAIT);
+        if is_new || peers.have_leader() {
+            return Ok(peers);
+        }
+        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+            logged = Some(Instant::now());
+            if peers.have_cluster() {
+                tracing::warn!("waiting: {WITHOUT_LEADER}");
+            } else {
+                tracing::warn!(
+                    "waiting for the SCMs at {}, which may have the cluster's data. Start them; if the cluster is new, \
+                     `ozone scm --init` creates it without them",
+                    unreachable.join(", ")
+                );
+            }
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}
+
 async fn peers(conf: &Configuration) -> anyhow::Result<Peers> {
     if !conf.is_set("ozone.scm.service.ids") {
-        return Ok(Peers::Unreachable);
+        return Ok(Peers(Vec::new()));
     }
     let settings = ScmSettings::read(conf)?;
-    let mut clients = Vec::new();
-    for other in settings.members.iter().filter(|it| it.node.node != settings.own.node.node) {
-        let conf = &SecuritySettings::logged_in(conf, Service::Scm, &settings.host)?;
-        let once = ScmClientSettings {
-            retry_timeout: Duration::ZERO,
-            retries_min: 0,
-            ..Default::default()
-        };
-        let address = vec![other.node.require(ScmPort::BlockClient)?];
-        clients.push(ScmBlockClient::of_nodes(address, once, conf, &storage::process_user())?);
+    let others = settings.members.iter().filter(|it| it.node.node != settings.own.node.node);
+    let others: Vec<HostPort> =
+        others.map(|it| it.node.require(ScmPort::BlockClient)).collect::<Result<_, _>>()?;
+    if others.is_empty() {
+        return Ok(Peers(Vec::new()));
     }
-    let asked = clients.iter().map(async |client| {
-        match tokio::time::timeout(PEER_TIMEOUT, client.get_scm_info()).await {
-            Ok(Ok(_)) => Peers::Serving,
-            Ok(Err(ScmError::Unavailable { last, .. })) if !last.contains(class::NOT_LEADER) => {
-                Peers::Unreachable
-            }
-            Ok(Err(_)) => Peers::WithoutLeader,
-            Err(_) => Peers::Unreachable,
+    let conf = &SecuritySettings::logged_in(conf, Service::Scm, &settings.host)?;
+    let user = storage::process_user();
+    let client = ScmBlockClient::of_nodes(others, ScmClientSettings::default(), conf, &user)?;
+    Ok(Peers(client.probe().await))
+}
+
+/// Holds the block port of an SCM that waits to be initialized, so that its peers can distinguish it from one that is down.
+pub struct Uninitialized(Option<RpcServer>);
+
+impl Uninitialized {
+    /// Listens, if this SCM has peers and an empty directory. Where that fails, its peers take it for unreachable.
+    pub async fn announce(conf: &Configuration) -> Self {
+        Self(Box::pin(Self::listen(conf)).await.unwrap_or_else(|error| {
+            tracing::warn!("failed to announce that this SCM is not initialized: {error:#}");
+            None
+        }))
+    }
+
+    async fn listen(conf: &Configuration) -> anyhow::Result<Option<RpcServer>> {
+        if !conf.is_set("ozone.scm.service.ids") || !is_empty(conf)? {
+            return Ok(None);
         }
-    });
-    Ok(join_all(asked).await.into_iter().max().unwrap_or(Peers::Unreachable))
+        let settings = ScmSettings::read(conf)?;
+        let conf = &SecuritySettings::logged_in(conf, Service::Scm, &settings.host)?;
+        let security = SecuritySettings::door(conf, Service::Scm, &settings.host, &RULES, None)?;
+        let limits = ServerSettings { security, ..ServerSettings::read(conf)? };
+        let protocol: Arc<dyn Protocol> = Arc::new(NotInitialized);
+        let server =
+            crate::server::listen(settings.block, limits, vec![(block::PROTOCOL, protocol)]);
+        Ok(Some(server.await?))
+    }
+
+    /// Frees the port.
+    pub async fn close(self) {
+        if let Some(server) = self.0 {
+            server.shutdown().await;
+        }
+    }
+}
+
+struct NotInitialized;
+
+#[async_trait]
+impl Protocol for NotInitialized {
+    fn methods(&self) -> &'static [&'static str] {
+        &[block::METHOD]
+    }
+
+    async fn call(&self, _: CallContext, _: &str, _: Bytes) -> Result<Bytes, RpcError> {
+        Err(RpcError::new(NOT_INITIALIZED, "this SCM is not initialized; it waits for its peers"))
+    }
 }
 
 /// Fails if an Ozone Manager or a datanode volume on this host belongs to a cluster: SCM's disk may be lost, or not mounted.
@@ -155,6 +255,28 @@ mod tests {
                 prepare(&conf, Preparation::Init(None)).await.map(drop).unwrap_err().to_string();
             assert!(error.contains(file) && error.contains(CLUSTER), "{error}");
             assert!(prepare(&conf, Preparation::Init(Some(CLUSTER))).await.unwrap().is_some());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_automatic_init_waits_until_its_peers_lead_or_confirm_that_they_are_empty() {
+        use ScmStatus::{Leader, NotInitialized, Unreachable, WithoutLeader};
+        for (statuses, expected) in [
+            (vec![], Some(Duration::ZERO)),
+            (vec![NotInitialized, NotInitialized], Some(Duration::ZERO)),
+            (vec![Unreachable, Leader("CID-1".to_owned())], Some(Duration::ZERO)),
+            (vec![NotInitialized, Unreachable], Some(MINORITY_WAIT)),
+            (vec![Unreachable], None),
+            (vec![Unreachable, Unreachable], None),
+            (vec![NotInitialized, WithoutLeader], None),
+            (vec![NotInitialized, Unreachable, Unreachable], None),
+        ] {
+            let scm = HostPort { host: "scm".to_owned(), port: 1 };
+            let peers = || Peers(statuses.iter().map(|it| (scm.clone(), it.clone())).collect());
+            let probe = || std::future::ready(Ok(peers()));
+            let began = Instant::now();
+            let decided = tokio::time::timeout(10 * MINORITY_WAIT, await_peers(probe)).await;
+            assert_eq!(decided.ok().map(|_| began.elapsed()), expected, "{statuses:?}");
         }
     }
 }

@@ -225,7 +225,12 @@ pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> any
     let life = settings.secret_life.as_millis() as u64;
     let new = SecretKey::generate(&settings.secret_algorithm, now, life)?;
     let mut keys = vec![new.to_proto()];
-    keys.extend(known.iter().filter(|key| !key.is_expired(now)).map(|key| key.to_proto()));
+    for key in known.iter().filter(|key| !key.is_expired(now)) {
+        // Every SCM signs with the key of the latest date, which a clock that was ahead must not decide.
+        let mut kept = SecretKey::clone(key);
+        kept.created_ms = kept.created_ms.min(now.saturating_sub(1));
+        keys.push(kept.to_proto());
+    }
     let call = scm_core::Call::UpdateKeys(keys);
     service.submit(call).await.map_err(|error| anyhow::anyhow!("{error}"))?;
     tracing::info!(key = %new.id, "rotated the secret key that signs tokens");

@@ -124,7 +124,8 @@ impl Scm {
             machine.dial_by(Dialer::secure(tls.client(Peers::Daemons)?));
         }
         let for_scms = tls.as_ref().map(|tls| tls.server(Peers::Daemons)).transpose()?;
-        let raft = join_ring(&settings, &identity, group, tls, &machine, founds_group).await?;
+        let raft =
+            join_ring(&settings, &identity, group, tls.clone(), &machine, founds_group).await?;
         let mode = permissions::mode(conf, "ozone.scm.db.dirs.permissions")?;
         permissions::restrict(&settings.ratis_directory, mode);
         storage::note_ring(&version_file, &identity.scm_id)?;
@@ -144,6 +145,7 @@ impl Scm {
         tasks.spawn(checkpoint::serve(checkpoints, settings.grpc, for_scms, is_alone, stop).await?);
         if !founds_group {
             let client = ScmBlockClient::from_conf(conf, &storage::process_user())?;
+            client.expect_cluster(&identity.cluster_id);
             let (own, cluster) = (settings.own.clone(), identity.cluster_id.clone());
             tasks.spawn(ring.clone().join(own, cluster, client, stop_services.clone()));
         }
@@ -223,6 +225,7 @@ impl Scm {
             pages: pages.clone(),
             machine: machine.clone(),
             audit,
+            tls,
             rpc: [
                 Box::new(client.source("StorageContainerLocationProtocolService")),
                 Box::new(datanode.source("StorageContainerDatanodeProtocolService")),
@@ -240,7 +243,7 @@ impl Scm {
         );
         tasks.spawn(ring.clone().give_way_without_disk(machine.clone(), stop_services.clone()));
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
-        let page_client = PageClient::read(conf, login)?;
+        let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
         let (own, members) = (settings.own.clone(), settings.members.clone());
         tasks.spawn(agreement::watch(
             machine.clone(),
@@ -460,7 +463,7 @@ async fn join_ring(
 
 type Protocols = Vec<(&'static str, Arc<dyn Protocol>)>;
 
-async fn listen(
+pub(crate) async fn listen(
     address: SocketAddr,
     limits: ServerSettings,
     protocols: Protocols,

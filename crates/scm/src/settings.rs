@@ -248,6 +248,7 @@ fn node_and_container_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::
     millis(conf, "hdds.scm.replication.thread.interval", &mut rules.close_resend_ms)?;
     rules.examine_every_ms = rules.close_resend_ms;
     rules.container_bytes = conf.size("ozone.scm.container.size", rules.container_bytes)?;
+    rules.block_bytes = conf.size("ozone.scm.block.size", rules.block_bytes)?;
     let mut timeout = 2 * rules.command_deadline_ms;
     millis(conf, "hdds.scm.replication.event.timeout", &mut timeout)?;
     let mut offset = rules.command_deadline_ms;

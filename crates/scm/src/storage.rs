@@ -96,8 +96,10 @@ pub async fn bootstrap(conf: &Configuration) -> anyhow::Result<Initialized> {
     let conf = &SecuritySettings::logged_in(conf, Service::Scm, &settings.host)?;
     let settings = ScmClientSettings::read(conf)?;
     let client = ScmBlockClient::of_nodes(others, settings, conf, &process_user())?;
-    let info =
-        client.get_scm_info().await.context("failed to get the cluster id from the other SCMs")?;
+    let info = client
+        .get_agreed_scm_info()
+        .await
+        .context("failed to get the cluster id from the other SCMs")?;
     let base = directories::metadata_directory(conf, DB_DIRS)?;
     match read(conf, &base)? {
         Some(found)

@@ -50,7 +50,8 @@ impl<'a> Daemons<'a> {
         let disks = self.0.iter().flat_map(of_disks);
         let network = self.0.iter().filter_map(|daemon| self.of_network(daemon));
         let conversions = self.0.iter().flat_map(of_conversions);
-        disks.chain(network).chain(self.of_clocks()).chain(conversions).collect()
+        let identities = self.0.iter().flat_map(of_identity);
+        identities.chain(disks).chain(network).chain(self.of_clocks()).chain(conversions).collect()
     }
 
     pub fn not_diagnosed(&self) -> Vec<String> {
@@ -132,7 +133,32 @@ fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
     let full = daemon.directories(Kind::DiskFull).into_iter().filter(|_| !daemon.is_known_full);
     let full =
         full.map(|it| super::disk_full(&daemon.subject, &it.object).lasting(Some(it.for_seconds)));
-    errors.chain(full).collect()
+    let inodes = daemon.directories(Kind::NoInodes).into_iter().map(|it| {
+        let found = daemon.warning(
+            &format!("the file system of {} is nearly out of inodes", it.object),
+            "a datanode stores no new blocks there; another daemon stops serving when a write fails",
+            "delete keys or other files there, or add a disk; `df -i` shows the inodes",
+        );
+        found.lasting(Some(it.for_seconds))
+    });
+    errors.chain(full).chain(inodes).collect()
+}
+
+fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {
+    let certificates = daemon.findings.of(Kind::CertificateInvalid).map(|it| {
+        let action =
+            "its TLS connections fail; a datanode or Ozone Manager requests a new certificate";
+        let advice = "check the clocks of this machine and of SCM, then the daemon's log";
+        problem(Severity::Critical, &daemon.subject, &it.error, action, advice)
+            .lasting(Some(it.for_seconds))
+    });
+    let scms = daemon.findings.of(Kind::OtherCluster).map(|it| {
+        let action = "it skips that SCM; without one of its own cluster, reads and writes fail";
+        let advice = "correct the address in its configuration or in DNS";
+        problem(Severity::Critical, &daemon.subject, &it.error, action, advice)
+            .lasting(Some(it.for_seconds))
+    });
+    certificates.chain(scms).collect()
 }
 
 fn of_conversions(daemon: &Daemon<'_>) -> Vec<Problem> {

@@ -13,6 +13,7 @@ fn service(roles: &[Role]) -> Vec<Member> {
         role: *role,
         error: None,
         readiness: None,
+        cluster_id: None,
         findings: Findings::default(),
         peer_names: vec![format!("m{n}")],
     };
@@ -198,4 +199,41 @@ fn diverged_members_are_reported_with_their_reason_and_not_as_a_missing_leader()
     let problems = of_service("om", "Ozone Manager", &members, &Daemons::default());
     let found: Vec<_> = problems.iter().map(|it| (it.severity, it.message.as_str())).collect();
     assert_eq!(found, [(Severity::Critical, "suspended"); 2]);
+}
+
+#[test]
+fn a_member_of_another_cluster_is_named_and_its_storage_is_not_reported() {
+    let (mut members, storage) = cluster();
+    members.scms = service(&[Role::Leader, Role::Follower, Role::Leader]);
+    for (scm, id) in members.scms.iter_mut().zip(["CID-new", "CID-old", "CID-old"]) {
+        scm.cluster_id = Some(id.to_owned());
+    }
+    let expected = "SCM m1 (host:1): belongs to the cluster CID-new, not to CID-old None";
+    assert_eq!(lines(&members, &storage), [expected]);
+    assert_eq!(leading_scm(&members.scms).unwrap().id, "m3");
+}
+
+#[test]
+fn writes_that_fail_for_lack_of_space_are_critical_although_a_pipeline_is_open() {
+    let (mut members, storage) = cluster();
+    add(&mut members.scms[0].findings, Kind::NoSpace, "3", 1);
+    let [problem] = &of(&members, Some(&Ok(storage)))[..] else { panic!() };
+    assert_eq!((problem.severity, &*problem.subject), (Severity::Critical, "writes"));
+}
+
+#[test]
+fn a_volume_that_is_empty_or_lacks_inodes_is_reported_once_with_that_cause() {
+    let (members, mut storage) = cluster();
+    let node = &mut storage.datanodes[0];
+    node.failed_volumes = vec!["/1".to_owned(), "/1/raft-log".to_owned()];
+    node.full_volumes = vec!["/2".to_owned()];
+    add(&mut node.findings, Kind::VolumeEmpty, "/1", 1);
+    add(&mut node.findings, Kind::NoInodes, "/2", 2);
+    assert_eq!(
+        lines(&members, &storage),
+        [
+            "datanode host (a): the file system of /2 is nearly out of inodes Some(2)",
+            "datanode host (a): volume /1 is empty; its disk may not be mounted Some(1)"
+        ]
+    );
 }

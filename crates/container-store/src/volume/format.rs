@@ -51,6 +51,12 @@ pub enum FormatError {
         /// What it should be.
         expected: String,
     },
+    /// It was a volume, and is empty now.
+    #[error("{path} was a volume of this datanode and is empty; its disk may not be mounted")]
+    Absent {
+        /// The directory.
+        path: PathBuf,
+    },
     /// Data without `VERSION`.
     #[error("{path} holds data but no VERSION file; move it away or restore the file")]
     Inconsistent {

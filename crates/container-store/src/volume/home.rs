@@ -24,6 +24,8 @@ pub(super) struct Disk<'a> {
     pub storage_id: &'a str,
     /// It was formatted just now.
     pub is_new: bool,
+    /// Disks for databases that must not be formatted.
+    pub absent_dirs: &'a [PathBuf],
 }
 
 /// The `container.db` of a disk, which exists or is to be made; `disks` are those for databases.
@@ -37,7 +39,11 @@ pub(super) fn find(
     let mut unusable = None;
     for directory in disks {
         let db = directory.join("db");
-        match format::open_or_format(disk.host, &db, cluster_id, datanode) {
+        let opened = match disk.absent_dirs.contains(directory) {
+            true => Err(FormatError::Absent { path: directory.clone() }),
+            false => format::open_or_format(disk.host, &db, cluster_id, datanode),
+        };
+        match opened {
             Ok(_) => usable.push(db.join(cluster_id)),
             Err(error) => {
                 tracing::error!(disk = %directory.display(), %error, "failed to open a database volume; it is not used");
@@ -108,8 +114,14 @@ mod tests {
         fn find(&self, storage_id: &str, databases: &[&str]) -> Result<PathBuf, FormatError> {
             let (root, cluster_dir) = (self.path("d1"), self.path("d1/hdds/CID-1"));
             let host = &Host::default();
-            let disk =
-                Disk { host, root: &root, cluster_dir: &cluster_dir, storage_id, is_new: false };
+            let disk = Disk {
+                host,
+                root: &root,
+                cluster_dir: &cluster_dir,
+                storage_id,
+                is_new: false,
+                absent_dirs: &[],
+            };
             let databases: Vec<PathBuf> = databases.iter().map(|name| self.path(name)).collect();
             find(&disk, &databases, "CID-1", "dn")
         }

@@ -5,7 +5,7 @@
 //!  <root>/hdds/VERSION                          which cluster and datanode the disk belongs to
 //!  <root>/hdds/<cluster>/current/containerDir<N>/<container>/{metadata,chunks}
 //!  <root>/hdds/<cluster>/<storage id>/container.db       or on a disk for databases: see `home`
-//!  <root>/hdds/<cluster>/tmp/{deleted-containers,disk-check}
+//!  <root>/hdds/<cluster>/tmp/{deleted-containers,disk-check,inodes}
 //! ```
 
 mod choose;
@@ -13,6 +13,7 @@ mod database;
 mod format;
 mod health;
 mod home;
+mod inodes;
 mod space;
 
 use std::io;
@@ -32,6 +33,7 @@ pub use choose::choose;
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;
+pub(crate) use inodes::RESERVE as INODE_RESERVE;
 pub use space::{Space, SpaceLimits, Usage};
 
 use health::Trouble;
@@ -159,11 +161,15 @@ impl Volume {
         datanode: &str,
         open_database: &OpenDatabase,
     ) -> Result<Self, FormatError> {
+        if settings.absent_dirs.contains(&volume.root) {
+            return Err(FormatError::Absent { path: volume.root.clone() });
+        }
         let (host, hdds) = (&settings.host, volume.root.join("hdds"));
         let is_new = !host.exists(&hdds.join("VERSION"));
         let version = format::open_or_format(host, &hdds, cluster_id, datanode)?;
         let cluster_dir = format::cluster_dir(host, &hdds, cluster_id, settings.layout)?;
         let io = |source| FormatError::Io { path: cluster_dir.clone(), source };
+        inodes::release_if_exhausted(host, &cluster_dir);
         // Also where they exist: a process may have been killed before it synced them.
         for dir in [&volume.root, &hdds, &cluster_dir] {
             host.create_dir_durably(dir).map_err(io)?;
@@ -179,6 +185,7 @@ impl Volume {
             cluster_dir: &cluster_dir,
             storage_id: &version.storage_id,
             is_new,
+            absent_dirs: &settings.absent_dirs,
         };
         let path = home::find(&disk, &settings.database_dirs, cluster_id, datanode)?;
         let health = Health::new(host, &volume.root, settings.fault_patience);

@@ -17,6 +17,9 @@ use parking_lot::Mutex;
 /// How long a measurement of the file system is used before the next.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
+/// With fewer spare inodes, small blocks could take them all between two measurements.
+const INODES_PLENTY: u64 = 20_000;
+
 /// One moment's figures, in bytes. The names are those of `StorageReportProto`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Usage {
@@ -24,7 +27,7 @@ pub struct Usage {
     pub capacity: u64,
     /// Used by containers and their tables.
     pub used: u64,
-    /// Free and not reserved.
+    /// Free and not reserved; 0 without spare inodes.
     pub available: u64,
     /// Promised to open containers.
     pub committed: u64,
@@ -71,6 +74,8 @@ pub struct SpaceLimits {
 pub struct Space {
     limits: SpaceLimits,
     measured: Mutex<(Option<Instant>, Capacity)>,
+    /// As of the last measurement.
+    spare_inodes: AtomicU64,
     used: AtomicU64,
     committed: AtomicI64,
 }
@@ -79,20 +84,34 @@ impl Space {
     /// Nothing used, nothing promised.
     pub fn new(limits: SpaceLimits) -> Self {
         let measured = Mutex::new((None, Capacity::default()));
-        Self { limits, measured, used: AtomicU64::new(0), committed: AtomicI64::new(0) }
+        Self {
+            limits,
+            measured,
+            spare_inodes: AtomicU64::new(u64::MAX),
+            used: AtomicU64::new(0),
+            committed: AtomicI64::new(0),
+        }
     }
 
-    /// The figures of now; the file system is asked at most once a second.
+    /// The figures of now; the file system is asked at most once a second, unless its inodes are scarce.
     ///
     /// # Errors
     /// The file system does not answer.
     pub fn usage(&self, host: &Host, root: &Path) -> io::Result<Usage> {
+        let count_inodes = || {
+            let spare = host.inodes(root).map_or(u64::MAX, |inodes| inodes.spare());
+            self.spare_inodes.store(spare, Ordering::Relaxed);
+        };
+        if self.spare_inodes.load(Ordering::Relaxed) < INODES_PLENTY {
+            count_inodes();
+        }
         let fs = {
             let mut measured = self.measured.lock();
             match *measured {
                 (Some(at), fs) if host.now().duration_since(at) < MEASURE_EVERY => fs,
                 _ => {
                     let fs = host.capacity(root)?;
+                    count_inodes();
                     *measured = (Some(host.now()), fs);
                     fs
                 }
@@ -116,7 +135,7 @@ impl Space {
         Usage {
             capacity,
             used,
-            available,
+            available: if self.spare_inodes.load(Ordering::Relaxed) > 0 { available } else { 0 },
             committed: u64::try_from(self.committed.load(Ordering::Relaxed)).unwrap_or(0),
             free_to_spare: self.limits.min_free_bytes.max(part(self.limits.min_free_fraction)),
             free_hard: self.limits.min_free_bytes.max(part(self.limits.min_free_hard_fraction)),

@@ -92,7 +92,8 @@ fn is_settled(container: &Container) -> bool {
 /// How long ago it was read.
 fn age(container: &Container) -> Duration {
     let last = UNIX_EPOCH + Duration::from_millis(container.last_scan());
-    SystemTime::now().duration_since(last).unwrap_or_default()
+    // A scan that a wrong clock has dated in the future must not delay the next until then.
+    SystemTime::now().duration_since(last).unwrap_or_else(|ahead| ahead.duration())
 }
 
 /// The containers of a disk that are due, the longest unread first.

@@ -16,10 +16,11 @@ use hdds_proto::datanode::{
 use hdds_types::ContainerId;
 use ozone_daemon::pace::Pace;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{connections, protect};
+use ozone_transport::{Addressee, connections, protect};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -35,6 +36,7 @@ const WINDOW_BYTES: u32 = 8 << 20;
 pub fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
+    cluster: Addressee,
     store: Arc<ContainerStore>,
     copies: &Copies,
     container_bytes: u64,
@@ -48,7 +50,7 @@ pub fn serve(
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(2 * WINDOW_BYTES)
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
-        .add_service(service)
+        .add_service(InterceptedService::new(service, cluster))
         .serve_with_incoming_shutdown(
             protect(Box::pin(connections(listener)), tls),
             stop.cancelled_owned(),

@@ -22,7 +22,7 @@ use hdds_proto::datanode::{
 };
 use http_body::Frame;
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{FRAME_BYTES_MAX, connections, protect};
+use ozone_transport::{Addressee, FRAME_BYTES_MAX, connections, protect};
 use ratis::frames::{BulkPath, Messages};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -57,10 +57,11 @@ const PING_TIMEOUT: Duration = Duration::from_secs(30);
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
+    own: Addressee,
     dispatcher: Arc<Dispatcher>,
     stop: CancellationToken,
 ) {
-    let service = Xceiver { dispatcher, stop: stop.clone() };
+    let service = Xceiver { own, dispatcher, stop: stop.clone() };
     let served = Server::builder()
         .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -89,6 +90,7 @@ fn accepted(listener: TcpListener) -> impl Stream<Item = std::io::Result<Corked>
 /// [`frame`].
 #[derive(Clone)]
 struct Xceiver {
+    own: Addressee,
     stop: CancellationToken,
     dispatcher: Arc<Dispatcher>,
 }
@@ -110,6 +112,9 @@ impl Service<http::Request<Body>> for Xceiver {
         let (head, body) = request.into_parts();
         if head.uri.path() != SEND_PATH {
             return ready(Ok(Status::unimplemented("no such method").into_http()));
+        }
+        if let Err(status) = self.own.check_grpc(&head.headers) {
+            return ready(Ok(status.into_http()));
         }
         let requests = Messages::new(body, MESSAGE_BYTES_MAX, BULK_PATH);
         let (dispatcher, stop) = (self.dispatcher.clone(), self.stop.clone());

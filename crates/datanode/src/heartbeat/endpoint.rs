@@ -132,6 +132,8 @@ impl Endpoint {
         value("scmUuid").context("the version response of SCM has no scmUuid")?;
         let layout = value(CLUSTER_LAYOUT).and_then(|text| text.parse().ok());
         let services = self.node.start_services(&cluster, layout).await?;
+        // Before a heartbeat could reach another cluster, whose term would outrank that of this one.
+        self.client.expect_cluster(&cluster);
         let packs = match self.node.settings.packs_small_blocks {
             Some(packs) => packs,
             None => value(PACKS_SMALL_BLOCKS).is_some_and(|value| value == "true"),

@@ -71,12 +71,13 @@ pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
     let metadata = node.settings.ratis_storage.iter().map(|path| {
         let work = services.raft.workload_of(path);
         let fs = services.store.host().capacity(path).ok();
+        let has_inodes = services.store.host().inodes(path).is_none_or(|it| it.spare() > 0);
         MetadataStorageReportProto {
             storage_location: path.display().to_string(),
             storage_type: Some(StorageTypeProto::Disk.into()),
             capacity: fs.map(|fs| fs.capacity),
             scm_used: Some(0),
-            remaining: fs.map(|fs| fs.available),
+            remaining: fs.map(|fs| if has_inodes { fs.available } else { 0 }),
             failed: Some(fs.is_none() || work.is_none()),
             worked: Some(work.map_or(0, |work| millis(work.worked))),
             delay: work.map(|work| millis(work.delay)),

@@ -5,6 +5,7 @@ mod cluster;
 mod commands;
 mod erasure_coded;
 mod gaps;
+mod identity;
 mod pipeline;
 mod reconfig;
 mod streams;

@@ -52,7 +52,9 @@ impl Cluster for Remote<'_> {
     }
 
     async fn cluster_id(&self) -> Result<String, FsckError> {
-        Ok(self.scm.get_scm_info().await?.cluster_id)
+        let id = self.scm.get_scm_info().await?.cluster_id;
+        self.scm.expect_cluster(&id);
+        Ok(id)
     }
 
     async fn is_in_safe_mode(&self) -> Result<bool, FsckError> {
@@ -112,6 +114,7 @@ impl Cluster for Remote<'_> {
         if asked != checked {
             return Err(format!("SCM's block port belongs to cluster {asked}, not to {checked}"));
         }
+        scm.expect_cluster(&checked);
         let mut key = KeyBlocks { key: "fsck".to_owned(), ..KeyBlocks::default() };
         for &((container_id, local_id), length) in blocks {
             let container_block_id = ContainerBlockId { container_id, local_id };

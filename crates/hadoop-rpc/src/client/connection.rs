@@ -12,7 +12,7 @@ use futures_util::task::AtomicWaker;
 use hadoop_auth::Seal;
 use parking_lot::Mutex;
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, Sleep};
 use tracing::debug;
 
@@ -42,6 +42,8 @@ pub struct Connection {
     places: Arc<Semaphore>,
     state: Mutex<State>,
     waker: AtomicWaker,
+    /// Set once the server has passed the [`super::ServerCheck`].
+    pub checked: OnceCell<()>,
 }
 
 #[derive(Default)]
@@ -112,6 +114,7 @@ impl Connection {
             places: Arc::new(Semaphore::new(PENDING_MAX)),
             state: Mutex::new(state),
             waker: AtomicWaker::new(),
+            checked: OnceCell::new(),
         });
         tokio::spawn(run(connection.clone(), settings, users));
         connection

@@ -14,8 +14,8 @@ mod response;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -141,6 +141,22 @@ impl CallId {
     }
 }
 
+/// Decides by the outcome of a [`ServerCheck`] whether the server at an address is the expected one.
+pub type Verify =
+    Box<dyn Fn(SocketAddr, Result<Bytes, CallError>) -> Result<(), CallError> + Send + Sync>;
+
+/// A request that precedes all others on each connection, because an address may lead to another server at any time.
+pub struct ServerCheck {
+    /// Connections of other protocols are not checked.
+    pub protocol: &'static str,
+    /// The method that identifies the server.
+    pub method: &'static str,
+    /// Its request.
+    pub request: Bytes,
+    /// An error fails the call that waits, which is not sent. The next call repeats the check.
+    pub verify: Verify,
+}
+
 /// Calls methods of any protocol on any server, over one multiplexed connection per (server,
 /// protocol, user). Clones share connections.
 #[derive(Clone)]
@@ -155,6 +171,7 @@ struct Shared {
     id: [u8; 16],
     next: AtomicI32,
     connections: Mutex<HashMap<(SocketAddr, &'static str), Arc<Connection>>>,
+    check: OnceLock<ServerCheck>,
 }
 
 impl Drop for Shared {
@@ -193,6 +210,7 @@ impl RpcClient {
             id,
             next: AtomicI32::new(0),
             connections: Mutex::new(HashMap::new()),
+            check: OnceLock::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -202,6 +220,11 @@ impl RpcClient {
     pub fn secured(&self, security: ClientSecurity) -> Self {
         let settings = ClientSettings { security: Some(security), ..self.shared.settings.clone() };
         Self::build(settings, self.shared.user.clone(), self.shared.real_user.clone())
+    }
+
+    /// Checks every connection of this client and its clones from now on. Only the first check that is set counts.
+    pub fn check_servers(&self, check: ServerCheck) {
+        let _ = self.shared.check.set(check);
     }
 
     /// This client's id, the same in all its calls.
@@ -245,6 +268,18 @@ impl RpcClient {
         let answer = async {
             loop {
                 let connection = self.connection(address, protocol);
+                let check = self.shared.check.get().filter(|check| check.protocol == protocol);
+                if let Some(check) = check.filter(|_| !connection.checked.initialized()) {
+                    let run = || self.run_check(check, address, &connection);
+                    match Box::pin(connection.checked.get_or_try_init(run)).await {
+                        Ok(()) => {}
+                        Err(Some(error)) => return Err(error),
+                        Err(None) => {
+                            self.forget(address, protocol, &connection);
+                            continue;
+                        }
+                    }
+                }
                 match connection.enqueue(id, method, &request).await {
                     Enqueue::Queued(answer) => return answer.await,
                     // It was closed a moment ago, before it saw this call: take another.
@@ -255,6 +290,19 @@ impl RpcClient {
         match tokio::time::timeout(after, answer).await {
             Ok(answer) => answer,
             Err(_) => Err(CallError::Timeout { address, after }),
+        }
+    }
+
+    /// Fails with `None` if the connection was closed before it saw the request.
+    async fn run_check(
+        &self,
+        check: &ServerCheck,
+        address: SocketAddr,
+        connection: &Connection,
+    ) -> Result<(), Option<CallError>> {
+        match connection.enqueue(self.next_call(), check.method, &check.request).await {
+            Enqueue::Queued(answer) => (check.verify)(address, answer.await).map_err(Some),
+            Enqueue::Closed => Err(None),
         }
     }
 

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto, ContainerCommandResponseProto, Result as Code,
 };
-use ozone_transport::{Dialer, FRAME_BYTES_MAX};
+use ozone_transport::{Addressee, Dialer, FRAME_BYTES_MAX};
 use parking_lot::Mutex;
 use tonic::transport::Endpoint;
 
@@ -36,7 +36,8 @@ pub struct Datanodes {
 }
 
 struct Inner {
-    channels: Mutex<HashMap<String, Arc<Line>>>,
+    /// By UUID and address.
+    channels: Mutex<HashMap<(String, String), Arc<Line>>>,
     rings: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
     /// Rings that are no connections of ours, and are never forgotten.
     installed: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
@@ -142,7 +143,7 @@ impl Datanodes {
         if let Some(transport) = self.inner.transport.get() {
             return transport.exchange(node, request).await.map_err(unreachable);
         }
-        let line = self.line(&address)?;
+        let line = self.line(node, &address)?;
         let _slot = line.slots.acquire().await.map_err(|error| unreachable(error.to_string()))?;
         let timeout = self.settings.read_timeout;
         match tokio::time::timeout(timeout, line.exchange(request)).await {
@@ -186,9 +187,10 @@ impl Datanodes {
         self.inner.installed.lock().insert(pipeline, ring);
     }
 
-    fn line(&self, address: &str) -> Result<Arc<Line>, BlockError> {
+    fn line(&self, node: &Node, address: &str) -> Result<Arc<Line>, BlockError> {
+        let key = (node.uuid.clone(), address.to_owned());
         let mut channels = self.inner.channels.lock();
-        if let Some(line) = channels.get(address) {
+        if let Some(line) = channels.get(&key) {
             return Ok(line.clone());
         }
         let settings = &self.settings;
@@ -201,9 +203,10 @@ impl Datanodes {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES_MAX);
-        let channel = self.inner.dialer.bulk_channel(&endpoint);
+        let dialer = self.inner.dialer.clone().to(Addressee::datanode(&node.uuid));
+        let channel = dialer.bulk_channel(&endpoint);
         let line = Arc::new(Line::new(channel, settings.requests_per_node_max));
-        channels.insert(address.to_owned(), line.clone());
+        channels.insert(key, line.clone());
         Ok(line)
     }
 }

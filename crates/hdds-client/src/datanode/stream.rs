@@ -35,7 +35,7 @@ impl Datanodes {
         let (sender, responses) = unbounded_channel();
         let way = match self.inner.transport.get() {
             Some(transport) => Either::Left((transport.clone(), node.clone())),
-            None => Either::Right(self.line(&address)?),
+            None => Either::Right(self.line(node, &address)?),
         };
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
             let forwarded = match way {

@@ -1,5 +1,7 @@
 //! `ScmBlockLocationProtocol`, port 9863: what OM asks SCM.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use hadoop_rpc::trace;
 use hdds_proto::block::{
@@ -15,6 +17,7 @@ use ozone_config::{ConfigError, Configuration};
 use prost::Message;
 
 use super::channel::Channel;
+use super::cluster::ScmStatus;
 use super::{CLIENT_VERSION, ScmClientSettings, ScmError, allocated};
 use crate::addresses::{self, AddressError, HostPort, ScmPort};
 
@@ -22,6 +25,9 @@ use crate::addresses::{self, AddressError, HostPort, ScmPort};
 pub const PROTOCOL: &str = "org.apache.hadoop.hdds.scm.protocol.ScmBlockLocationProtocol";
 /// Its only method.
 pub const METHOD: &str = "send";
+
+/// How long [`ScmBlockClient::probe`] waits.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks the leading SCM for blocks and deletes them. Clones share connections.
 #[derive(Clone)]
@@ -57,6 +63,49 @@ impl ScmBlockClient {
         let nodes: Result<_, _> =
             nodes.iter().map(|node| node.require(ScmPort::BlockClient)).collect();
         Ok(Self { channel: Channel::configured(PROTOCOL, METHOD, nodes?, conf, user)? })
+    }
+
+    /// Makes this client and its clones use only the SCMs of this cluster. Each connection is checked before its first request.
+    pub fn expect_cluster(&self, cluster_id: &str) {
+        self.channel.expect_cluster(cluster_id, info_request().encode_to_vec(), cluster_of);
+    }
+
+    /// The SCMs that were recently skipped for their cluster id, with the error.
+    pub fn cluster_mismatches(&self) -> Vec<(HostPort, String)> {
+        self.channel.mismatches()
+    }
+
+    /// The status of each SCM, from a single attempt.
+    pub async fn probe(&self) -> Vec<(HostPort, ScmStatus)> {
+        let request = info_request().encode_to_vec().into();
+        let status = |outcome| match outcome {
+            Some(Ok(response)) => {
+                cluster_of(response).map_or(ScmStatus::WithoutLeader, ScmStatus::Leader)
+            }
+            Some(Err(error)) => ScmStatus::after(&error),
+            None => ScmStatus::Unreachable,
+        };
+        let outcomes = Box::pin(self.channel.call_each(request, PROBE_TIMEOUT)).await;
+        outcomes.into_iter().map(|(scm, outcome)| (scm, status(outcome))).collect()
+    }
+
+    /// As [`Self::get_scm_info`], for a daemon that is about to join the cluster for good.
+    ///
+    /// # Errors
+    /// As there; or the SCMs belong to several clusters.
+    pub async fn get_agreed_scm_info(&self) -> Result<GetScmInfoResponseProto, ScmError> {
+        let info = self.get_scm_info().await?;
+        for (scm, status) in self.probe().await {
+            match status {
+                ScmStatus::Leader(other) if other != info.cluster_id => {
+                    let message = super::cluster::mismatch(&scm, &other, &info.cluster_id);
+                    let message = format!("the SCMs belong to several clusters: {message}");
+                    return Err(ScmError::Remote { class: "java.io.IOException".into(), message });
+                }
+                _ => {}
+            }
+        }
+        Ok(info)
     }
 
     /// Up to `num_blocks` new blocks; fewer, even none, may come back.
@@ -108,9 +157,7 @@ impl ScmBlockClient {
     /// # Errors
     /// See [`ScmError`].
     pub async fn get_scm_info(&self) -> Result<GetScmInfoResponseProto, ScmError> {
-        let mut message = envelope(Type::GetScmInfo);
-        message.get_scm_info_request = Some(Box::new(GetScmInfoRequestProto::default()));
-        let response = self.send(&message).await?.get_scm_info_response;
+        let response = self.send(&info_request()).await?.get_scm_info_response;
         Ok(*response.ok_or_else(|| missing("getScmInfoResponse"))?)
     }
 
@@ -171,6 +218,15 @@ impl ScmBlockClient {
         check(response.status, response.message.as_deref())?;
         Ok(response)
     }
+}
+
+fn info_request() -> ScmBlockLocationRequest {
+    let get_scm_info_request = Some(Box::new(GetScmInfoRequestProto::default()));
+    ScmBlockLocationRequest { get_scm_info_request, ..envelope(Type::GetScmInfo) }
+}
+
+fn cluster_of(response: Bytes) -> Option<String> {
+    Some(ScmBlockLocationResponse::decode(response).ok()?.get_scm_info_response?.cluster_id)
 }
 
 fn envelope(kind: Type) -> ScmBlockLocationRequest {

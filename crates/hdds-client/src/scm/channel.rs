@@ -11,6 +11,7 @@ use ozone_config::{ConfigError, Configuration};
 use parking_lot::RwLock;
 use tracing::{debug, info, warn};
 
+use super::cluster::{self, Mismatches};
 use super::{Advice, Observer, ScmClientSettings, ScmError};
 use crate::addresses::HostPort;
 
@@ -43,6 +44,7 @@ struct Shared {
     /// Whether somebody was told that no SCM serves.
     away: AtomicBool,
     observer: RwLock<Option<Observer>>,
+    mismatches: Mismatches,
 }
 
 impl Channel {
@@ -96,13 +98,46 @@ impl Channel {
         let rpc = RpcClient::new(rpc, user);
         let current = AtomicUsize::new(0);
         let (away, observer) = (AtomicBool::new(false), RwLock::new(None));
-        let shared = Shared { rpc, protocol, method, nodes, current, settings, away, observer };
+        let mismatches = Mismatches::default();
+        let shared =
+            Shared { rpc, protocol, method, nodes, current, settings, away, observer, mismatches };
         Self { shared: Arc::new(shared) }
     }
 
     /// Tells `observer`, instead of the log, when calls begin to wait for an SCM.
     pub fn observe(&self, observer: Observer) {
         *self.shared.observer.write() = Some(observer);
+    }
+
+    /// Skips the SCMs of other clusters from now on: see [`cluster::check`].
+    pub fn expect_cluster(
+        &self,
+        id: &str,
+        request: Vec<u8>,
+        cluster_of: fn(Bytes) -> Option<String>,
+    ) {
+        let Shared { rpc, protocol, method, .. } = &*self.shared;
+        rpc.check_servers(cluster::check((protocol, method), request, cluster_of, id));
+    }
+
+    /// The SCMs that were recently skipped for their cluster id, with the error.
+    pub fn mismatches(&self) -> Vec<(HostPort, String)> {
+        let recent = self.shared.mismatches.recent().into_iter();
+        recent.map(|(at, message)| (self.shared.nodes[at].clone(), message)).collect()
+    }
+
+    /// Sends the request to every SCM once.
+    pub async fn call_each(
+        &self,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Vec<(HostPort, Option<Result<Bytes, CallError>>)> {
+        let (shared, request) = (&*self.shared, &request);
+        let calls = (0..shared.nodes.len()).map(|at| async move {
+            let call = shared.try_once(at, shared.method, shared.rpc.next_call(), request.clone());
+            (shared.nodes[at].clone(), tokio::time::timeout(timeout, call).await.ok())
+        });
+        futures_util::future::join_all(calls).await
     }
 
     /// Sends the request to the SCM that is believed to lead, and elsewhere as errors advise. The
@@ -153,11 +188,18 @@ impl Channel {
             let at = shared.current.load(Ordering::Relaxed) % shared.nodes.len();
             let error = match shared.try_once(at, method, id, request.clone()).await {
                 Ok(response) => {
+                    shared.mismatches.note(at, None);
                     shared.is_back(at);
                     return Ok(response);
                 }
                 Err(error) => error,
             };
+            if let Some(message) = shared.mismatches.note(at, Some(&error))
+                && shared.mismatches.recent().len() == shared.nodes.len()
+            {
+                let (class, message) = ("java.io.IOException".to_owned(), message.to_owned());
+                return Err(ScmError::Remote { class, message });
+            }
             let advice = Advice::after(&error);
             if advice == Advice::Fail {
                 return Err(final_error(error));
@@ -245,7 +287,11 @@ impl Shared {
             }
             _ => None,
         };
-        let next = suggested.filter(|next| *next != at).unwrap_or((at + 1) % self.nodes.len());
+        // The follower of another cluster suggests its own leader.
+        let foreign = self.mismatches.recent();
+        let next = suggested
+            .filter(|next| *next != at && !foreign.contains_key(next))
+            .unwrap_or((at + 1) % self.nodes.len());
         let _ = self.current.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 }

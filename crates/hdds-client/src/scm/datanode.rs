@@ -65,6 +65,18 @@ impl ScmDatanodeClient {
         }
     }
 
+    /// Makes every call fail while the address leads to the SCM of another cluster.
+    pub fn expect_cluster(&self, cluster_id: &str) {
+        let mut request = envelope(Type::GetVersion);
+        request.get_version_request = Some(Box::default());
+        let cluster_of = |response: Bytes| {
+            let keys = ScmDatanodeResponse::decode(response).ok()?.get_version_response?.keys;
+            keys.into_iter().find(|pair| pair.key == "clusterID")?.value
+        };
+        let (target, request) = ((self.protocol, METHOD), request.encode_to_vec());
+        self.rpc.check_servers(super::cluster::check(target, request, cluster_of, cluster_id));
+    }
+
     /// Whom this client talks to.
     pub fn address(&self) -> &HostPort {
         &self.address

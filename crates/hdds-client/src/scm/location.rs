@@ -187,6 +187,21 @@ impl ScmClient {
         Ok(*answer.ok_or_else(|| missing("getScmInfoResponse"))?)
     }
 
+    /// Makes this client and its clones use only the SCMs of this cluster. Each connection is checked before its first request.
+    pub fn expect_cluster(&self, cluster_id: &str) {
+        let mut request = envelope(Type::GetScmInfo);
+        request.get_scm_info_request = Some(Box::default());
+        self.channel.expect_cluster(cluster_id, request.encode_to_vec(), |response| {
+            let response = ScmContainerLocationResponse::decode(response).ok()?;
+            Some(response.get_scm_info_response?.cluster_id)
+        });
+    }
+
+    /// The SCMs that were recently skipped for their cluster id, with the error.
+    pub fn cluster_mismatches(&self) -> Vec<(HostPort, String)> {
+        self.channel.mismatches()
+    }
+
     /// A container.
     ///
     /// # Errors

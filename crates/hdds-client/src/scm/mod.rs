@@ -13,6 +13,7 @@ use std::sync::Arc;
 mod allocated;
 pub mod block;
 mod channel;
+pub mod cluster;
 pub mod datanode;
 mod error;
 pub mod location;

@@ -273,3 +273,26 @@ async fn a_datanode_hears_of_failures_at_once() {
     server.shutdown().await;
     assert!(matches!(client.get_version().await.unwrap_err(), ScmError::Unavailable { .. }));
 }
+
+#[tokio::test]
+async fn an_scm_of_another_cluster_is_skipped_and_sees_only_the_check() {
+    let (_other, other, seen) = scm(|_, _, request| info(request)).await;
+    let (_own, own, _) = scm(|_, _, _| {
+        let info = GetScmInfoResponseProto { cluster_id: "CID-2".into(), ..Default::default() };
+        let get_scm_info_response = Some(Box::new(info));
+        let status = Status::Ok.into();
+        let response =
+            ScmBlockLocationResponse { status, get_scm_info_response, ..Default::default() };
+        Ok(response.encode_to_vec().into())
+    })
+    .await;
+    let client = ScmBlockClient::new(vec![other.clone(), own], settings(), "om");
+    let error = client.get_agreed_scm_info().await.unwrap_err().to_string();
+    assert!(error.contains("several clusters"), "{error}");
+
+    client.expect_cluster("CID-2");
+    let before = seen.calls.load(Ordering::SeqCst);
+    assert_eq!(client.get_scm_info().await.unwrap().cluster_id, "CID-2");
+    assert_eq!(seen.calls.load(Ordering::SeqCst), before + 1);
+    assert_eq!(client.cluster_mismatches()[0].0, other);
+}

@@ -1,14 +1,22 @@
 //! The certificate of a daemon: found on its disk, asked for, renewed.
 
+use std::time::Duration;
+
 use hdds_proto::hdds::{DatanodeDetailsProto, OzoneManagerDetailsProto};
 use hdds_security::certificate::{self, KeyPair, Store, Subject, first_end, own_names};
 use hdds_security::rotation::is_certificate_due;
 use ozone_transport::Credentials;
 use ozone_transport::rustls::pki_types::CertificateDer;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::secret_keys::now_ms;
 use super::{ScmSecurityClient, SecurityError, SecuritySettings};
+
+/// How often the certificate in use is compared with the clock, which may be set at any time.
+const VALIDITY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest pause between two requests while the certificate is not valid.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// Who asks for a certificate.
 #[derive(Clone, Debug)]
@@ -75,41 +83,80 @@ pub async fn keep_certificate(
         None => None,
     };
     let roots = holder.store.roots().unwrap_or_default();
-    if let Some(chain) = known.filter(|chain| !is_due(chain, &roots, &holder.settings)) {
-        match Store::show(&holder.credentials, &key, &chain, &roots) {
-            Ok(()) => return Ok(serial.unwrap_or_default().to_owned()),
+    let show = |chain| {
+        Store::show(&holder.credentials, &key, chain, &roots)
+            .map(|()| serial.unwrap_or_default().to_owned())
+    };
+    let known = known.unwrap_or_default();
+    if !known.is_empty() && !is_due(&known, &roots, &holder.settings, now_ms()) {
+        match show(&known) {
+            Ok(serial) => return Ok(serial),
             Err(error) => tracing::warn!(%error, "requesting a new certificate"),
         }
     }
-    ask(holder, &key).await
-}
-
-async fn ask(holder: &Holder, key: &KeyPair) -> Result<String, SecurityError> {
-    let subject = holder.member.subject(&holder.user);
-    let csr = certificate::request(key, &subject, &own_names(holder.member.host()), false)?;
-    let chain = match &holder.member {
-        Member::OzoneManager(details, ..) => {
-            holder.scm.for_ozone_manager(details.clone(), csr).await?
+    let invalid = certificate::why_invalid(&known, now_ms());
+    if let Some(why) = &invalid {
+        tracing::warn!("{why}; requesting a new one");
+    }
+    let chain = ask(holder, &key).await?;
+    if let Some(why) = certificate::why_invalid(&chain, now_ms()) {
+        tracing::error!(
+            "SCM issued an invalid certificate: {why}; compare its clock with this machine's"
+        );
+        if !known.is_empty()
+            && invalid.is_none()
+            && let Ok(serial) = show(&known)
+        {
+            return Ok(serial);
         }
-        Member::Datanode(details) => holder.scm.for_datanode((**details).clone(), csr).await?,
-    };
+    }
+    check_cluster(&chain, &known)?;
     let serial = holder.store.keep(&chain)?;
-    let roots = holder.store.roots()?;
-    Store::show(&holder.credentials, key, &chain, &roots)?;
+    Store::show(&holder.credentials, &key, &chain, &holder.store.roots()?)?;
     tracing::info!(serial, "SCM signed the certificate of this daemon");
     Ok(serial)
 }
 
-/// Whether a certificate, or one that signed it, ends so soon that another one should be had.
+/// Fails if certificates from SCM name another cluster than the daemon's `own` does: its root would be trusted for good.
+fn check_cluster(
+    received: &[CertificateDer<'_>],
+    own: &[CertificateDer<'_>],
+) -> Result<(), SecurityError> {
+    let Some(own) = own.first().and_then(certificate::cluster_id) else { return Ok(()) };
+    match received.first().and_then(certificate::cluster_id).filter(|found| *found != own) {
+        Some(found) => Err(SecurityError::new(format!(
+            "cluster id mismatch: SCM sent a certificate of the cluster {found}, not of {own}; check the SCM addresses"
+        ))),
+        None => Ok(()),
+    }
+}
+
+async fn ask(
+    holder: &Holder,
+    key: &KeyPair,
+) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
+    let subject = holder.member.subject(&holder.user);
+    let csr = certificate::request(key, &subject, &own_names(holder.member.host()), false)?;
+    match &holder.member {
+        Member::OzoneManager(details, ..) => {
+            holder.scm.for_ozone_manager(details.clone(), csr).await
+        }
+        Member::Datanode(details) => holder.scm.for_datanode((**details).clone(), csr).await,
+    }
+}
+
+/// Whether a certificate is not valid yet, or it or one that signed it ends so soon that another one should be had.
 fn is_due(
     chain: &[CertificateDer<'_>],
     roots: &[CertificateDer<'_>],
     settings: &SecuritySettings,
+    now: u64,
 ) -> bool {
-    let own_ends = first_end(chain.get(..1).unwrap_or_default());
+    let own = chain.get(..1).unwrap_or_default();
     let last_root_ends = roots.chunks(1).map(first_end).max().unwrap_or(0);
-    is_certificate_due(own_ends, now_ms(), settings.renew_before)
-        || settings.root_rotation().is_outlived(first_end(chain), last_root_ends, now_ms())
+    certificate::why_invalid(own, now).is_some()
+        || is_certificate_due(first_end(own), now, settings.renew_before)
+        || settings.root_rotation().is_outlived(first_end(chain), last_root_ends, now)
 }
 
 fn names_host(holder: &Holder, serial: &str) -> bool {
@@ -125,17 +172,19 @@ pub async fn renew_certificates(
     changed: impl Fn(&str) + Send,
     stop: CancellationToken,
 ) {
-    // The first look is at once: there may be a new root since this daemon last ran.
-    let mut looks = tokio::time::interval(holder.settings.root_rotation().look());
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut retry = VALIDITY_CHECK_INTERVAL;
     // Once for each start: an SCM that leaves a name out would otherwise be asked for ever.
     let mut has_moved = !names_host(&holder, &serial);
-    while stop.run_until_cancelled(looks.tick()).await.is_some() {
+    // The first look is at once: there may be a new root since this daemon last ran.
+    loop {
         let Some(roots) = stop.run_until_cancelled(holder.scm.roots()).await else { return };
         match roots {
             Ok(roots) => {
+                let own = holder.credentials.own_chain();
                 for root in roots {
-                    if let Err(error) = holder.store.keep_root(&root) {
+                    let kept = check_cluster(std::slice::from_ref(&root), &own)
+                        .and_then(|()| Ok(holder.store.keep_root(&root)?));
+                    if let Err(error) = kept {
                         tracing::warn!(%error, "failed to store a root CA certificate");
                     }
                 }
@@ -153,6 +202,24 @@ pub async fn renew_certificates(
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "failed to renew the certificate; retrying"),
         }
+        if stop.run_until_cancelled(next_look(&holder, &mut retry)).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Waits for the next regular look, or only for `retry` if the certificate in use is not valid.
+async fn next_look(holder: &Holder, retry: &mut Duration) {
+    let (began, interval) = (Instant::now(), holder.settings.root_rotation().look());
+    while let Some(left) = interval.checked_sub(began.elapsed()).filter(|left| !left.is_zero()) {
+        tokio::time::sleep(left.min(VALIDITY_CHECK_INTERVAL)).await;
+        let chain = holder.credentials.own_chain();
+        if certificate::why_invalid(chain.get(..1).unwrap_or_default(), now_ms()).is_none() {
+            *retry = VALIDITY_CHECK_INTERVAL;
+        } else if began.elapsed() >= *retry {
+            *retry = (*retry * 2).min(RETRY_INTERVAL_MAX);
+            return;
+        }
     }
 }
 
@@ -165,4 +232,36 @@ where
 {
     let done = tokio::task::spawn_blocking(work).await;
     Ok(done.map_err(|error| SecurityError::new(error.to_string()))??)
+}
+
+#[cfg(test)]
+mod tests {
+    use hdds_security::certificate::{Authority, Role};
+
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    fn issue(cluster_id: &str) -> Vec<CertificateDer<'static>> {
+        let (key, year) =
+            (|| KeyPair::generate(2048).unwrap(), Duration::from_millis(365 * DAY_MS));
+        let root = Authority::root((key(), 1), "scm", &[], "scm", cluster_id, 5 * year).unwrap();
+        let subject = Subject { common_name: "dn".to_owned(), scm_id: None, cluster_id: None };
+        let csr = certificate::request(root.key(), &subject, &[], false).unwrap();
+        root.sign(&csr, 2, Role::Daemon, 2048, year).unwrap()
+    }
+
+    #[test]
+    fn a_certificate_that_is_not_valid_yet_is_replaced_but_not_by_one_of_another_cluster() {
+        let mut conf = ozone_config::Configuration::default();
+        conf.set("ozone.security.enabled", "true");
+        conf.set("hadoop.security.authentication", "kerberos");
+        let settings = SecuritySettings::read(&conf).unwrap().unwrap();
+        let chain = issue("CID-1");
+        assert!(!is_due(&chain, &chain[1..], &settings, now_ms()));
+        assert!(is_due(&chain, &chain[1..], &settings, now_ms() - 400 * DAY_MS));
+
+        check_cluster(&chain[1..], &chain).unwrap();
+        check_cluster(&issue("CID-2"), &chain).unwrap_err();
+    }
 }

@@ -1,6 +1,6 @@
 //! Signs certificates: the root for SCMs, each SCM for the others.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ozone_transport::rustls::pki_types::CertificateDer;
 use rcgen::string::PrintableString;
@@ -16,6 +16,9 @@ use super::{CertificateError, KeyPair};
 const SERIAL: &[u64] = &[2, 5, 4, 5];
 /// Clocks differ: a certificate counts from a little before it was made.
 const BEGINS_BEFORE: Duration = Duration::from_secs(60);
+
+/// 1 January 2025, since 1970. A clock that shows an earlier time was never set.
+const PLAUSIBLE_SINCE: Duration = Duration::from_secs(1_735_689_600);
 
 /// Whom a certificate is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,7 +67,7 @@ impl Authority {
             cluster_id: Some(cluster_id.to_owned()),
         };
         let mut params = params(&subject, serial, names, life)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        make_authority(&mut params, life);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let root = params.self_signed(key.signer())?;
         Ok(Self::new(key, vec![root.der().clone()], scm_id, cluster_id))
@@ -124,7 +127,7 @@ impl Authority {
         let mut granted = params(&subject, serial, &asked.subject_alt_names, life)?;
         granted.key_usages = DAEMON_USES.to_vec();
         if role == Role::Scm {
-            granted.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            make_authority(&mut granted, life);
             granted.key_usages.extend([KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign]);
         }
         request.params = granted;
@@ -155,6 +158,14 @@ fn params(
     params.not_before = (now - BEGINS_BEFORE).into();
     params.not_after = (now + life).into();
     Ok(params)
+}
+
+/// A daemon replaces a certificate that a wrong clock has dated, but replacing that of a CA needs working TLS. So the validity
+/// of a CA includes the present, whether the clock was ahead or never set.
+fn make_authority(params: &mut CertificateParams, life: Duration) {
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_before = UNIX_EPOCH.into();
+    params.not_after = params.not_after.max((UNIX_EPOCH + PLAUSIBLE_SINCE + life).into());
 }
 
 fn is_long_enough(pem: &str, bits_min: usize) -> bool {

@@ -102,3 +102,20 @@ fn a_certificate_does_not_name_a_host_that_has_another_name_or_address_now() {
     assert!(!names_host(&root.chain()[0], "host1.example.com"));
     assert!(!names_host(&root.chain()[0], "192.0.2.7"));
 }
+
+#[test]
+fn after_a_clock_was_ahead_only_the_certificates_of_daemons_are_not_valid_yet() {
+    let (root, daemon) = (root(), key());
+    let sign = |role| {
+        let asked = request(&daemon, &subject("om@host"), &own_names("host"), false).unwrap();
+        root.sign(&asked, 3, role, BITS, DAY).unwrap()
+    };
+    let (chain, day_ms) = (sign(Role::Daemon), 86_400_000);
+    let issued = first_end(&chain) - day_ms;
+    assert_eq!(why_invalid(&chain, issued), None);
+    assert!(why_invalid(&chain, issued + 2 * day_ms).unwrap().contains("3 expired on"));
+    let corrected = issued - 400 * day_ms;
+    assert!(why_invalid(&chain, corrected).unwrap().contains("3 is not valid before"));
+    assert_eq!(why_invalid(&sign(Role::Scm), corrected), None);
+    assert_eq!(cluster_id(&chain[0]).as_deref(), Some("CID-1"));
+}

@@ -252,7 +252,7 @@ impl<'a> Newcomer<'a> {
     ///
     /// # Errors
     /// The leader refuses, or is not found.
-    pub async fn join(&self) -> anyhow::Result<()> {
+    pub async fn join(&self, pages: &PageClient) -> anyhow::Result<()> {
         let rpc = self.client()?;
         let request = BootstrapOmRequest {
             node_id: self.own.node.clone(),
@@ -263,6 +263,14 @@ impl<'a> Newcomer<'a> {
         let mut last = None;
         for _ in 0..JOIN_TRIES {
             for member in &self.others {
+                // It would replace its own member of the same node id.
+                if digests::is_of_other_cluster(pages, &member.pages(pages).to_string()).await {
+                    bail!(
+                        "cluster id mismatch: {} at {} belongs to another cluster; check the OM and SCM addresses",
+                        member.node,
+                        member.rpc
+                    );
+                }
                 let asked =
                     call(&rpc, member, INTER_SERVICE, "bootstrap", request.encode_to_vec()).await;
                 match asked {

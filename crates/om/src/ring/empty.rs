@@ -95,6 +95,11 @@ async fn evidence_of_service(
     }
     let conf = SecuritySettings::logged_in(conf, Service::OzoneManager, &settings.rpc.host)?;
     let scm = ScmClient::from_conf(&conf, &users::process_user())?;
+    if !init::is_torn(settings)?
+        && let Some(version) = init::read_version(settings)?
+    {
+        scm.expect_cluster(&version.cluster_id);
+    }
     let found = has_containers(&scm, &settings.service).await.context(
         "failed to ask SCM whether the cluster has data. If the cluster is new, run `ozone om --empty` once",
     )?;
@@ -122,7 +127,7 @@ async fn has_containers(scm: &ScmClient, service: &str) -> Result<bool, ScmError
 
 /// Asks to be added, unless a leader has this member in its configuration anyway.
 pub(crate) async fn rejoin(membership: Arc<Membership>, stop: CancellationToken) {
-    let Membership { settings, conf, raft, .. } = &*membership;
+    let Membership { settings, conf, raft, pages, .. } = &*membership;
     let is_member = || {
         raft.peer_ids().contains(&settings.node)
             && raft.server.info(raft.group).is_some_and(|it| it.readiness(&settings.node).is_ok())
@@ -133,7 +138,7 @@ pub(crate) async fn rejoin(membership: Arc<Membership>, stop: CancellationToken)
             if is_member() {
                 return;
             }
-            match async { Newcomer::of(conf, settings)?.join().await }.await {
+            match async { Newcomer::of(conf, settings)?.join(pages).await }.await {
                 Ok(()) => return,
                 Err(_) if is_member() => return,
                 Err(error) => tracing::error!("failed to join the service: {error:#}. {ADVICE}"),

@@ -542,3 +542,33 @@ async fn writes_are_counted_under_the_names_of_ozones_dashboards() {
         assert!(value(&format!("om_performance_metrics_{service}_service_latency_ms")).is_some());
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_of_another_cluster_with_the_same_service_id_gets_no_entries() {
+    let mut ring = Ring::of(3, &[]).await;
+    ring.start(0).await;
+    ring.start(1).await;
+    let own = std::mem::replace(&mut ring.scm, FakeScm::of_cluster("CID-other", [0, 0]).await);
+    ring.start(2).await;
+    let (leader, _) = ring.ok(create_volume("vol")).await;
+    assert_ne!(leader, 2);
+
+    // With the foreign member's vote, these two would be a majority.
+    ring.stop(1 - leader).await;
+    let request = create_volume("other");
+    let end = Instant::now() + Duration::from_secs(2);
+    while Instant::now() < end {
+        for node in [leader, 2] {
+            let reply =
+                tokio::time::timeout(Duration::from_secs(1), ring.ask(node, &request)).await;
+            assert!(!matches!(&reply, Ok(Ok(reply)) if reply.status() == Status::Ok), "{reply:?}");
+        }
+    }
+    ring.stop(2).await;
+    ring.stop(leader).await;
+
+    ring.scm = own;
+    ring.start(0).await;
+    ring.start(1).await;
+    ring.ok(create_volume("third")).await;
+}

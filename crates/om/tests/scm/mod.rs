@@ -36,6 +36,17 @@ struct State {
     deleted: Mutex<Vec<BlockId>>,
     refused_deletions: AtomicI64,
     denies_listing: AtomicBool,
+    cluster_id: String,
+}
+
+impl State {
+    fn info(&self) -> Box<GetScmInfoResponseProto> {
+        Box::new(GetScmInfoResponseProto {
+            cluster_id: self.cluster_id.clone(),
+            scm_id: "scm-test".into(),
+            ..Default::default()
+        })
+    }
 }
 
 /// A running stand-in.
@@ -47,28 +58,37 @@ pub struct FakeScm {
 
 impl FakeScm {
     pub async fn start() -> Self {
-        let state = Arc::new(State::default());
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
+        Self::of_cluster("CID-test", [0, 0]).await
+    }
+
+    /// On a block port and a client port.
+    pub async fn of_cluster(id: &str, ports: [u16; 2]) -> Self {
+        let state = Arc::new(State { cluster_id: id.to_owned(), ..State::default() });
+        let [block_at, container_at] = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let block: Arc<dyn Protocol> = Arc::new(Blocks(state.clone()));
         let container: Arc<dyn Protocol> = Arc::new(Containers(state.clone()));
         let settings = ServerSettings::default;
         Self {
             state,
             block: RpcServer::start(
-                any,
+                block_at,
                 settings(),
                 vec![(hdds_client::scm::block::PROTOCOL, block)],
             )
             .await
             .unwrap(),
             container: RpcServer::start(
-                any,
+                container_at,
                 settings(),
                 vec![(hdds_client::scm::location::PROTOCOL, container)],
             )
             .await
             .unwrap(),
         }
+    }
+
+    pub async fn stop(self) {
+        tokio::join!(self.block.shutdown(), self.container.shutdown());
     }
 
     pub fn block_address(&self) -> SocketAddr {
@@ -170,11 +190,7 @@ impl Protocol for Blocks {
             reply.delete_scm_key_blocks_response = Some(Box::new(response));
         }
         if request.get_scm_info_request.is_some() {
-            reply.get_scm_info_response = Some(Box::new(GetScmInfoResponseProto {
-                cluster_id: "CID-test".into(),
-                scm_id: "scm-test".into(),
-                ..Default::default()
-            }));
+            reply.get_scm_info_response = Some(self.0.info());
         }
         Ok(reply.encode_to_vec().into())
     }
@@ -203,6 +219,9 @@ impl Protocol for Containers {
                 ));
             }
             reply.scm_list_container_response = Some(Box::default());
+        }
+        if request.get_scm_info_request.is_some() {
+            reply.get_scm_info_response = Some(self.0.info());
         }
         if request.in_safe_mode_request.is_some() {
             let response = InSafeModeResponseProto { in_safe_mode: false };

@@ -1,6 +1,7 @@
 //! Requests to the Ozone Manager that leads.
 
-pub mod failover;
+pub mod cluster;
+mod failover;
 mod targets;
 
 use hadoop_rpc::trace;

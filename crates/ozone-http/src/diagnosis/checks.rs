@@ -49,6 +49,9 @@ impl Check {
 }
 
 fn check_directory(directory: &Path) -> Option<Finding> {
+    if directories::lacks_inodes(directory) {
+        return Some(Finding::new(Kind::NoInodes, directory.to_string_lossy()));
+    }
     if directories::is_nearly_full(directory) {
         return Some(Finding::new(Kind::DiskFull, directory.to_string_lossy()));
     }

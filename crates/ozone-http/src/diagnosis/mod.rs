@@ -52,6 +52,16 @@ pub enum Kind {
     Containers,
     /// The keys of a bucket cannot be converted for now.
     ConversionWaiting,
+    /// The SCM at an address belongs to another cluster.
+    OtherCluster,
+    /// A directory that was a volume of this datanode is empty.
+    VolumeEmpty,
+    /// The file system of a directory is nearly out of inodes.
+    NoInodes,
+    /// No block with a replication factor can be written, for lack of space.
+    NoSpace,
+    /// The daemon's certificate has expired, or is not valid yet.
+    CertificateInvalid,
     /// Of a later release.
     #[serde(other)]
     Unknown,
@@ -79,6 +89,12 @@ impl Finding {
         Self { kind, object: object.into(), error: String::new(), for_seconds: 0 }
     }
 
+    /// Adds the cause.
+    #[must_use]
+    pub fn because(self, error: impl Into<String>) -> Self {
+        Self { error: error.into(), ..self }
+    }
+
     /// It is known to have begun this long ago.
     #[must_use]
     pub fn lasting(self, time: Duration) -> Self {
@@ -96,6 +112,9 @@ pub struct Diagnosis {
     /// Since that clock last jumped, if it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds_since_clock_jump: Option<u64>,
+    /// Of an Ozone Manager or SCM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
     /// Empty for a healthy daemon.
     pub findings: Vec<Finding>,
 }

@@ -33,6 +33,8 @@ pub struct Observation {
     pub findings: Vec<Finding>,
     /// What is to be tested.
     pub checks: Vec<Check>,
+    /// See [`Diagnosis::cluster_id`].
+    pub cluster_id: Option<String>,
 }
 
 impl Observation {
@@ -44,7 +46,7 @@ impl Observation {
             readiness.conditions.contains(&Condition::NotFinalized).then_some(Kind::NotFinalized),
         ];
         let findings = kinds.into_iter().flatten().map(|kind| Finding::new(kind, ""));
-        Self { findings: findings.collect(), checks }
+        Self { findings: findings.collect(), checks, cluster_id: None }
     }
 
     /// Adds a daemon that has not responded for this long.
@@ -64,11 +66,12 @@ where
     let respond = move || {
         let monitor = monitor.clone();
         async move {
-            let Observation { findings, checks } = (monitor.observe)().await;
+            let Observation { findings, checks, cluster_id } = (monitor.observe)().await;
             let running = monitor.history.lock().start(checks, CHECK_INTERVAL_MIN);
             let _ = tokio::time::timeout(REQUEST_WAIT, join_all(running)).await;
             let diagnosis = monitor.history.lock().record(findings, time_seconds());
-            let json = serde_json::to_string(&diagnosis).unwrap_or_default();
+            let json =
+                serde_json::to_string(&Diagnosis { cluster_id, ..diagnosis }).unwrap_or_default();
             typed(StatusCode::OK, "application/json", json + "\n")
         }
     };
@@ -84,7 +87,7 @@ async fn sample(monitor: Weak<Monitor>) {
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let Some(monitor) = monitor.upgrade() else { return };
-        let Observation { findings, checks } = (monitor.observe)().await;
+        let Observation { findings, checks, .. } = (monitor.observe)().await;
         let mut history = monitor.history.lock();
         history.start(checks, CHECK_INTERVAL);
         history.record(findings, time_seconds());
@@ -159,6 +162,6 @@ impl History {
             self.clock_jumped = Some(now);
         }
         let seconds_since_clock_jump = self.clock_jumped.map(|at| (now - at).as_secs());
-        Diagnosis { time_seconds, seconds_since_clock_jump, findings }
+        Diagnosis { time_seconds, seconds_since_clock_jump, cluster_id: None, findings }
     }
 }

@@ -48,7 +48,11 @@ async fn a_lost_directory_is_reported_until_it_is_back_and_the_test_leaves_no_fi
     let disk = root.path().join("disk");
     let checks = vec![Check::Directory(disk.clone())];
     let router = routes(move || {
-        std::future::ready(Observation { findings: Vec::new(), checks: checks.clone() })
+        std::future::ready(Observation {
+            findings: Vec::new(),
+            checks: checks.clone(),
+            cluster_id: None,
+        })
     });
     let [lost] = &findings(&router).await[..] else { panic!("expected one finding") };
     assert_eq!((lost.kind, Some(&*lost.object)), (Kind::DiskError, disk.to_str()));

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ozone_transport::rustls::ServerConfig;
-use ozone_transport::{Credentials, FRAME_BYTES_MAX, Peers, connections, protect};
+use ozone_transport::{Addressee, Credentials, FRAME_BYTES_MAX, Peers, connections, protect};
 use ratis_proto::grpc::admin_protocol_service_server::AdminProtocolServiceServer;
 use ratis_proto::grpc::raft_server_protocol_service_server::RaftServerProtocolServiceServer;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::RoutesBuilder;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
 use crate::channel::{
@@ -57,7 +58,7 @@ pub struct Services {
 pub type ListenError = (SocketAddr, std::io::Error);
 
 impl Services {
-    /// Opens the listeners and serves until [`Self::stop`].
+    /// Opens the listeners and serves until [`Self::stop`]. With `cluster`, peers of other clusters are rejected.
     ///
     /// # Errors
     /// A port is taken.
@@ -65,6 +66,7 @@ impl Services {
         addresses: Addresses,
         limits: Limits,
         tls: Option<&Credentials>,
+        cluster: Option<Addressee>,
         handler: Arc<H>,
     ) -> Result<Self, ListenError> {
         let secured = |peers: Peers| match tls.map(|tls| tls.server(peers)).transpose() {
@@ -106,8 +108,15 @@ impl Services {
             handler: handler.clone(),
             stop: stop.clone(),
             message_bytes_max: largest,
+            cluster: cluster.clone(),
         };
-        let admin_service = AdminProtocolServiceServer::new(AdminService { handler });
+        let admin_service = InterceptedService::new(
+            AdminProtocolServiceServer::new(AdminService { handler }),
+            move |request: tonic::Request<()>| match &cluster {
+                Some(cluster) => cluster.check_grpc(request.metadata().as_ref()).map(|()| request),
+                None => Ok(request),
+            },
+        );
 
         let mut shared = RoutesBuilder::default();
         shared.add_service(peer_service);

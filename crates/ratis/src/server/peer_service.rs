@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures_util::future::{self, BoxFuture, Either};
 use futures_util::stream::{Stream, StreamExt};
+use ozone_transport::Addressee;
 use ratis_proto::common::{
     AppendEntriesReplyProto, AppendEntriesRequestProto, InstallSnapshotReplyProto,
     InstallSnapshotRequestProto, RaftRpcRequestProto, ReadIndexReplyProto, ReadIndexRequestProto,
@@ -155,6 +156,7 @@ pub(crate) struct PeerDoor<H: PeerHandler> {
     pub handler: Arc<H>,
     pub stop: CancellationToken,
     pub message_bytes_max: usize,
+    pub cluster: Option<Addressee>,
 }
 
 impl<H: PeerHandler> Clone for PeerDoor<H> {
@@ -164,6 +166,7 @@ impl<H: PeerHandler> Clone for PeerDoor<H> {
             handler: self.handler.clone(),
             stop: self.stop.clone(),
             message_bytes_max: self.message_bytes_max,
+            cluster: self.cluster.clone(),
         }
     }
 }
@@ -182,6 +185,10 @@ impl<H: PeerHandler> Service<http::Request<Body>> for PeerDoor<H> {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        if let Some(Err(status)) = self.cluster.as_ref().map(|it| it.check_grpc(request.headers()))
+        {
+            return Box::pin(future::ready(Ok(status.into_http())));
+        }
         if request.uri().path() != APPEND_ENTRIES_PATH {
             return self.rest.call(request);
         }

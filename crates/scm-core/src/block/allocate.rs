@@ -187,7 +187,7 @@ impl Core {
     }
 
     /// Whether a member would reject writes to any container, or soon will.
-    pub(super) fn has_full_member(&self, pipeline: PipelineId) -> bool {
+    pub(crate) fn has_full_member(&self, pipeline: PipelineId) -> bool {
         let members = self.ledger.pipeline(pipeline).into_iter().flat_map(|record| &record.members);
         members.filter_map(|id| self.nodes.get(*id)).any(Node::is_full)
     }

@@ -4,7 +4,7 @@ use hdds_proto::block::Status;
 use hdds_proto::hdds::ContainerInfoProto;
 use hdds_types::{ContainerId, PipelineId, PipelineState, ReplicationConfig};
 
-use crate::ledger::{Container, sequence};
+use crate::ledger::{Container, Pipeline, sequence};
 use crate::pipeline::PlacementError;
 use crate::{Call, Core, Millis, ScmError, convert};
 
@@ -37,7 +37,7 @@ impl Core {
         let last_used = record.last_used;
         let fits = |container: &Container| {
             &*container.owner == owner
-                && container.used_bytes.saturating_add(size) <= self.rules.container_bytes
+                && self.takes_block(record, container, size)
                 && !excluded.contains(&container.id.0.cast_signed())
         };
         let (mut count, mut first, mut next) = (0_u64, None, None);
@@ -70,6 +70,23 @@ impl Core {
             None if ordered => Choice::Coming,
             None => Choice::None,
         }
+    }
+
+    /// Whether an open container has free space for a block of `size` bytes. A member creates its replica with the first write, and
+    /// rejects that once its disks lack space for a whole container.
+    pub(crate) fn takes_block(
+        &self,
+        pipeline: &Pipeline,
+        container: &Container,
+        size: u64,
+    ) -> bool {
+        let members = || pipeline.members.iter().filter_map(|id| self.nodes.get(*id));
+        container.used_bytes.saturating_add(size) <= self.rules.container_bytes
+            && (container.replicas.len() >= pipeline.members.len()
+                || members().all(|node| {
+                    container.replica(node.index).is_some()
+                        || node.largest_room() > self.rules.container_bytes
+                }))
     }
 
     /// Proposes up to so many new containers on a pipeline. True when one is on its way.

@@ -98,9 +98,7 @@ impl Core {
     /// (`ClosingContainerHandler`).
     fn close_phantom(&mut self, id: ContainerId, now: Millis) -> bool {
         let Some(container) = self.ledger.container(id) else { return false };
-        // By the wall clock, which may jump: it must have been so under this leader, too.
-        let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
-        let age = age.min(now.saturating_sub(self.leads_since));
+        let age = self.time_in_state(container, now);
         let patience = PHANTOM_TURNS * self.rules.close_resend_ms;
         let was_made = match planted!(self, StaleReplicasCount) {
             true => !container.replicas.is_empty() || container.keys > 0,

@@ -28,6 +28,31 @@ impl Core {
             self.drop_replica(container, index);
             self.close_after_replica_loss(container);
         }
+        for container in self.lost_while_down(id, named) {
+            self.close_after_replica_loss(container);
+            self.suspect(container, None);
+        }
+    }
+
+    /// Open containers that a datanode lost before this SCM started, so that no known replica is missing from its report. A
+    /// member may also just lag behind its pipeline, so it takes a failed volume, or no replica on any member.
+    fn lost_while_down(&self, id: DatanodeId, named: &FxHashSet<ContainerId>) -> Vec<ContainerId> {
+        let has_failed_volume =
+            self.nodes.get(id).is_some_and(|node| node.healthy_volumes() < node.storage.len());
+        let mut lost = Vec::new();
+        for pipeline in self.ledger.pipelines_of(id) {
+            let is_replicated = matches!(pipeline.replication, ReplicationConfig::Ratis(_));
+            let all_registered = pipeline.members.iter().all(|id| self.nodes.get(*id).is_some());
+            let open = self.ledger.open_containers(pipeline.id).filter(|id| !named.contains(id));
+            lost.extend(open.filter(|id| {
+                self.ledger.container(*id).is_some_and(|container| {
+                    container.was_reported()
+                        && (is_replicated && has_failed_volume
+                            || all_registered && container.replicas.is_empty())
+                })
+            }));
+        }
+        lost
     }
 
     /// Only a closed container is re-replicated, and an idle pipeline does not notice that a member has lost a replica. The

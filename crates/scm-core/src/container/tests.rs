@@ -335,3 +335,30 @@ fn an_open_container_closes_when_a_datanode_has_lost_its_replica() {
         hdds_types::PipelineState::Closed
     );
 }
+
+#[test]
+fn an_open_container_whose_replicas_were_lost_while_scm_was_down_is_missing_and_closes() {
+    let (mut world, id) = ready_with_container();
+    for number in 1..=3 {
+        world.report(number, replica(id.0, State::Open, 5, 100));
+    }
+    let mut world = world.restart();
+    world.register(1);
+    world.register(2);
+    assert_eq!(state(&world, id), ContainerState::Open, "the third member may have it");
+    let health = |world: &World| {
+        world.core.examine(world.core.ledger.container(id).unwrap(), &[], world.now).health
+    };
+    assert_eq!(health(&world), crate::replication::Health::Missing);
+    world.register(3);
+    assert_eq!(state(&world, id), ContainerState::Closing);
+    assert_eq!(health(&world), crate::replication::Health::Missing);
+}
+
+#[test]
+fn time_passes_for_a_container_whose_state_is_dated_in_the_future() {
+    let (mut world, id) = ready_with_container();
+    world.core.ledger.container_mut(id).unwrap().state_entered_ms = world.now + 400 * 86_400_000;
+    let container = world.core.ledger.container(id).unwrap();
+    assert!(world.core.time_in_state(container, world.now + 60_000) >= 60_000);
+}

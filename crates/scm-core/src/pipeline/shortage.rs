@@ -68,6 +68,21 @@ impl Core {
         Some(ScmError::new(code, text))
     }
 
+    /// Why no block with this replication can be allocated, if the cause is a lack of space.
+    pub fn space_shortage(&self, replication: ReplicationConfig, now: Millis) -> Option<String> {
+        let shortage = self.datanode_shortage(replication, now)?;
+        let size = self.rules.block_bytes.min(self.rules.container_bytes);
+        let open = self.ledger.open_pipelines(replication).iter();
+        let open = open.filter(|id| !self.has_full_member(**id));
+        let is_writable = open.filter_map(|id| self.ledger.pipeline(*id)).any(|pipeline| {
+            let containers = self.ledger.open_containers(pipeline.id);
+            let mut containers = containers.filter_map(|id| self.ledger.container(id));
+            containers.any(|container| self.takes_block(pipeline, container, size))
+        });
+        (shortage.code == Status::FailedToFindNodesWithSpace && !is_writable)
+            .then_some(shortage.message)
+    }
+
     /// Whether a datanode can take a new container.
     pub(crate) fn is_available(&self, node: &Node, now: Millis) -> bool {
         self.why_unavailable(node, now).is_none()
@@ -96,13 +111,14 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
+    use hdds_proto::hdds::container_replica_proto::State;
     use hdds_proto::hdds::scm_command_proto::Type;
     use hdds_proto::hdds::{NodeReportProto, ScmCommandProto};
     use hdds_types::PipelineState;
 
     use super::*;
     use crate::block::Allocation;
-    use crate::test_world::{World, block_request, kinds, node_id, node_report};
+    use crate::test_world::{World, block_request, kinds, node_id, node_report, replica};
 
     const PLENTY: u64 = 1 << 40;
 
@@ -182,5 +198,25 @@ mod tests {
         close_pipelines(&mut world);
         world.open_pipelines();
         assert_eq!(world.allocate(1).len(), 1);
+    }
+
+    #[test]
+    fn a_container_that_a_member_lacks_space_to_create_gets_no_blocks() {
+        let mut world = World::ready(3);
+        let shortage =
+            |world: &World| world.core.space_shortage(ReplicationConfig::DEFAULT, world.now);
+        let written = world.allocate(1)[0].container;
+        world.allocate(20);
+        let too_little = node_report(world.core.rules.container_bytes - 1);
+        report(&mut world, 2, too_little);
+        assert_eq!(rejection(&mut world).code, Status::FailedToFindNodesWithSpace);
+        assert!(shortage(&world).unwrap().contains("1 out of space (dn2)"));
+
+        world.report(2, replica(written.0, State::Open, 1, 1));
+        assert_eq!(shortage(&world), None);
+        assert!(world.allocate(20).iter().all(|block| block.container == written));
+
+        report(&mut world, 2, node_report(0));
+        assert!(shortage(&world).is_some(), "a pipeline is open, but a member is full");
     }
 }

@@ -202,9 +202,9 @@ impl Core {
             .then_some(pipeline.id)
     }
 
-    /// For how long this leader has known the container in its state.
-    fn time_in_state(&self, container: &Container, now: Millis) -> Millis {
-        let age = self.ledger.wall(now).saturating_sub(container.state_entered_ms);
+    /// For how long this leader has known the container in its state. A wrong clock may have dated that in the future.
+    pub(crate) fn time_in_state(&self, container: &Container, now: Millis) -> Millis {
+        let age = self.ledger.wall(now).abs_diff(container.state_entered_ms);
         age.min(now.saturating_sub(self.leads_since))
     }
 
@@ -272,7 +272,10 @@ impl Core {
     /// Closing it is the business of `container/close.rs`.
     fn examine_open(&self, container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
         let pipeline = container.pipeline.and_then(|id| self.ledger.pipeline(id));
-        if pipeline.is_none_or(|pipeline| pipeline.state == PipelineState::Closed) {
+        if copies.is_empty() && container.was_reported() {
+            plan.health = Health::Missing;
+            plan.obstacle = Some("no datanode has a replica");
+        } else if pipeline.is_none_or(|pipeline| pipeline.state == PipelineState::Closed) {
             plan.health = Health::OpenWithoutPipeline;
         } else if copies.iter().any(|copy| copy.replica.state != ReplicaState::Open) {
             plan.health = Health::OpenUnhealthy;

@@ -257,3 +257,18 @@ async fn an_scm_does_not_act_as_leader_while_it_differs_and_no_majority_agrees()
     }
     scm.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_automatic_init_creates_a_cluster_only_beside_peers_that_are_empty() {
+    let service = Service::new();
+    let confs = [0, 1, 2].map(|number| service.conf(number));
+    let mut init = crate::prepare(&confs[0], crate::Preparation::AutomaticInit);
+    let early = tokio::time::timeout(Duration::from_millis(500), &mut init).await;
+    assert!(early.is_err(), "the peers are unreachable");
+
+    let second = crate::Uninitialized::announce(&confs[1]).await;
+    let third = crate::Uninitialized::announce(&confs[2]).await;
+    let created = tokio::time::timeout(DEADLINE, init).await.unwrap().unwrap().unwrap();
+    assert!(created.created && created.first_scm == created.scm_id);
+    tokio::join!(second.close(), third.close());
+}
