@@ -184,6 +184,7 @@ impl Core {
         }
         self.report_slow_followers();
         self.check_staging();
+        self.restate_configuration();
         self.advance_transfer();
         self.yield_to_higher_priority();
     }

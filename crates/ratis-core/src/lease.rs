@@ -56,9 +56,9 @@ impl Core {
         held.max().unwrap_or(0)
     }
 
-    /// The lease to ask for in an append request: none during a hand-over, which needs votes.
+    /// The lease to ask for in an append request: none during a leadership transfer, which needs votes.
     pub(crate) fn lease_to_request(&self) -> u32 {
-        let transfers = self.leading().is_some_and(|leading| leading.is_handing_over());
+        let transfers = self.leading().is_some_and(|leading| leading.transfer.is_some());
         if transfers { 0 } else { u32::try_from(self.settings.lease).unwrap_or(u32::MAX) }
     }
 

@@ -49,6 +49,8 @@ pub(crate) struct Progress {
     pub(crate) loading: Option<(u64, u64)>,
     /// A snapshot notification went out at this time.
     pub(crate) notified_at: Option<Millis>,
+    /// It may have installed a snapshot without being told the configuration afterwards, and then cannot campaign.
+    pub(crate) may_lack_members: bool,
     /// When something was sent to it last.
     pub(crate) sent_at: Millis,
     pub(crate) last_reply: Millis,
@@ -82,6 +84,7 @@ impl Progress {
             established: false,
             loading: None,
             notified_at: None,
+            may_lack_members: false,
             sent_at: 0,
             last_reply,
             last_heartbeat: None,

@@ -40,7 +40,7 @@ impl Core {
         if peer.notified_at.is_some_and(|at| now.saturating_sub(at) < interval) {
             return;
         }
-        peer.notified_at = Some(now);
+        (peer.notified_at, peer.may_lack_members) = (Some(now), true);
         let Some(leading) = self.leading_mut() else { return };
         let call = leading.next_call();
         let request = InstallSnapshotRequestProto {
@@ -54,6 +54,28 @@ impl Core {
             last_raft_configuration_log_entry_proto: self.conf().at.map(|_| conf),
         };
         self.push(Effect::Send(id.clone(), Message::Snapshot(request)));
+    }
+
+    /// Appends the configuration again, as a new leader does, for a follower that takes entries after an installation whose end
+    /// no notification has met. Until it gets one or the other, it does not know the members.
+    pub(crate) fn restate_configuration(&mut self) {
+        let (conf, Some(leading)) = (self.conf(), self.leading()) else { return };
+        let is_busy = conf.is_joint()
+            || !self.is_settled(conf)
+            || leading.staging.is_some()
+            || leading.is_handing_over();
+        let waits = |peer: &Progress| {
+            peer.may_lack_members && peer.held() >= self.commit && !self.needs_snapshot(peer)
+        };
+        let Some((id, _)) = leading.progress.iter().find(|(_, peer)| !is_busy && waits(peer))
+        else {
+            return;
+        };
+        let (id, proto) = (id.clone(), conf.proto.clone());
+        if let Some(peer) = self.peer_mut(&id) {
+            peer.may_lack_members = false;
+        }
+        self.append_configuration(proto);
     }
 
     /// A follower answered a notification.
@@ -90,7 +112,7 @@ impl Core {
         if installed && Some(index) <= last {
             peer.snapshot = peer.snapshot.max(Some(index));
             peer.commit = peer.commit.max(Some(index));
-            peer.notified_at = None;
+            (peer.notified_at, peer.may_lack_members) = (None, false);
             peer.in_flight.clear();
             peer.loading = None;
             peer.next = after(Some(index)).max(after(peer.matched));

@@ -1,7 +1,7 @@
 //! Leadership transfer: on request, or to a follower of higher priority (`TransferLeadership`).
 //!
 //! ```text
-//!              the target replies and is close       it has the whole log, and leases have expired
+//!        the target is close, and leases have expired      it has the whole log
 //!   catch-up ───────────────────────────────► hand-over ──────────────────► StartLeaderElection
 //!   (writes go on) ◄───────────────────────── (writes pause, for at most an election timeout)
 //!              it declines, or its stream fails
@@ -42,7 +42,14 @@ pub(crate) struct Transfer {
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     CatchUp(CatchUp),
-    HandOver { deadline: Millis, asked_at: Option<Millis> },
+    HandOver {
+        deadline: Millis,
+        asked_at: Option<Millis>,
+    },
+    /// The target has agreed to campaign. A write would now cost it the election.
+    Campaign {
+        deadline: Millis,
+    },
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,15 +75,17 @@ pub(crate) struct HandingOver {
 impl Leading {
     /// Whether proposals are rejected because leadership is being handed over.
     pub(crate) fn is_handing_over(&self) -> bool {
-        self.transfer.as_ref().is_some_and(|it| matches!(it.phase, Phase::HandOver { .. }))
+        self.transfer.as_ref().is_some_and(|it| !matches!(it.phase, Phase::CatchUp(_)))
     }
 
-    /// Whether a transfer waits for a sign of life from this follower, and no request is on its way.
+    /// Whether a transfer waits for a sign of life from this follower, and no probe is on its way.
     pub(crate) fn must_probe(&self, id: &PeerId, peer: &Progress) -> bool {
         let Some(Transfer { to, phase: Phase::CatchUp(catch_up), .. }) = &self.transfer else {
             return false;
         };
-        to == id && peer.acked_call <= catch_up.probe_after && peer.heartbeat.is_none()
+        let is_probed =
+            peer.heartbeat.is_some_and(|heartbeat| heartbeat.call > catch_up.probe_after);
+        to == id && peer.acked_call <= catch_up.probe_after && !is_probed
     }
 }
 
@@ -191,7 +200,9 @@ impl Core {
                 _ => TransferFailure::Declined,
             });
         }
-        if !is_up || now < state.not_before || peer.held() < state.round_end {
+        // Followers do not vote while a lease that they have granted lasts.
+        let not_before = state.not_before.max(self.grants_expired_at());
+        if !is_up || now < not_before || peer.held() < state.round_end {
             return Ok(());
         }
         let round = now.saturating_sub(state.round_since);
@@ -206,7 +217,13 @@ impl Core {
 
     /// Asks the target to campaign once it has the whole log, and the followers are free to vote.
     fn ask_target(&mut self, transfer: &mut Transfer) -> Result<(), TransferFailure> {
-        let Phase::HandOver { deadline, asked_at } = &mut transfer.phase else { return Ok(()) };
+        let (deadline, asked_at) = match &mut transfer.phase {
+            Phase::HandOver { deadline, asked_at } => (deadline, asked_at),
+            Phase::Campaign { deadline } if self.now >= *deadline => {
+                return Err(TransferFailure::NotElected);
+            }
+            _ => return Ok(()),
+        };
         let peer = self.peer(&transfer.to).ok_or(TransferFailure::Unreachable)?;
         let has_log = peer.held() >= self.log.last_index();
         if self.now >= *deadline {
@@ -233,8 +250,11 @@ impl Core {
     pub(crate) fn transfer_deadline(&self, leading: &Leading) -> Millis {
         let Some(transfer) = &leading.transfer else { return Millis::MAX };
         let times = match transfer.phase {
-            Phase::CatchUp(state) => [transfer.deadline, state.not_before],
+            Phase::CatchUp(state) => {
+                [transfer.deadline, state.not_before.max(self.grants_expired_at())]
+            }
             Phase::HandOver { deadline, .. } => [deadline, self.grants_expired_at()],
+            Phase::Campaign { deadline } => [deadline; 2],
         };
         times.into_iter().filter(|at| self.now < *at).min().unwrap_or(Millis::MAX)
     }
@@ -253,7 +273,7 @@ impl Core {
         let retry_at = self.now + (self.settings.election_timeout_min / RETRY_DIVISOR).max(1);
         let Some(transfer) = self.transfer_to(peer) else { return };
         transfer.failures += 1;
-        if matches!(transfer.phase, Phase::HandOver { .. }) {
+        if !matches!(transfer.phase, Phase::CatchUp(_)) {
             transfer.phase = catch_up;
         }
         if let Some(progress) = self.peer_mut(peer) {
@@ -322,8 +342,11 @@ impl Core {
             && self.log.last() >= theirs
             // A leader serves nothing until it has applied its log.
             && after(self.commit).saturating_sub(after(self.applied)) <= self.settings.staging_gap_max;
-        let reply =
-            StartLeaderElectionReplyProto { server_reply: self.reply_header(header, willing) };
+        // A repeated request: declining it would make the leader resume writes, and cost this node the election.
+        let is_campaigning = matches!(self.role, RoleState::Candidate { .. })
+            && theirs.is_some_and(|last| last.term < self.hard.term);
+        let server_reply = self.reply_header(header, willing || is_campaigning);
+        let reply = StartLeaderElectionReplyProto { server_reply };
         self.reply(to, Reply::StartElection(reply));
         if willing {
             self.campaign(true);
@@ -339,11 +362,10 @@ impl Core {
         reply: &StartLeaderElectionReplyProto,
     ) {
         self.advance_clock(now);
-        if reply.server_reply.as_ref().is_some_and(|header| header.success) {
-            return;
-        }
         let Some(transfer) = self.transfer_to(from) else { return };
-        if !matches!(transfer.phase, Phase::HandOver { asked_at: Some(_), .. }) {
+        let Phase::HandOver { asked_at: Some(_), deadline } = transfer.phase else { return };
+        if reply.server_reply.as_ref().is_some_and(|header| header.success) {
+            transfer.phase = Phase::Campaign { deadline };
             return;
         }
         let (is_requested, declined) = (transfer.id.is_some(), transfer.declined);
@@ -354,6 +376,12 @@ impl Core {
         (transfer.phase, transfer.declined) = (catch_up, declined + 1);
         if !is_requested {
             transfer.deadline = now;
+        } else if declined == 0
+            && let Some(peer) = self.peer_mut(from)
+        {
+            // A notification that arrived late can have started an installation that the leader knows nothing of.
+            peer.may_lack_members = true;
+            self.restate_configuration();
         }
         self.advance_transfer();
     }

@@ -20,6 +20,10 @@ impl World {
         if watched != core.commit {
             return Err(format!("idle group: a watch stays at {watched:?} of {:?}", core.commit));
         }
+        // A member that is being added can stay behind until that change times out.
+        if core.is_changing() {
+            return Ok(());
+        }
         let highest = conf.voters.iter().map(|id| conf.priority(id)).max().flatten();
         let may_lead = |id: &&PeerId| conf.priority(id) == highest && node_of(id) != leader;
         let targets: Vec<PeerId> = conf.voters.iter().filter(may_lead).cloned().collect();
