@@ -40,6 +40,8 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("sasl", security::sasl),
     ("tokens", security::tokens),
     ("certificates", security::certificates),
+    ("nbd", nbd::decode_anything),
+    ("disk_keys", block_volume::decode_anything),
 ];
 
 /// The target of a name.

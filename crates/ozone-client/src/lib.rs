@@ -119,7 +119,15 @@ impl OzoneClient {
         })
     }
 
-    /// The same connections, in the name of an S3 access id: it owns what is made, and its rights count.
+    /// A client that acts for another user with all of that user's ACLs and policies, as a Hadoop proxy user. The Ozone
+    /// Manager must allow it with `hadoop.proxyuser.*`. It has its own connections to the Ozone Managers.
+    #[must_use]
+    pub fn for_proxy_user(&self, user: &str) -> Self {
+        self.for_s3_user(user, self.om.for_proxy_user(user))
+    }
+
+    /// The same connections, in the name of an S3 access id: it owns what is made, and its ACLs count. The Ozone Manager
+    /// assumes that the caller has evaluated the S3 policies, so other servers must use [`Self::for_proxy_user`].
     #[must_use]
     pub fn for_access_id(&self, id: &str) -> Self {
         self.for_s3_user(id, self.om.for_access_id(id))

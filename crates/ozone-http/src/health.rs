@@ -11,6 +11,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use ozone_daemon::directories;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::PageClient;
 use crate::page::typed;
@@ -63,6 +64,27 @@ pub type Probe = Arc<dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync>;
 /// A probe that does not wait.
 pub fn probe(check: impl Fn() -> Readiness + Send + Sync + 'static) -> Probe {
     Arc::new(move || Box::pin(std::future::ready(check())))
+}
+
+/// A probe that asks another daemon. Probes need no authentication, so they share one request for a second.
+pub fn shared_probe<F>(check: impl Fn() -> F + Send + Sync + 'static) -> Probe
+where
+    F: Future<Output = Result<String, String>> + Send,
+{
+    let shared = Arc::new((check, tokio::sync::Mutex::new(None::<(Instant, Readiness)>)));
+    Arc::new(move || {
+        let shared = Arc::clone(&shared);
+        Box::pin(async move {
+            let mut last = shared.1.lock().await;
+            match &*last {
+                Some((at, readiness)) if at.elapsed() < Duration::from_secs(1) => readiness.clone(),
+                _ => {
+                    let readiness = Readiness::from(shared.0().await);
+                    last.insert((Instant::now(), readiness)).1.clone()
+                }
+            }
+        })
+    })
 }
 
 /// Adds [`Condition::DiskFull`] to what `probe` finds, for the disks of these directories.

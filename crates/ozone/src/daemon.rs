@@ -1,4 +1,4 @@
-//! `ozone scm|om|datanode|s3g`: prepare a directory, or run one daemon until it is told to stop.
+//! `ozone scm|om|datanode|s3g|nbd`: prepare a directory, or run one daemon until it is told to stop.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use datanode::Datanode;
+use nbd::NbdServer;
 use om::Om;
 use ozone_cli::GlobalArgs;
 use ozone_config::{ConfigError, Configuration, Daemon};
@@ -53,6 +54,10 @@ pub struct OmArgs {
 /// Options of `ozone s3g`.
 #[derive(Args, Debug)]
 pub struct S3gArgs {}
+
+/// Options of `ozone nbd`.
+#[derive(Args, Debug)]
+pub struct NbdArgs {}
 
 /// Options of `ozone datanode`.
 #[derive(Args, Debug)]
@@ -195,6 +200,23 @@ pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode>
     run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
         stop.requested().await;
         gateway.shutdown().await;
+        Ok(())
+    })
+}
+
+/// `ozone nbd`.
+///
+/// # Errors
+/// The server could not be started.
+pub fn nbd(global: &GlobalArgs, NbdArgs {}: NbdArgs) -> anyhow::Result<ExitCode> {
+    let start = async |conf| {
+        let server = NbdServer::start(&conf).await.context("failed to start the NBD server")?;
+        tracing::info!(address = %server.address(), http = ?server.http_address(), "NBD server is running");
+        Ok(Some(server))
+    };
+    run(global, None, Configuration::refuse_unguarded_gateway, start, async |server, stop| {
+        stop.requested().await;
+        server.shutdown().await;
         Ok(())
     })
 }

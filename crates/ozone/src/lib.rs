@@ -25,6 +25,7 @@ pub mod completion;
 #[cfg(feature = "daemons")]
 pub mod daemon;
 pub mod daemonlog;
+pub mod disk;
 #[cfg(feature = "daemons")]
 mod entrypoint;
 pub mod genconf;
@@ -83,6 +84,7 @@ fn execute(cli: Cli) -> ExitCode {
         Command::Interactive => interactive::run(&global, Tool::All, &[]),
         Command::Freon(args) => leave(load(&global, args)),
         Command::Fs(args) => ozone_fs::run(&global, args),
+        Command::Disk(args) => leave(disk::run(&global, args)),
         Command::Getconf(args) => leave(getconf::run(&global, &args)),
         Command::Genconf(args) => leave(genconf::run(&args)),
         Command::Admin { args, many } => match args.command {
@@ -103,6 +105,8 @@ fn execute(cli: Cli) -> ExitCode {
         Command::Datanode(args) => served(daemon::datanode(&global, args)),
         #[cfg(feature = "daemons")]
         Command::S3g(args) => served(daemon::s3g(&global, args)),
+        #[cfg(feature = "daemons")]
+        Command::Nbd(args) => served(daemon::nbd(&global, args)),
         #[cfg(feature = "daemons")]
         Command::Local(args) => served(local::run(&global, args)),
     }

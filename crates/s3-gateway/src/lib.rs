@@ -23,7 +23,6 @@ mod notify;
 mod pages;
 pub mod parsers;
 mod place;
-mod readiness;
 mod service;
 mod settings;
 mod sse;

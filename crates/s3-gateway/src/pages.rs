@@ -38,12 +38,17 @@ pub async fn start(
         modeler: "org.apache.hadoop.ozone.s3.Gateway",
         attributes: attributes.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
     };
+    let om = client.om().clone();
+    let check = move || {
+        let om = om.clone();
+        async move { om.check_leader().await }
+    };
     let daemon = Daemon {
         title: "S3 Gateway",
         conf: Arc::new(conf.clone()),
         registry,
         beans: Arc::new(move || vec![bean.clone()]),
-        readiness: crate::readiness::probe(client.clone()),
+        readiness: ozone_http::health::shared_probe(check),
     };
     let is_open = conf.boolean("ozone.s3g.secret.http.enabled", false)?;
     let secrets = Secrets {

@@ -271,6 +271,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     ("test-support", &[]),
+    ("block-volume", &["om-proto", "ozone-client", "s3-lifecycle"]),
+    (
+        "nbd",
+        &[
+            "block-volume",
+            "hadoop-auth",
+            "ozone-client",
+            "ozone-config",
+            "ozone-daemon",
+            "ozone-http",
+            "ozone-metrics",
+        ],
+    ),
     (
         "hdds-sim",
         &[
@@ -293,6 +306,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "fuzz-targets",
         &[
+            "block-volume",
+            "nbd",
             "ozone-host",
             "s3-gateway",
             "hadoop-auth",
@@ -387,6 +402,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone",
         &[
+            "block-volume",
+            "nbd",
             "ozone-admin",
             "ozone-cli",
             "ozone-debug",

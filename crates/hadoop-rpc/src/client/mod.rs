@@ -215,6 +215,13 @@ impl RpcClient {
         Self { shared: Arc::new(shared) }
     }
 
+    /// A new client with the same settings, whose user acts for `user`: see [`Self::proxy`].
+    #[must_use]
+    pub fn for_proxy_user(&self, user: &str) -> Self {
+        let Shared { settings, user: own, real_user, .. } = &*self.shared;
+        Self::proxy(settings.clone(), user, real_user.as_ref().unwrap_or(own))
+    }
+
     /// A new client with the same settings that proves who it is.
     #[must_use]
     pub fn secured(&self, security: ClientSecurity) -> Self {

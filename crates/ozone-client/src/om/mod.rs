@@ -53,6 +53,9 @@ const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(90);
 /// Wait between these retries.
 const ALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Below the default timeout of a Kubernetes probe.
+const READINESS_TIMEOUT: Duration = Duration::from_millis(900);
+
 /// Shorter waits are not worth a word.
 const WAIT_TOLD: Duration = Duration::from_millis(500);
 /// An Ozone Manager that says nothing for so long may hang: another one is asked who leads.
@@ -129,6 +132,44 @@ impl OmClient {
             signature: Some(signature.to_owned()),
             proven: None,
         })
+    }
+
+    /// A client with connections of its own, on which this one's user acts for `user`.
+    pub(crate) fn for_proxy_user(&self, user: &str) -> Self {
+        let own = &*self.inner;
+        let inner = Inner {
+            rpc: own.rpc.for_proxy_user(user),
+            targets: own.targets.clone(),
+            doubtful: own.doubtful.load(Ordering::Relaxed).into(),
+            services: own.services.clone(),
+            leader: own.leader.load(Ordering::Relaxed).into(),
+            follower_reads: own.follower_reads.load(Ordering::Relaxed).into(),
+            name: own.name.clone(),
+            settings: own.settings.clone(),
+            observer: RwLock::new(own.observer.read().clone()),
+            pipeline_timeout: RwLock::new(*own.pipeline_timeout.read()),
+        };
+        Self { inner: Arc::new(inner), s3: None }
+    }
+
+    /// Whether a leader responds within a second, for the readiness of a gateway. Both results are a sentence for an operator.
+    ///
+    /// # Errors
+    /// None does.
+    pub async fn check_leader(&self) -> Result<String, String> {
+        let request = OmRequest {
+            cmd_type: Type::ServiceList.into(),
+            service_list_request: Some(Box::default()),
+            ..OmRequest::default()
+        };
+        match tokio::time::timeout(READINESS_TIMEOUT, self.exchange(request)).await {
+            Ok(Ok(_)) => Ok("the Ozone Manager leader responds".to_owned()),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "the readiness probe failed");
+                Err("the request to the Ozone Manager failed; see the log".to_owned())
+            }
+            Err(_) => Err("timed out waiting for an Ozone Manager leader".to_owned()),
+        }
     }
 
     fn for_s3(&self, caller: S3Authentication) -> Self {

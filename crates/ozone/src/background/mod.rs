@@ -79,7 +79,8 @@ impl Daemon {
             cli::Command::Scm(_) => "scm",
             cli::Command::Datanode(_) => "datanode",
             cli::Command::S3g(_) => "s3g",
-            _ => bail!("ERROR: --daemon applies only to om, scm, datanode and s3g."),
+            cli::Command::Nbd(_) => "nbd",
+            _ => bail!("ERROR: --daemon applies only to om, scm, datanode, s3g and nbd."),
         };
         let environment = Environment::load(cli.global.config.clone())?;
         let pid_file =

@@ -19,7 +19,7 @@ use ozone_repair::RepairArgs;
 
 use crate::completion::CompletionArgs;
 #[cfg(feature = "daemons")]
-use crate::daemon::{DatanodeArgs, OmArgs, S3gArgs, ScmArgs};
+use crate::daemon::{DatanodeArgs, NbdArgs, OmArgs, S3gArgs, ScmArgs};
 use crate::daemonlog::DaemonlogArgs;
 use crate::genconf::GenconfArgs;
 use crate::getconf::GetconfArgs;
@@ -38,7 +38,7 @@ pub struct Cli {
     /// Options for all commands.
     #[command(flatten)]
     pub global: GlobalArgs,
-    /// Run om, scm, datanode or s3g in the background, stop it, or check that it runs
+    /// Run om, scm, datanode, s3g or nbd in the background, stop it, or check that it runs
     #[cfg(feature = "daemons")]
     #[arg(long, value_name = "start|stop|status", help_heading = None)]
     pub daemon: Option<String>,
@@ -69,6 +69,8 @@ pub enum Command {
     Freon(freon::FreonArgs),
     /// Files and directories: ls, put, get, mv, rm and others, as `hadoop fs`
     Fs(FsArgs),
+    /// Block volumes: disks for virtual machines, with snapshots and clones
+    Disk(crate::disk::DiskArgs),
     /// Operate a running cluster: status, backup, fsck, datanodes, upgrades
     Admin {
         /// The command.
@@ -99,6 +101,9 @@ pub enum Command {
     /// Start an S3 gateway
     #[cfg(feature = "daemons")]
     S3g(S3gArgs),
+    /// Start an NBD server for block volumes
+    #[cfg(feature = "daemons")]
+    Nbd(NbdArgs),
     /// Get or set the log levels of a running daemon
     Daemonlog(DaemonlogArgs),
     /// Write a template ozone-site.xml
@@ -253,8 +258,8 @@ fn unmatched(words: &[String], arguments: &[OsString]) -> String {
     let Some(first) = words.first().filter(|first| !first.starts_with('-')) else {
         return format!("Unknown option{plural}: {quoted}");
     };
-    const TOOLS: [&str; 9] =
-        ["sh", "shell", "s3", "tenant", "freon", "getconf", "admin", "repair", "debug"];
+    const TOOLS: [&str; 10] =
+        ["disk", "sh", "shell", "s3", "tenant", "freon", "getconf", "admin", "repair", "debug"];
     let is_tool = |argument: &OsString| argument.to_str().is_some_and(|a| TOOLS.contains(&a));
     let tool = arguments.iter().position(is_tool);
     let begin = tool.map_or(1, |index| index + 1);

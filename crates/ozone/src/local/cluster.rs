@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use datanode::Datanode;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
+use nbd::NbdServer;
 use om::{Om, Start};
 use ozone_config::Configuration;
 use s3_gateway::Gateway;
@@ -30,6 +31,7 @@ pub struct LocalCluster {
     oms: Vec<Member<Om>>,
     datanodes: Vec<Member<Datanode>>,
     s3: Gateway,
+    nbd: Option<NbdServer>,
     client: Configuration,
 }
 
@@ -50,10 +52,16 @@ impl LocalCluster {
     pub async fn start(args: &RunArgs, overrides: &[(String, String)]) -> anyhow::Result<Self> {
         let mut plan = Plan::new(args, Directory::claim(args)?)?;
         let secure = secure::prepare(plan.directory(), args.secure)?;
-        let sites = site::prepare(&mut plan, secure.as_ref(), overrides)?;
+        let sites = site::prepare(&mut plan, secure.as_ref(), args.nbd, overrides)?;
         room::check(plan.directory(), &sites.client)?;
         site::save(&plan, &sites.client)?;
         let s3 = Gateway::start(&sites.gateway).await.context("failed to start the S3 gateway")?;
+        let nbd = match &sites.nbd {
+            Some(conf) => {
+                Some(NbdServer::start(conf).await.context("failed to start the NBD server")?)
+            }
+            None => None,
+        };
         let scms = start_scms(sites.scms, plan.scms.before.into()).await?;
         let members =
             usize::from(if plan.oms.before == 0 { plan.oms.now } else { plan.oms.before });
@@ -84,7 +92,7 @@ impl LocalCluster {
             oms.push(Member { name, conf, addresses, running: Mutex::new(Some(om)) });
         }
         let (directory, client) = (plan.into_directory(), sites.client);
-        Ok(Self { directory, scms, oms, datanodes, s3, client })
+        Ok(Self { directory, scms, oms, datanodes, s3, nbd, client })
     }
 
     /// Waits until keys can be written.
@@ -186,6 +194,11 @@ impl LocalCluster {
         self.s3.address()
     }
 
+    /// The NBD server, with `--nbd`.
+    pub fn nbd(&self) -> Option<&NbdServer> {
+        self.nbd.as_ref()
+    }
+
     /// Whether the gateway and the web ports serve no plain HTTP.
     pub fn is_https_only(&self) -> bool {
         self.s3.secure_address() == Some(self.s3.address())
@@ -216,6 +229,9 @@ impl LocalCluster {
     /// # Errors
     /// A daemon could not close its files properly.
     pub async fn shutdown(self) -> anyhow::Result<Directory> {
+        if let Some(nbd) = self.nbd {
+            nbd.shutdown().await;
+        }
         self.s3.shutdown().await;
         for member in self.oms {
             if let Some(om) = member.running.into_inner() {

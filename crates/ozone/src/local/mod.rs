@@ -93,6 +93,9 @@ pub struct RunArgs {
     /// Enable key-based authentication, TLS, tokens and ACLs. The cluster stays secure in later runs
     #[arg(long)]
     pub secure: bool,
+    /// Also start an NBD server for block volumes
+    #[arg(long)]
+    pub nbd: bool,
     /// Delete the data directory on exit
     #[arg(long)]
     pub ephemeral: bool,

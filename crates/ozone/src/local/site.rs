@@ -22,6 +22,8 @@ pub struct Sites {
     pub datanodes: Vec<Configuration>,
     /// The S3 gateway.
     pub gateway: Configuration,
+    /// The NBD server, if one is wanted.
+    pub nbd: Option<Configuration>,
     /// Clients.
     pub client: Configuration,
 }
@@ -33,6 +35,7 @@ pub struct Sites {
 pub fn prepare(
     plan: &mut Plan,
     secure: Option<&Secure>,
+    has_nbd: bool,
     overrides: &[(String, String)],
 ) -> anyhow::Result<Sites> {
     let mut common = common(plan)?;
@@ -76,6 +79,10 @@ pub fn prepare(
             ("ozone.metadata.dirs", plan.path(&folder("om", n.into()))),
             ("ozone.om.http-bind-host", host.clone()),
         ];
+        if has_nbd {
+            own.push(("hadoop.proxyuser.nbd.users", "*".to_owned()));
+            own.push(("hadoop.proxyuser.nbd.hosts", format!("{host},127.0.0.1")));
+        }
         if plan.oms.now > 1 {
             own.push(("ozone.om.node.id", format!("om{n}")));
             own.push(("ozone.om.grpc.port", plan.port(&port_of("om", n, "grpc"))?.to_string()));
@@ -115,7 +122,18 @@ pub fn prepare(
         own.push(("hdds.datanode.https-address", https));
         datanodes.push(daemon(own));
     }
-    Ok(Sites { scms, oms, datanodes, gateway, client })
+    let nbd = has_nbd.then(|| of_nbd(plan)).transpose()?.map(daemon);
+    Ok(Sites { scms, oms, datanodes, gateway, nbd, client })
+}
+
+fn of_nbd(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {
+    Ok(vec![
+        ("ozonide.nbd.address", plan.usual_address("nbd", 10809)?),
+        ("ozonide.nbd.http-address", plan.usual_address("nbd.http", 19809)?),
+        ("ozonide.nbd.http-bind-host", plan.host.to_string()),
+        ("ozonide.nbd.https-address", plan.usual_address("nbd.https", 19810)?),
+        ("ozonide.nbd.https-bind-host", plan.host.to_string()),
+    ])
 }
 
 /// Keeps the ports, and writes `conf/ozone-site.xml` and `conf/core-site.xml` for clients.

@@ -47,6 +47,11 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
         false => "any access key and secret",
     };
     println!("  S3             {}  {keys}", url(Some(cluster.s3())).trim());
+    if let Some(nbd) = cluster.nbd() {
+        let scheme = if nbd.requires_tls() { "nbds" } else { "nbd" };
+        let pages = url(nbd.http_address());
+        println!("  NBD            {scheme}://{}/VOLUME/BUCKET/DISK{pages}", nbd.address());
+    }
     let conf = directory.join("conf");
     println!("  configuration  {}/ozone-site.xml", conf.display());
     let host = oms.first().map(|om| om.1.ip()).filter(|host| !host.is_loopback());

@@ -52,6 +52,7 @@ impl Cluster {
             scm_port: 0,
             om_port: 0,
             secure: true,
+            nbd: false,
             ephemeral: false,
             startup_timeout: 300,
             trial: false,

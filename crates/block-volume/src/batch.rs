@@ -1,0 +1,81 @@
+//! Writes that are gathered for one log key. A later write replaces an earlier one in the same batch.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use rangemap::RangeMap;
+
+use crate::format::{Event, Record, RecordExtent};
+
+/// A batch is sealed when it has taken this many bytes, or requests.
+const BYTES_MAX: usize = 4 << 20;
+const REQUESTS_MAX: usize = 8_192;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Content {
+    Hole,
+    /// An index into the batch's buffers.
+    Data(usize),
+}
+
+#[derive(Default)]
+pub struct Batch {
+    pub extents: RangeMap<u64, Content>,
+    pub event: Option<Event>,
+    pub size: Option<u64>,
+    /// Each with its offset on the disk.
+    buffers: Vec<(u64, Bytes)>,
+    bytes: usize,
+    requests: usize,
+}
+
+impl Batch {
+    pub fn is_empty(&self) -> bool {
+        self.requests == 0 && self.event.is_none() && self.size.is_none()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.bytes >= BYTES_MAX || self.requests >= REQUESTS_MAX
+    }
+
+    /// `data` must not be empty.
+    pub fn write(&mut self, offset: u64, data: Bytes) {
+        self.extents.insert(offset..offset + data.len() as u64, Content::Data(self.buffers.len()));
+        self.bytes += data.len();
+        self.requests += 1;
+        self.buffers.push((offset, data));
+    }
+
+    /// `range` must not be empty.
+    pub fn punch_hole(&mut self, range: Range<u64>) {
+        self.extents.insert(range, Content::Hole);
+        self.requests += 1;
+    }
+
+    /// The bytes of a buffer at a range of the disk.
+    pub fn slice(&self, buffer: usize, range: &Range<u64>) -> Bytes {
+        let (offset, data) = &self.buffers[buffer];
+        data.slice((range.start - offset) as usize..(range.end - offset) as usize)
+    }
+
+    /// Its record without the writer's numbers, and the data that follow it.
+    pub fn to_record(&self) -> (Record, Vec<Bytes>) {
+        let (mut extents, mut data) = (Vec::<RecordExtent>::new(), Vec::new());
+        for (range, content) in self.extents.iter() {
+            let (length, is_hole) = (range.end - range.start, *content == Content::Hole);
+            match extents.last_mut() {
+                Some(last)
+                    if last.is_hole == is_hole && last.offset + last.length == range.start =>
+                {
+                    last.length += length;
+                }
+                _ => extents.push(RecordExtent { offset: range.start, length, is_hole }),
+            }
+            if let Content::Data(buffer) = content {
+                data.push(self.slice(*buffer, range));
+            }
+        }
+        let event = self.event.unwrap_or(Event::None).into();
+        (Record { event, size: self.size, extents, ..Record::default() }, data)
+    }
+}

@@ -1,0 +1,235 @@
+//! One behaviour of disks each.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use crate::DiskError;
+use crate::layout::sequence_name;
+
+const SIZE: u64 = 2 << 20;
+const BLOCK: u64 = 4096;
+
+async fn with_disk() -> (Arc<Bucket>, Disks) {
+    let bucket = Bucket::new(1);
+    let disks = Disks::new(bucket.process());
+    disks.create("vm", SIZE).await.unwrap();
+    (bucket, disks)
+}
+
+fn block(fill: u8) -> Bytes {
+    vec![fill; BLOCK as usize].into()
+}
+
+async fn write_flushed(disk: &Disk, index: u64, fill: u8) {
+    disk.write(index * BLOCK, block(fill)).await.unwrap();
+    disk.flush().await.unwrap();
+}
+
+async fn read_block(disk: &Disk, index: u64) -> Result<Bytes, DiskError> {
+    disk.read(index * BLOCK, BLOCK as u32).await
+}
+
+async fn overwrite_randomly(disk: &Disk, blocks: u64) {
+    let mut rng = StdRng::seed_from_u64(1);
+    for count in 0..blocks {
+        disk.write(rng.random_range(0..SIZE / BLOCK) * BLOCK, block(7)).await.unwrap();
+        if count % 32 == 0 {
+            disk.flush().await.unwrap();
+        }
+    }
+}
+
+fn message<T>(result: Result<T, DiskError>) -> String {
+    result.err().expect("it fails").to_string()
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_past_the_end_are_rejected_and_unaligned_ones_are_served() {
+    let (bucket, _) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    for offset in [SIZE - BLOCK + 1, u64::MAX] {
+        assert_eq!(disk.write(offset, block(1)).await, Err(DiskError::OutOfRange));
+        assert_eq!(disk.zero(offset, BLOCK).await, Err(DiskError::OutOfRange));
+        assert_eq!(disk.read(offset, BLOCK as u32).await, Err(DiskError::OutOfRange));
+    }
+    disk.write((1 << 20) - 2, Bytes::from_static(b"abcde")).await.unwrap();
+    disk.zero(1 << 20, 1).await.unwrap();
+    disk.flush().await.unwrap();
+    assert_eq!(disk.read((1 << 20) - 3, 7).await.unwrap(), b"\0ab\0de\0"[..]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_behind_a_gap_is_neither_acknowledged_nor_replayed() {
+    let (bucket, _) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    bucket.keys.lock().black_hole = Some(sequence_name(crate::WINDOW));
+    for index in 0..2 {
+        disk.write(index * BLOCK, block(1)).await.unwrap();
+        assert!(timeout(Duration::from_secs(5), disk.flush()).await.is_err());
+    }
+    drop(disk);
+    assert_eq!(bucket.find(&sequence_name(crate::WINDOW + 1)).len(), 1);
+    bucket.keys.lock().black_hole = None;
+    assert_eq!(read_block(&open(&bucket, "vm").await.1, 1).await, Ok(block(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_key_is_an_error_and_never_zeroes() {
+    let (bucket, disks) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    for index in 0..3 {
+        write_flushed(&disk, index, 1).await;
+    }
+    let (lost, _) = bucket.find(&sequence_name(crate::WINDOW + 1)).remove(0);
+    bucket.keys.lock().objects.remove(&lost);
+    let corrupt = DiskError::Corrupt(format!("key {lost} is missing"));
+    assert_eq!(read_block(&disk, 1).await, Err(corrupt.clone()));
+    assert_eq!(read_block(&disk, 2).await, Ok(block(1)));
+    assert_eq!(disks.open(&name("vm"), Arc::default()).await.err(), Some(corrupt));
+
+    bucket.keys.lock().objects.retain(|key, _| !key.contains("checkpoints"));
+    assert!(message(disks.open(&name("vm"), Arc::default()).await).contains("has no checkpoint"));
+    drop(disk);
+    disks.delete(&name("vm"), false).await.unwrap();
+    assert_eq!(bucket.find(""), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_fails_while_the_quota_is_exceeded_and_succeeds_with_all_data_afterwards() {
+    let (bucket, _) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    bucket.is_full.store(true, Relaxed);
+    disk.write(0, block(1)).await.unwrap();
+    for _ in 0..2 {
+        assert!(matches!(disk.flush().await, Err(DiskError::QuotaExceeded(_))));
+    }
+    bucket.is_full.store(false, Relaxed);
+    sleep(Duration::from_secs(5)).await;
+    disk.flush().await.unwrap();
+    assert_eq!(read_block(&open(&bucket, "vm").await.1, 0).await, Ok(block(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unflushed_writes_are_bounded_while_the_cluster_hangs() {
+    let (bucket, _) = with_disk().await;
+    let (process, disk) = open(&bucket, "vm").await;
+    process.is_paused.send_replace(true);
+    let (data, mut megabytes) = (Bytes::from(vec![1; 1 << 20]), 0);
+    while timeout(Duration::from_millis(1), disk.write(0, data.clone())).await.is_ok() {
+        megabytes += 1;
+    }
+    assert_eq!(megabytes, 4 * (crate::WINDOW + 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_writer_stops_reading_soon_after_a_takeover() {
+    let (bucket, _) = with_disk().await;
+    let (_, first) = open(&bucket, "vm").await;
+    let _second = open(&bucket, "vm").await;
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(read_block(&first, 0).await, Err(DiskError::Fenced));
+}
+
+#[tokio::test(start_paused = true)]
+async fn ten_times_the_size_in_overwrites_leaves_at_most_one_and_a_half_times_the_data() {
+    let (bucket, _) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    overwrite_randomly(&disk, 10 * SIZE / BLOCK).await;
+    sleep(Duration::from_secs(20)).await;
+    assert!(bucket.bytes() <= SIZE * 3 / 2, "{} bytes", bucket.bytes());
+
+    disk.zero(0, SIZE).await.unwrap();
+    close(&disk).await;
+    assert!(bucket.bytes() < 4096, "{:?}", bucket.find(""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn opening_replays_only_the_log_behind_the_last_checkpoint_and_leaves_no_keys_behind() {
+    let (bucket, _) = with_disk().await;
+    for _ in 0..40 {
+        let (_, disk) = open(&bucket, "vm").await;
+        write_flushed(&disk, 0, 1).await;
+        close(&disk).await;
+    }
+    bucket.keys.lock().reads = 0;
+    open(&bucket, "vm").await;
+    assert!(bucket.keys.lock().reads < 16 && bucket.find("log/").len() < 16);
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshots_and_clones_copy_no_data_and_their_deletion_returns_space() {
+    let (bucket, disks) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    disk.write(0, vec![1; SIZE as usize].into()).await.unwrap();
+    disk.flush().await.unwrap();
+    disks.snapshot("vm", "monday").await.unwrap();
+    disks.clone_disk(&name("vm@monday"), "copy").await.unwrap();
+    assert!(bucket.bytes() < SIZE + 4096);
+
+    disk.zero(0, SIZE).await.unwrap();
+    close(&disk).await;
+    let (_, snapshot) = open(&bucket, "vm@monday").await;
+    assert_eq!(read_block(&snapshot, 9).await, Ok(block(1)));
+    assert_eq!(snapshot.write(0, block(2)).await, Err(DiskError::ReadOnly));
+    assert!(message(disks.delete(&name("vm"), true).await).ends_with("first: monday"));
+
+    disks.delete(&name("vm@monday"), false).await.unwrap();
+    let (_, copy) = open(&bucket, "copy").await;
+    assert_eq!(read_block(&copy, 9).await, Ok(block(1)));
+    close(&copy).await;
+    assert!(message(disks.delete(&name("vm"), true).await).ends_with("first: copy"));
+    disks.delete(&name("copy"), false).await.unwrap();
+    assert!(bucket.bytes() < 4096, "{:?}", bucket.find(""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_in_use_is_resized_or_deleted_only_by_force_which_fences_its_writer() {
+    let (bucket, disks) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    assert!(disks.info("vm").await.unwrap().is_in_use);
+    assert!(message(disks.resize("vm", 2 * SIZE, false, false).await).contains("is in use"));
+    assert!(message(disks.delete(&name("vm"), false).await).contains("is in use"));
+    write_flushed(&disk, 0, 1).await;
+
+    disks.resize("vm", 2 * SIZE, false, true).await.unwrap();
+    let _ = disk.write(0, block(2)).await;
+    assert_eq!(disk.flush().await, Err(DiskError::Fenced));
+    let (_, disk) = open(&bucket, "vm").await;
+    assert_eq!((disk.size(), read_block(&disk, 0).await), (2 * SIZE, Ok(block(1))));
+
+    disks.delete(&name("vm"), true).await.unwrap();
+    assert_eq!(disk.write(0, block(3)).await, Err(DiskError::Fenced));
+    assert_eq!(bucket.find(""), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn data_behind_a_shrunk_end_do_not_come_back() {
+    let (bucket, disks) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    write_flushed(&disk, 5, 1).await;
+    close(&disk).await;
+    assert!(message(disks.resize("vm", BLOCK, false, false).await).contains("--shrink"));
+    disks.resize("vm", BLOCK, true, false).await.unwrap();
+    disks.resize("vm", SIZE, false, false).await.unwrap();
+    assert_eq!(read_block(&open(&bucket, "vm").await.1, 5).await, Ok(block(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_names_and_sizes_and_taken_names_are_rejected() {
+    let (_, disks) = with_disk().await;
+    for bad in ["", "a/b", "..", "a b", "-a", &"x".repeat(129)] {
+        assert!(message(disks.create(bad, SIZE).await).starts_with("invalid disk name"), "{bad}");
+    }
+    for bad in [0, 1000, crate::DISK_BYTES_MAX + 512] {
+        assert!(message(disks.create("new", bad).await).contains("multiple of 512"));
+    }
+    assert_eq!(message(disks.create("vm", SIZE).await), "disk vm already exists");
+    assert_eq!(message(disks.clone_disk(&name("vm@no"), "new").await), "snapshot vm@no not found");
+    assert_eq!(disks.list().await.unwrap(), ["vm"]);
+}

@@ -1,0 +1,216 @@
+//! A Network Block Device server for the disks of `block-volume`.
+//!
+//! ```text
+//!  connection ─► negotiation (TLS, export name) ─► exports: one open disk for all connections of a user
+//!                     └─► transmission: requests ─► block_volume::Disk ─► ozone-client
+//! ```
+//! The server keeps no state of its own, so any server can take over any disk. With TLS it acts as a Hadoop proxy user for
+//! the user that the client's certificate names, and the Ozone Manager checks that user's rights on every key.
+//!
+//! Start reading at [`NbdServer`], then `transmission.rs`. `wire.rs` has the messages.
+
+mod exports;
+mod metrics;
+mod negotiation;
+mod settings;
+mod tls;
+mod transmission;
+mod wire;
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use ozone_client::{OmAddress, OzoneClient};
+use ozone_config::Configuration;
+use ozone_daemon::audit::AuditLog;
+use ozone_http::{Bean, Daemon, HttpServer, Ports};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::exports::Exports;
+use crate::metrics::Metrics;
+use crate::settings::Settings;
+use crate::tls::Tls;
+
+/// After a failed `accept`, such as for lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a shutdown waits for requests in progress and for the flush of each disk.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(7);
+/// A client that has crashed or lost power would otherwise keep its disk in use.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+
+/// What all connections share.
+struct Server {
+    exports: Arc<Exports>,
+    metrics: Arc<Metrics>,
+    tls: Option<Tls>,
+    connections: TaskTracker,
+    stop: CancellationToken,
+}
+
+/// A running server.
+pub struct NbdServer {
+    address: SocketAddr,
+    server: Arc<Server>,
+    web: HttpServer,
+}
+
+impl NbdServer {
+    /// Opens its ports (10809, and 19809 for the web pages).
+    ///
+    /// # Errors
+    /// A setting is wrong, or the NBD port is taken.
+    pub async fn start(conf: &Configuration) -> anyhow::Result<Self> {
+        let (settings, host) = (Settings::read(conf)?, ozone_daemon::host_name());
+        let conf = settings::logged_in(conf, &host)?;
+        let tls = settings.tls_directory.clone().map(Tls::new).transpose();
+        let tls = tls
+            .with_context(|| format!("failed to load the files in {}", settings::TLS_DIRECTORY))?;
+        let listener = TcpListener::bind(&settings.address).await;
+        let listener = listener.with_context(|| {
+            format!("failed to listen on {} ({})", settings.address, settings::ADDRESS)
+        })?;
+        let address = listener.local_addr()?;
+        if tls.is_none() && !address.ip().is_loopback() {
+            tracing::warn!(
+                "NBD clients are not authenticated: any client that reaches port {} can read and write every disk; set {}",
+                address.port(),
+                settings::TLS_DIRECTORY
+            );
+        }
+        let client = OzoneClient::new(&conf, &OmAddress::default())?;
+        let audit = AuditLog::open(&conf, "nbd", "NBDAudit", &host)?;
+        let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());
+        let exports = Exports::new(client.clone(), audit, Arc::clone(&metrics.disks), stop.clone());
+        let server =
+            Arc::new(Server { exports, metrics, tls, connections: TaskTracker::new(), stop });
+
+        let daemon = Arc::clone(&server).web_pages(conf, &host, client);
+        // Several servers may share a host.
+        let ports = Ports::open(&settings.http).await.unwrap_or_else(|error| {
+            tracing::warn!("failed to open the web port; this NBD server has no metrics or health endpoints: {error:#}");
+            Ports::default()
+        });
+        let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
+        let accepting = Arc::clone(&server).accept(listener, settings.connections_max);
+        tokio::spawn(server.stop.clone().run_until_cancelled_owned(accepting));
+        Ok(Self { address, server, web })
+    }
+
+    /// Where it listens for NBD clients.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Whether clients need TLS and a certificate.
+    pub fn requires_tls(&self) -> bool {
+        self.server.tls.is_some()
+    }
+
+    /// Where its web pages are.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.web.address()
+    }
+
+    /// Answers the requests in progress, closes the connections, and flushes and closes every disk.
+    pub async fn shutdown(self) {
+        let Server { exports, connections, stop, .. } = &*self.server;
+        stop.cancel();
+        connections.close();
+        let drained = async {
+            connections.wait().await;
+            exports.closed().await;
+        };
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, drained).await.is_err() {
+            tracing::warn!(
+                "timed out closing the disks; writes that no client has flushed may be lost"
+            );
+        }
+        self.web.shutdown().await;
+    }
+}
+
+impl Server {
+    async fn accept(self: Arc<Self>, listener: TcpListener, connections_max: usize) {
+        loop {
+            match listener.accept().await {
+                Ok((_, address)) if self.connections.len() >= connections_max => {
+                    tracing::warn!(%address, "rejected an NBD connection: ozonide.nbd.connections.max is reached");
+                }
+                Ok((stream, address)) => {
+                    drop(self.connections.spawn(Arc::clone(&self).serve(stream, address)))
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept an NBD connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn serve(self: Arc<Self>, stream: TcpStream, address: SocketAddr) {
+        self.metrics.connections.add(1);
+        let served = async {
+            stream.set_nodelay(true)?;
+            let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE);
+            socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+            let negotiated = Box::pin(negotiation::negotiate(&self, stream, address));
+            match self.stop.run_until_cancelled(negotiated).await.transpose()?.flatten() {
+                Some(session) => {
+                    transmission::serve(session, Arc::clone(&self.metrics), &self.stop).await
+                }
+                None => Ok(()),
+            }
+        };
+        let gone = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
+        match served.await {
+            Err(error) if !gone.contains(&error.kind()) => {
+                tracing::warn!(%address, %error, "an NBD connection failed")
+            }
+            _ => tracing::debug!(%address, "an NBD connection has ended"),
+        }
+        self.metrics.connections.sub(1);
+    }
+
+    fn web_pages(self: Arc<Self>, conf: Configuration, host: &str, client: OzoneClient) -> Daemon {
+        let registry = ozone_http::registry("NbdServer", host);
+        registry.register(move |records| self.metrics.collect(records, self.exports.count()));
+        let bean = Bean {
+            name: "Hadoop:service=NbdServer,name=NbdServerInfo,component=ServerRuntime".to_owned(),
+            modeler: "NbdServer",
+            attributes: [("Version".to_owned(), ozone_http::version().into())]
+                .into_iter()
+                .collect(),
+        };
+        let check = move || {
+            let client = client.clone();
+            async move { client.om().check_leader().await }
+        };
+        Daemon {
+            title: "NBD Server",
+            conf: Arc::new(conf),
+            registry,
+            beans: Arc::new(move || vec![bean.clone()]),
+            readiness: ozone_http::health::shared_probe(check),
+        }
+    }
+}
+
+/// Decodes any bytes as an option and as a request, and encodes replies to the latter, for fuzzing.
+#[doc(hidden)]
+pub fn decode_anything(bytes: &[u8]) {
+    if let Some((code, data)) = bytes.split_first() {
+        let _ = wire::ClientOption::parse((*code).into(), data);
+    }
+    let Some((head, rest)) = bytes.split_first_chunk() else { return };
+    let Some(request) = wire::Request::parse(head) else { return };
+    let is_transfer = matches!(request.command, wire::Command::Read | wire::Command::Write);
+    assert!(request.fault().is_some() || !is_transfer || request.length <= wire::PAYLOAD_BYTES_MAX);
+    let message = String::from_utf8_lossy(rest).into_owned();
+    let (reply, _) = wire::reply(&request, wire::Outcome::Failed(wire::Errno::Io, message), true);
+    assert_eq!(reply[16..20], (reply.len() as u32 - 20).to_be_bytes());
+}
