@@ -11,6 +11,7 @@
 pub mod acl;
 mod adopt;
 pub mod bucket;
+mod extended;
 pub mod file;
 pub mod key;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::ReplicationConfig;
-use om_proto::snapshot::Restore;
+use om_proto::extended::Extended;
 use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, OzoneAclInfo, Status, Type};
 use ozone_db::{CodecError, DbError};
 use prost::Message;
@@ -261,8 +262,8 @@ pub fn prepare(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Option<BlocksWanted>, Failure> {
-    if let Some(restore) = Restore::from_request(request) {
-        request.agreed = Some(snapshot::restore::prepare(restore, ns, caller)?.encoded());
+    if let Some(extended) = Extended::from_request(request) {
+        request.agreed = Some(extended::prepare(extended, ns, caller)?.encoded());
         return Ok(None);
     }
     if old_clients::is_old(request) {
@@ -387,9 +388,7 @@ fn apply_to(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(),
         match tx.extension() {
             Extension { conversion: Some(step), .. } => return step.apply(tx),
             Extension { snapshot: Some(step), .. } => return step.apply(tx),
-            Extension { restore: Some(restore), .. } => {
-                return snapshot::restore::apply(&restore, tx);
-            }
+            Extension { request: Some(request), .. } => return extended::apply(&request, tx),
             _ => {}
         }
     }

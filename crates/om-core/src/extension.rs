@@ -18,9 +18,9 @@ pub(crate) struct Extension {
     /// What the entry does, in place of the body of its request.
     #[prost(message, optional, tag = "104")]
     pub conversion: Option<crate::conversion::Step>,
-    /// The same for a client's restore from a snapshot.
-    #[prost(message, optional, tag = "105")]
-    pub restore: Option<om_proto::snapshot::Restore>,
+    /// The same for a client's request that Ozone's protocol does not have.
+    #[prost(oneof = "om_proto::extended::Extended", tags = "105, 107, 108")]
+    pub request: Option<om_proto::extended::Extended>,
     /// The same for the background work on snapshots.
     #[prost(message, optional, tag = "106")]
     pub snapshot: Option<crate::snapshots::Step>,

@@ -23,7 +23,7 @@ mod properties;
 pub(crate) mod users;
 
 use om_proto::abort::Abort;
-use om_proto::snapshot::Restore;
+use om_proto::extended::Extended;
 use om_proto::{OmRequest, Status, Type, VolumeInfo};
 
 use crate::command::Caller;
@@ -172,9 +172,9 @@ pub fn confine_to_tenant(
     let (home, Some(_)) = crate::tenants::s3_home(request, ns, rules)? else { return Ok(()) };
     let r = request;
     let deleted = r.delete_keys_request.as_ref().and_then(|body| body.delete_keys.as_ref());
-    let restored = Restore::from_request(r).map(|restore| restore.volume);
+    let extended = Extended::from_request(r).map(|request| request.bucket().0.to_owned());
     let named = [
-        restored.as_ref(),
+        extended.as_ref(),
         r.list_snapshot_request.as_ref().and_then(|body| body.volume_name.as_ref()),
         deleted.map(|args| &args.volume_name),
         r.delete_versions_request.as_ref().map(|body| &body.volume_name),

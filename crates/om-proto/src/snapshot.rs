@@ -5,7 +5,8 @@ use std::time::Duration;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::{EchoRpcResponse, OmRequest, OmResponse, Type};
+use crate::extended::Extended;
+use crate::{EchoRpcResponse, OmRequest, OmResponse};
 
 /// The name under which a bucket's snapshots appear at its root.
 pub const DIRECTORY: &str = ".snapshot";
@@ -49,8 +50,7 @@ impl Schedule {
     }
 }
 
-/// Makes names of a bucket what they are in a snapshot. It travels in the field `agreed` of a `SetKeyProperties` without a
-/// body, which an Ozone Manager that does not know it rejects.
+/// Makes names of a bucket what they are in a snapshot. It travels as an [`Extended`] request.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Restore {
@@ -71,13 +71,6 @@ pub struct Restore {
     pub now: u64,
 }
 
-/// The field number follows those that log entries have in `agreed`.
-#[derive(Clone, PartialEq, Message)]
-struct Envelope {
-    #[prost(message, optional, tag = "105")]
-    restore: Option<Restore>,
-}
-
 impl Restore {
     /// Without names.
     pub fn new(volume: &str, bucket: &str, snapshot: &str) -> Self {
@@ -85,22 +78,9 @@ impl Restore {
         Self { volume, bucket, snapshot, ..Self::default() }
     }
 
-    /// For the field `agreed`.
-    pub fn encoded(self) -> bytes::Bytes {
-        Envelope { restore: Some(self) }.encode_to_vec().into()
-    }
-
     /// The request that carries it.
     pub fn into_request(self) -> OmRequest {
-        let (cmd_type, agreed) = (Type::SetKeyProperties.into(), Some(self.encoded()));
-        OmRequest { cmd_type, agreed, ..OmRequest::default() }
-    }
-
-    /// What a request restores; `None` for any other request.
-    pub fn from_request(request: &OmRequest) -> Option<Self> {
-        let has_no_body = request.cmd_type == i32::from(Type::SetKeyProperties)
-            && request.set_key_properties_request.is_none();
-        Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.restore
+        Extended::Restore(self).into_request()
     }
 }
 

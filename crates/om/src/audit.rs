@@ -1,7 +1,7 @@
 //! What the audit log says about a request (`OMAction`, `Auditable.toAuditMap`).
 
 use hadoop_rpc::server::{CallContext, RpcError};
-use om_proto::snapshot::Restore;
+use om_proto::extended::Extended;
 use om_proto::{KeyArgs, OmRequest, OmResponse, Type};
 use ozone_daemon::audit::{self, Entry};
 use prost::Message;
@@ -35,8 +35,8 @@ pub(crate) fn begin(context: &CallContext, request: &OmRequest) -> Entry {
     Entry {
         user: context.user.clone(),
         ip: context.remote.ip().to_canonical().to_string(),
-        operation: Restore::from_request(request)
-            .map_or_else(|| action(request.cmd_type), |_| "RESTORE_SNAPSHOT".to_owned()),
+        operation: Extended::from_request(request)
+            .map_or_else(|| action(request.cmd_type), |it| it.operation().to_owned()),
         parameters: parameters(request),
         failure: None,
     }
@@ -91,6 +91,9 @@ fn parameters(request: &OmRequest) -> String {
         let bucket = bucket(&args.volume_name, &args.bucket_name);
         return format!("{bucket}, renamedKeysMap={{{}}}", pairs.join(", "));
     }
+    if let Some(extended) = Extended::from_request(r) {
+        return extended.parameters();
+    }
     if let Some(text) = snapshot_parameters(r) {
         return text;
     }
@@ -128,17 +131,7 @@ fn snapshot_parameters(r: &OmRequest) -> Option<String> {
             })
         };
     }
-    let restore = Restore::from_request(r).map(
-        |Restore { volume, bucket, snapshot, names, deletes, .. }| {
-            let list = if deletes { "deleteIfAbsent" } else { "keys" };
-            format!(
-                "volume={volume}, bucket={bucket}, snapshotName={snapshot}, {list}={}",
-                names.join(",")
-            )
-        },
-    );
-    restore
-        .or(of!(create_snapshot_request, "snapshotName" snapshot_name))
+    of!(create_snapshot_request, "snapshotName" snapshot_name)
         .or(of!(delete_snapshot_request, "snapshotName" snapshot_name))
         .or(of!(snapshot_info_request, "snapshotName" snapshot_name))
         .or(of!(rename_snapshot_request, "snapshotOldName" snapshot_old_name, "snapshotNewName" snapshot_new_name))

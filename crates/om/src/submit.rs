@@ -9,8 +9,8 @@ use om_core::OmError;
 use om_core::command;
 use om_core::command::server::delegation_token;
 use om_proto::abort::Abort;
+use om_proto::extended::Extended;
 use om_proto::partial::is_rejection;
-use om_proto::snapshot::Restore;
 use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo, conversion};
 use prost::Message;
 
@@ -40,8 +40,8 @@ impl Service {
         if let Some(abort) = Abort::from_request(&request) {
             return Box::pin(self.abort(&context.user, &request, abort)).await;
         }
-        // Apart from a restore, only the leader writes this field.
-        request.agreed = Restore::from_request(&request).map(Restore::encoded);
+        // Apart from the envelope, only the leader writes this field.
+        request.agreed = Extended::from_request(&request).map(Extended::encoded);
         request.user_info = Some(Box::new(UserInfo {
             user_name: Some(context.user.to_string()),
             remote_address: Some(context.remote_ip.to_string()),

@@ -1,11 +1,13 @@
 //! Files and folders: the file system's view of keys.
 
+pub(super) mod append;
 pub mod create_directory;
 pub mod create_file;
 pub(crate) mod fields;
 pub(crate) mod light;
 pub mod list;
 pub mod lookup;
+pub(super) mod move_to;
 pub mod page;
 pub mod purge_directories;
 pub mod status;

@@ -13,7 +13,7 @@ use crate::namespace::Namespace;
 /// Version of `OMRequest` from which on clients know buckets other than LEGACY
 /// (`ClientVersion.BUCKET_LAYOUT_SUPPORT`), the newest one. Older ones are taken for ignorant of
 /// erasure coding, too, as the genuine filters do.
-const BUCKET_LAYOUTS_SINCE: u32 = 3;
+pub(super) const BUCKET_LAYOUTS_SINCE: u32 = 3;
 
 const EC_LIST: &str = "The list of keys contains keys with Erasure Coded replication set, hence the \
                        client is not able to represent all the keys returned. Please upgrade the \

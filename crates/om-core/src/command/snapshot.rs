@@ -11,7 +11,6 @@ pub(super) mod restore;
 
 use om_proto::{InfoBucketRequest, ListKeysRequest, OmRequest, Status, Type};
 
-use crate::FeatureLevel;
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::layout::Bucket;
@@ -75,13 +74,7 @@ fn bucket_to_change(
         let message = format!("Only bucket owners and Ozone admins can {verb} snapshots");
         return Err(Failure::new(Status::PermissionDenied, message));
     }
-    if !ns.has_level(FeatureLevel::SNAPSHOTS) {
-        let message = format!(
-            "{operation} requires all Ozone Managers to run this release of Ozonide, but one runs Java Ozone or an older release, \
-             or has never been reachable. After an upgrade, run `ozone admin om finalizeupgrade`"
-        );
-        return Err(Failure::new(Status::NotSupportedOperation, message));
-    }
+    super::extended::check_level(operation, ns)?;
     Ok(bucket)
 }
 

@@ -1,6 +1,7 @@
 //! Requests against a store in memory.
 
 mod acls;
+mod append;
 mod authorizer;
 mod buckets;
 mod conversion;

@@ -10,7 +10,8 @@ use om_core::snapshots::migration::Migration;
 use om_core::snapshots::schedule::{self, Scheduled};
 use om_core::snapshots::{self, BucketState, Step, purge};
 use om_core::{Failure, Namespace};
-use om_proto::snapshot::{Restore, SCHEDULE_PROPERTY};
+use om_proto::extended::Extended;
+use om_proto::snapshot::SCHEDULE_PROPERTY;
 use om_proto::{OmRequest, SetSnapshotPropertyRequest, SnapshotInfo, SnapshotSize, Status, Type};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -47,7 +48,7 @@ impl Signals {
         }
         let is_about_snapshots = request.delete_snapshot_request.is_some()
             || request.create_snapshot_request.is_some()
-            || Restore::from_request(request).is_some();
+            || matches!(Extended::from_request(request), Some(Extended::Restore(_)));
         is_about_snapshots.then_some(&self.purge)
     }
 }

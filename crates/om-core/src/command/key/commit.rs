@@ -15,7 +15,7 @@ use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::object_model::Operation;
-use crate::tables;
+use crate::{FeatureLevel, tables};
 
 impl Write for CommitKeyRequest {
     fn prepare(
@@ -56,7 +56,11 @@ impl Write for CommitKeyRequest {
         let open_row = tables::with_id(&row, writer);
         let open = tx.ns.get(bucket.layout.open_keys(), &open_row)?;
         let mut open = lease.check(open, &open_row, &args)?;
-        check_generation(open.expected_data_generation, existing.as_ref())?;
+        let is_own = existing.as_ref().and_then(key::hsync_client) == Some(writer);
+        // The writer's first hsync has checked its expectation, and has changed the generation.
+        if !(is_own && tx.ns.has_level(FeatureLevel::SNAPSHOTS)) {
+            check_generation(open.expected_data_generation, existing.as_ref())?;
+        }
         if key::hsync_client(&open) == Some(writer) {
             // The leader closes an expired lease only if the file is still as it saw it.
             check_generation(args.expected_data_generation, existing.as_ref())?;
@@ -71,6 +75,7 @@ impl Write for CommitKeyRequest {
         let still_open = first_hsync.then(|| open.clone());
         let is_copy = Operation::is_copy(&open, tx);
         let (mut key, unused) = finish(open, args, tx.at);
+        key.metadata.retain(|pair| pair.key != mark::INHERITED_BLOCKS);
         if is_copy {
             Operation::Copy.strip_metadata(&mut key);
         }
@@ -83,7 +88,6 @@ impl Write for CommitKeyRequest {
             open.modification_time = now.unwrap_or(open.modification_time);
             tx.ns.put(bucket.layout.open_keys(), open_row, &open);
         }
-        let is_own = existing.as_ref().and_then(key::hsync_client) == Some(writer);
         let origin = if is_own { Origin::Append } else { Origin::Write };
         let when = (key.modification_time, tx.at);
         let new = NewKey { name: &full_name, row, key, existing, origin, unused };

@@ -1,0 +1,128 @@
+//! Opens a closed file again.
+//!
+//! The file is left as an hsync leaves it: a visible row and an open row with the same blocks and the writer's id. Block
+//! allocation, commit, lease recovery and expiry therefore need no special case, in Java Ozone either. New data begins a new block.
+
+use hdds_types::ReplicationConfig;
+use om_proto::extended::Append;
+use om_proto::s3::Property;
+use om_proto::{CreateFileRequest, CreateFileResponse, KeyArgs, KeyInfo, OmRequest, Status, Type};
+
+use crate::command::{self, Caller, Transaction};
+use crate::error::Failure;
+use crate::key::{self, mark};
+use crate::layout::{Bucket, Leaf};
+use crate::namespace::Namespace;
+use crate::versions::Versioning;
+use crate::{replication, tables};
+
+/// Every append adds a block to the file's row.
+const BLOCKS_MAX: usize = 10_000;
+
+pub(in crate::command) fn prepare(
+    append: &Append,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Append, Failure> {
+    if !caller.rules.hsync {
+        let message = "Append requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
+        return Err(Failure::new(Status::NotSupportedOperation, message));
+    }
+    // It needs the permissions of an overwrite.
+    let key_args = KeyArgs {
+        volume_name: append.volume.clone(),
+        bucket_name: append.bucket.clone(),
+        key_name: append.key.clone(),
+        ..KeyArgs::default()
+    };
+    let create = CreateFileRequest { key_args, is_overwrite: true, ..CreateFileRequest::default() };
+    let mut overwrite = OmRequest {
+        create_file_request: Some(Box::new(create)),
+        ..command::extended::like(Type::CreateFile)
+    };
+    command::prepare(&mut overwrite, ns, caller)?;
+    let args = overwrite.create_file_request.unwrap_or_default().key_args;
+    let mut append = Append::new(&args.volume_name, &args.bucket_name, &args.key_name);
+    (append.client_id, append.now) = (caller.unique_id, caller.now);
+    Ok(append)
+}
+
+pub(in crate::command) fn apply(
+    append: &Append,
+    tx: &mut Transaction<'_, '_>,
+) -> Result<(), Failure> {
+    let (bucket, name) = (tx.ns.bucket(&append.volume, &append.bucket)?, &append.key);
+    let walk = bucket.walk(tx.ns, name, true)?;
+    let row = walk.row(&bucket, tx.at);
+    let mut file = match walk.leaf {
+        Leaf::File(file) => file,
+        Leaf::Folder(_) => {
+            return Err(Failure::new(Status::NotAFile, format!("{name} is a directory")));
+        }
+        Leaf::Free | Leaf::BelowFile(_) => {
+            return Err(Failure::new(Status::FileNotFound, format!("File {name} does not exist")));
+        }
+    };
+    if let Some(reason) = obstacle(&bucket, &file) {
+        let message = format!("Failed to append to {name}: {reason}");
+        return Err(Failure::new(Status::NotSupportedOperation, message));
+    }
+    if key::hsync_client(&file).is_some() {
+        let message = format!("Failed to append to {name}: it is open for writing");
+        return Err(Failure::new(Status::KeyUnderLeaseSoftLimitPeriod, message));
+    }
+    forget_content(&mut file);
+    key::set_metadata(&mut file, mark::HSYNC_CLIENT, &append.client_id.cast_signed().to_string());
+    file.update_id = Some(tx.at.index);
+    // The lease counts from this time.
+    let mut open = KeyInfo { modification_time: append.now, ..file.clone() };
+    key::set_metadata(&mut open, mark::INHERITED_BLOCKS, &key::blocks(&file).count().to_string());
+    tx.ns.put(bucket.layout.open_keys(), tables::with_id(&row, append.client_id), &open);
+    crate::names::leaf(name).clone_into(&mut file.key_name);
+    tx.ns.put(bucket.layout.keys(), row, &file);
+    tx.reply.create_file_response = Some(Box::new(CreateFileResponse {
+        open_version: open.latest_version,
+        key_info: Some(open),
+        id: Some(append.client_id),
+    }));
+    Ok(())
+}
+
+/// Why a file cannot grow.
+fn obstacle(bucket: &Bucket, file: &KeyInfo) -> Option<String> {
+    let is_multipart = file.key_location_list.iter().any(|list| list.is_multipart_key());
+    let reason = if !bucket.layout.is_tree() {
+        "its bucket does not have the layout FILE_SYSTEM_OPTIMIZED"
+    } else if bucket.versioning != Versioning::Off || bucket.info.is_version_enabled {
+        "its bucket has versioning"
+    } else if matches!(replication::of_stored(file), ReplicationConfig::Ec(_)) {
+        "it is erasure-coded"
+    } else if key::metadata(file, "gdprEnabled") == Some("true") {
+        "it is encrypted for GDPR"
+    } else if file.metadata.iter().any(|pair| is_of(&pair.key, &[Property::Encryption])) {
+        "it has S3 server-side encryption"
+    } else if is_multipart && file.file_encryption_info.is_some() {
+        "it is an encrypted multipart upload"
+    } else if file.key_location_list.len() > 1 || key::blocks(file).any(|block| block.offset != 0) {
+        "it shares blocks with another version"
+    } else if key::blocks(file).count() >= BLOCKS_MAX {
+        return Some(format!("it has {BLOCKS_MAX} blocks; copy it to a new file"));
+    } else {
+        return None;
+    };
+    Some(reason.to_owned())
+}
+
+fn is_of(name: &str, properties: &[Property]) -> bool {
+    Property::of_metadata(name).is_some_and(|property| properties.contains(&property))
+}
+
+/// Removes what describes the present bytes: the ETag, checksums and the parts of a multipart upload.
+fn forget_content(file: &mut KeyInfo) {
+    file.metadata.retain(|pair| !is_of(&pair.key, &[Property::Checksums, Property::Parts]));
+    file.file_checksum = None;
+    for list in &mut file.key_location_list {
+        list.is_multipart_key = Some(false);
+        list.key_locations.iter_mut().for_each(|block| block.part_number = Some(0));
+    }
+}

@@ -1,0 +1,138 @@
+//! The envelope for requests that Ozone's protocol does not have.
+//!
+//! `OMRequest` cannot gain fields, because released programs build it with struct literals. The envelope is therefore encoded in
+//! the field `agreed` of a `SetKeyProperties` without a body, which an Ozone Manager that does not know it rejects.
+
+use bytes::Bytes;
+use prost::{Message, Oneof};
+
+use crate::snapshot::Restore;
+use crate::{OmRequest, Type};
+
+/// A request in the envelope. Its field numbers follow the others that log entries have in `agreed`.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+#[non_exhaustive]
+pub enum Extended {
+    /// Restores keys from a snapshot.
+    #[prost(message, tag = "105")]
+    Restore(Restore),
+    /// Opens a closed file again.
+    #[prost(message, tag = "107")]
+    Append(Append),
+    /// Renames to an exact name.
+    #[prost(message, tag = "108")]
+    Move(Move),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Envelope {
+    #[prost(oneof = "Extended", tags = "105, 107, 108")]
+    request: Option<Extended>,
+}
+
+/// Opens a closed file for writing behind its last block. The response is a `CreateFileResponse` that lists its blocks.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Append {
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    #[prost(string, tag = "3")]
+    pub key: String,
+    /// In log entries only: the client id of the open key.
+    #[prost(uint64, tag = "4")]
+    pub client_id: u64,
+    /// In log entries only: the time of the leader.
+    #[prost(uint64, tag = "5")]
+    pub now: u64,
+}
+
+/// Renames a file or directory to exactly the given name, never into a directory of that name.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Move {
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    #[prost(string, tag = "3")]
+    pub from: String,
+    #[prost(string, tag = "4")]
+    pub to: String,
+    /// Atomically replaces a file with a file, or an empty directory with a directory.
+    #[prost(bool, tag = "5")]
+    pub overwrites: bool,
+    /// In log entries only: the time of the leader.
+    #[prost(uint64, tag = "6")]
+    pub now: u64,
+}
+
+impl Append {
+    /// A client's request.
+    pub fn new(volume: &str, bucket: &str, key: &str) -> Self {
+        Self { volume: volume.into(), bucket: bucket.into(), key: key.into(), ..Self::default() }
+    }
+}
+
+impl Move {
+    /// A client's request.
+    pub fn new(volume: &str, bucket: &str, (from, to): (&str, &str), overwrites: bool) -> Self {
+        let (volume, bucket, from, to) = (volume.into(), bucket.into(), from.into(), to.into());
+        Self { volume, bucket, from, to, overwrites, now: 0 }
+    }
+}
+
+impl Extended {
+    /// For the field `agreed`.
+    pub fn encoded(self) -> Bytes {
+        Envelope { request: Some(self) }.encode_to_vec().into()
+    }
+
+    /// The request that carries it.
+    pub fn into_request(self) -> OmRequest {
+        let (cmd_type, agreed) = (Type::SetKeyProperties.into(), Some(self.encoded()));
+        OmRequest { cmd_type, agreed, ..OmRequest::default() }
+    }
+
+    /// `None` for any other request.
+    pub fn from_request(request: &OmRequest) -> Option<Self> {
+        let has_no_body = request.cmd_type == i32::from(Type::SetKeyProperties)
+            && request.set_key_properties_request.is_none();
+        Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.request
+    }
+
+    /// The volume and the bucket that it changes.
+    pub fn bucket(&self) -> (&str, &str) {
+        match self {
+            Self::Restore(Restore { volume, bucket, .. })
+            | Self::Append(Append { volume, bucket, .. })
+            | Self::Move(Move { volume, bucket, .. }) => (volume, bucket),
+        }
+    }
+
+    /// Its operation in the audit log.
+    pub fn operation(&self) -> &'static str {
+        match self {
+            Self::Restore(_) => "RESTORE_SNAPSHOT",
+            Self::Append(_) => "APPEND_FILE",
+            Self::Move(_) => "RENAME_KEY",
+        }
+    }
+
+    /// Its parameters in the audit log.
+    pub fn parameters(&self) -> String {
+        let own = match self {
+            Self::Restore(Restore { snapshot, names, deletes, .. }) => {
+                let list = if *deletes { "deleteIfAbsent" } else { "keys" };
+                format!("snapshotName={snapshot}, {list}={}", names.join(","))
+            }
+            Self::Append(Append { key, .. }) => format!("key={key}"),
+            Self::Move(Move { from, to, overwrites, .. }) => {
+                format!("key={from}, toKeyName={to}, overwrite={overwrites}")
+            }
+        };
+        let (volume, bucket) = self.bucket();
+        format!("volume={volume}, bucket={bucket}, {own}")
+    }
+}
