@@ -123,7 +123,14 @@ impl OzoneClient {
     /// Manager must allow it with `hadoop.proxyuser.*`. It has its own connections to the Ozone Managers.
     #[must_use]
     pub fn for_proxy_user(&self, user: &str) -> Self {
-        self.for_s3_user(user, self.om.for_proxy_user(user))
+        self.for_s3_user(user, self.om.with_rpc(|rpc| rpc.for_proxy_user(user)))
+    }
+
+    /// A client that claims another user name, as `HADOOP_USER_NAME` does. Only a cluster without security accepts that. It has
+    /// its own connections to the Ozone Managers.
+    #[must_use]
+    pub fn for_simple_user(&self, user: &str) -> Self {
+        self.for_s3_user(user, self.om.with_rpc(|rpc| rpc.for_simple_user(user)))
     }
 
     /// The same connections, in the name of an S3 access id: it owns what is made, and its ACLs count. The Ozone Manager

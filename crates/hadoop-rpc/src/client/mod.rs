@@ -222,6 +222,12 @@ impl RpcClient {
         Self::proxy(settings.clone(), user, real_user.as_ref().unwrap_or(own))
     }
 
+    /// A new client with the same settings that claims to be `user`.
+    #[must_use]
+    pub fn for_simple_user(&self, user: &str) -> Self {
+        Self::build(self.shared.settings.clone(), user.to_owned(), None)
+    }
+
     /// A new client with the same settings that proves who it is.
     #[must_use]
     pub fn secured(&self, security: ClientSecurity) -> Self {

@@ -141,6 +141,11 @@ pub trait Protocol: Send + Sync + 'static {
     /// Method names that exist; others are answered with RpcNoSuchMethodException.
     fn methods(&self) -> &'static [&'static str];
 
+    /// The Java class of that exception. Ozone's copy of Hadoop RPC is in another package than Hadoop's.
+    fn no_such_method(&self) -> &'static str {
+        class::NO_SUCH_METHOD
+    }
+
     /// Where to serve a call.
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
         let _ = (method, request);

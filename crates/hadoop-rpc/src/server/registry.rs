@@ -59,7 +59,7 @@ impl Registry {
         let method = method.copied().ok_or_else(|| {
             let method = String::from_utf8_lossy(target.method);
             let message = format!("Unknown method {method} called on {connection} protocol.");
-            Refusal::call(Detail::ErrorNoSuchMethod, class::NO_SUCH_METHOD, message)
+            Refusal::call(Detail::ErrorNoSuchMethod, protocol.no_such_method(), message)
         })?;
         Ok(Resolved { protocol: protocol.clone(), method })
     }

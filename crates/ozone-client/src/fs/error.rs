@@ -1,5 +1,7 @@
 //! What a file system answers when it cannot do something.
 
+use std::io::{self, ErrorKind};
+
 use om_proto::Status;
 use thiserror::Error;
 
@@ -51,7 +53,47 @@ impl From<ClientError> for FsError {
     }
 }
 
+impl From<FsError> for io::Error {
+    fn from(error: FsError) -> Self {
+        Self::new(error.kind(), error)
+    }
+}
+
 impl FsError {
+    /// The nearest kind of I/O error. `ResourceBusy` means that the file is open for writing.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::AlreadyExists(_) => ErrorKind::AlreadyExists,
+            Self::NotEmpty(_) => ErrorKind::DirectoryNotEmpty,
+            Self::NotPermitted(_) => ErrorKind::PermissionDenied,
+            Self::Illegal(_) => ErrorKind::InvalidInput,
+            Self::Unsupported(_) => ErrorKind::Unsupported,
+            Self::Client(ClientError::Rpc(..)) => ErrorKind::NotConnected,
+            _ if self.is_missing() => ErrorKind::NotFound,
+            _ => match self.status() {
+                Some(Status::DirectoryNotFound) => ErrorKind::NotFound,
+                Some(
+                    Status::FileAlreadyExists
+                    | Status::KeyAlreadyExists
+                    | Status::AtomicWriteConflict
+                    | Status::NotAFile,
+                ) => ErrorKind::AlreadyExists,
+                Some(Status::DirectoryNotEmpty) => ErrorKind::DirectoryNotEmpty,
+                Some(Status::PermissionDenied | Status::AccessDenied) => {
+                    ErrorKind::PermissionDenied
+                }
+                Some(Status::QuotaExceeded) => ErrorKind::QuotaExceeded,
+                Some(Status::NotSupportedOperation) => ErrorKind::Unsupported,
+                Some(
+                    Status::KeyUnderLeaseSoftLimitPeriod
+                    | Status::KeyUnderLeaseRecovery
+                    | Status::RenameOpenFile,
+                ) => ErrorKind::ResourceBusy,
+                _ => ErrorKind::Other,
+            },
+        }
+    }
+
     /// The Ozone Manager's status, if it was its answer.
     pub fn status(&self) -> Option<Status> {
         match self {

@@ -1,6 +1,6 @@
 //! Listings, page by page, and what a whole tree adds up to.
 
-use om_proto::{ListStatusRequest, OmRequest, Status, Type};
+use om_proto::{BucketLayoutProto, ListStatusRequest, OmRequest, Status, Type};
 
 use super::{FileStatus, FsError, OzoneFileSystem, Place, directory_of};
 use crate::key::key_args;
@@ -62,6 +62,24 @@ impl OzoneFileSystem {
                 self.files_page(&volume, &bucket, &key, &prefix, start).await
             }
         }
+    }
+
+    /// One page of the entries of a directory that follow the entry `name`, which need not exist.
+    ///
+    /// # Errors
+    /// As [`Self::list_page`].
+    pub async fn list_after(&self, path: &str, name: &str) -> Result<Page, FsError> {
+        let Place::Key { volume, bucket, key, .. } = self.place(path)? else {
+            return self.list_page(path, Some(name)).await;
+        };
+        let mut start = if key.is_empty() { name.to_owned() } else { format!("{key}/{name}") };
+        // A flat bucket sorts a directory by its name with the slash.
+        if self.bucket(&volume, &bucket).await?.layout != BucketLayoutProto::FileSystemOptimized
+            && self.client.is_directory(&volume, &bucket, &start).await.unwrap_or(false)
+        {
+            start.push('/');
+        }
+        self.list_page(path, Some(&start)).await
     }
 
     async fn volumes_page(&self, start: Option<&str>) -> Result<Page, FsError> {

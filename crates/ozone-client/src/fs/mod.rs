@@ -11,6 +11,8 @@
 //! `BasicOzoneFileSystem`. Paths are absolute within the file system and have no trailing slash.
 
 mod error;
+mod exclusive;
+mod handle;
 mod listing;
 mod place;
 mod settings;
@@ -18,6 +20,7 @@ mod trees;
 mod write;
 
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use hdds_types::{Ec, ReplicationConfig};
 use om_proto::s3::{VERSIONING, VERSIONS_ON};
@@ -28,6 +31,8 @@ use ozone_config::Configuration;
 use parking_lot::Mutex;
 
 pub use error::FsError;
+pub use exclusive::CreateOptions;
+pub use handle::{FileHandle, FileReader, FileWriter};
 pub use listing::{Page, Summary};
 pub use place::Place;
 pub use settings::FsSettings;
@@ -39,6 +44,9 @@ use crate::{Bucket, ClientError, OmAddress, OzoneClient, user};
 const DIRECTORY_MODE: u16 = 0o777;
 /// Permission bits of files.
 const FILE_MODE: u16 = 0o666;
+/// A change of a bucket's layout or replication config takes effect after this time at the latest.
+const BUCKET_CACHE_TTL: Duration = Duration::from_secs(10);
+const BUCKETS_CACHED_MAX: usize = 1024;
 /// Ends the message of the [`FsError::Illegal`] for a path in an OBJECT_STORE bucket.
 pub const NOT_A_FILE_SYSTEM: &str = "has layout: OBJECT_STORE, which does not support file system \
                                      semantics. Bucket Layout must be FILE_SYSTEM_OPTIMIZED or LEGACY.";
@@ -88,8 +96,8 @@ pub struct OzoneFileSystem {
     client: OzoneClient,
     view: View,
     settings: FsSettings,
-    /// Buckets that were asked for; a file system lives as long as one command.
-    buckets: Mutex<HashMap<(String, String), Bucket>>,
+    /// Buckets that were looked up, and when.
+    buckets: Mutex<HashMap<(String, String), (Bucket, Instant)>>,
 }
 
 impl OzoneFileSystem {
@@ -118,6 +126,20 @@ impl OzoneFileSystem {
         found.client.volume(volume).await?;
         found.bucket(volume, bucket).await?;
         Ok(found)
+    }
+
+    /// The file system of a client, such as one of [`OzoneClient::for_proxy_user`]: all volumes, or the `root` volume and bucket.
+    /// It sends no request.
+    pub fn with_client(
+        client: OzoneClient,
+        settings: FsSettings,
+        root: Option<(&str, &str)>,
+    ) -> Self {
+        let view = root.map_or(View::Cluster, |(volume, bucket)| View::Bucket {
+            volume: volume.to_owned(),
+            bucket: bucket.to_owned(),
+        });
+        Self { client, view, settings, buckets: Mutex::default() }
     }
 
     fn new(conf: &Configuration, client: OzoneClient, view: View) -> Result<Self, FsError> {
@@ -163,7 +185,9 @@ impl OzoneFileSystem {
     /// It does not exist, or holds objects only.
     pub(crate) async fn bucket(&self, volume: &str, name: &str) -> Result<Bucket, FsError> {
         let id = (volume.to_owned(), name.to_owned());
-        if let Some(known) = self.buckets.lock().get(&id) {
+        if let Some((known, since)) = self.buckets.lock().get(&id)
+            && since.elapsed() < BUCKET_CACHE_TTL
+        {
             return Ok(known.clone());
         }
         let bucket = Box::pin(self.client.bucket(volume, name)).await?;
@@ -171,7 +195,11 @@ impl OzoneFileSystem {
         if bucket.layout == BucketLayoutProto::ObjectStore {
             return Err(FsError::Illegal(format!("Bucket: {name} {NOT_A_FILE_SYSTEM}")));
         }
-        self.buckets.lock().insert(id, bucket.clone());
+        let mut buckets = self.buckets.lock();
+        if buckets.len() >= BUCKETS_CACHED_MAX {
+            buckets.clear();
+        }
+        buckets.insert(id, (bucket.clone(), Instant::now()));
         Ok(bucket)
     }
 

@@ -36,7 +36,7 @@ impl OzoneFileSystem {
     }
 
     /// The bucket; made, with its volume, if it is not there.
-    async fn bucket_or_new(&self, volume: &str, name: &str) -> Result<Bucket, FsError> {
+    pub(super) async fn bucket_or_new(&self, volume: &str, name: &str) -> Result<Bucket, FsError> {
         let error = match self.bucket(volume, name).await {
             Err(error) if self.is_rooted() && error.is_missing() => error,
             other => return other,
@@ -204,7 +204,11 @@ impl OzoneFileSystem {
 
 /// The wanted one, else three copies; an erasure coded bucket decides itself
 /// (`OzoneClientUtils.resolveClientSideReplicationConfig`), except that small files are replicated.
-fn replication(bucket: &Bucket, wanted: Option<ReplicationConfig>, size: u64) -> ReplicationConfig {
+pub(super) fn replication(
+    bucket: &Bucket,
+    wanted: Option<ReplicationConfig>,
+    size: u64,
+) -> ReplicationConfig {
     let is_small = (1..=crate::key::SMALL_BYTES_MAX as u64).contains(&size);
     match (bucket.replication, wanted) {
         (Some(ReplicationConfig::Ec(_)), _) if is_small => ReplicationConfig::DEFAULT,

@@ -1,6 +1,7 @@
 //! Keys: what they are, and what can be done with one besides reading and writing it.
 
 mod abort;
+mod append;
 mod checksum;
 mod committed;
 mod encryption;

@@ -17,8 +17,9 @@ use hdds_proto::hdds;
 use hdds_types::{BlockId, ReplicationConfig};
 use om_proto::abort::OpenKeyId;
 use om_proto::{
-    AllocateBlockRequest, CommitKeyRequest, CreateFileRequest, CreateKeyRequest, KeyArgs, KeyInfo,
-    KeyLocation, MultipartCommitUploadPartRequest, OmRequest, Type,
+    AllocateBlockRequest, CommitKeyRequest, CreateFileRequest, CreateFileResponse,
+    CreateKeyRequest, KeyArgs, KeyInfo, KeyLocation, MultipartCommitUploadPartRequest, OmRequest,
+    Type,
 };
 
 use super::abort::AbortOnDrop;
@@ -113,6 +114,29 @@ impl OzoneClient {
         let created = response.create_file_response.ok_or(ClientError::Malformed("createFile"))?;
         let version = created.open_version.unwrap_or_default();
         self.opened(args, metadata, created.key_info, created.id, version, None).await
+    }
+
+    /// A file that the server has opened for an append, and its length. It is as if this writer had synced its blocks.
+    pub(super) async fn reopened(
+        &self,
+        args: KeyArgs,
+        opened: CreateFileResponse,
+    ) -> Result<(OpenKey, u64), ClientError> {
+        let version = opened.open_version();
+        let mut info = opened.key_info.ok_or(ClientError::Malformed("keyInfo"))?;
+        let blocks = info.key_location_list.pop().unwrap_or_default().key_locations;
+        let length = info.data_size;
+        let mut key =
+            self.opened(args, BTreeMap::new(), Some(info), opened.id, version, None).await?;
+        if let Some(abort) = key.abort.take() {
+            abort.unless_committed(async { Ok(()) }).await?;
+        }
+        if let Secret::Bucket(cipher) = &mut key.secret {
+            cipher.seek(length);
+        }
+        key.done = blocks.iter().map(|block| (location(block).block, block.length)).collect();
+        key.synced_blocks = Some(key.done.len());
+        Ok((key, length))
     }
 
     /// A key that the server has opened.

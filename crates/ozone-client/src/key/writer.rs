@@ -203,6 +203,26 @@ impl OzoneClient {
         Ok(Box::pin(self.open_file(args, create, new.metadata)).await?.into())
     }
 
+    /// As [`Self::create_file`]. Without `overwrite`, the first hsync or the commit fails if the file exists by then.
+    pub(crate) async fn create_exclusive(
+        &self,
+        (volume, bucket, path): (&str, &str, &str),
+        new: NewKey,
+        options: crate::fs::CreateOptions,
+    ) -> Result<KeyWriter, ClientError> {
+        let (args, mut create) = self.opening(volume, bucket, path, &new)?;
+        if !options.overwrite {
+            Condition::Absent.put_into(&mut create);
+        }
+        let create = CreateFileRequest {
+            key_args: KeyArgs { latest_version_location: Some(true), ..create },
+            is_recursive: options.parents,
+            is_overwrite: options.overwrite,
+            client_id: None,
+        };
+        Ok(Box::pin(self.open_file(args, create, new.metadata)).await?.into())
+    }
+
     /// A writer that needs one request to the Ozone Manager, if the key is small and a block is reserved.
     pub(crate) fn small_key(
         &self,

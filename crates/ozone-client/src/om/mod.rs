@@ -134,11 +134,11 @@ impl OmClient {
         })
     }
 
-    /// A client with connections of its own, on which this one's user acts for `user`.
-    pub(crate) fn for_proxy_user(&self, user: &str) -> Self {
+    /// A client of the same Ozone Managers with other connections, made from this one's.
+    pub(crate) fn with_rpc(&self, other: impl FnOnce(&RpcClient) -> RpcClient) -> Self {
         let own = &*self.inner;
         let inner = Inner {
-            rpc: own.rpc.for_proxy_user(user),
+            rpc: other(&own.rpc),
             targets: own.targets.clone(),
             doubtful: own.doubtful.load(Ordering::Relaxed).into(),
             services: own.services.clone(),

@@ -1,0 +1,99 @@
+//! Operations with the guarantees of HDFS that `ofs://` lacks: exclusive creation, append and an atomic rename.
+
+use om_proto::Status;
+
+use super::{FsError, OzoneFileSystem, Place};
+use crate::key::{KeyWriter, NewKey};
+
+/// How [`OzoneFileSystem::create_file`] treats what is there and what is missing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct CreateOptions {
+    /// Replaces an existing file. Otherwise only the first of several writers can sync or close the file.
+    pub overwrite: bool,
+    /// Creates missing directories, and the bucket and volume.
+    pub parents: bool,
+}
+
+impl CreateOptions {
+    /// See the fields.
+    pub fn new(overwrite: bool, parents: bool) -> Self {
+        Self { overwrite, parents }
+    }
+}
+
+impl OzoneFileSystem {
+    /// The volume, bucket and key of a path inside a bucket.
+    fn inside_bucket(&self, path: &str) -> Result<(String, String, String), FsError> {
+        match self.place(path)? {
+            Place::Key { volume, bucket, key, .. } if !key.is_empty() => Ok((volume, bucket, key)),
+            _ if self.is_rooted() => Err(FsError::Io(format!(
+                "{path} is not inside a bucket: the first two levels of a path are the volume and the bucket"
+            ))),
+            _ => Err(FsError::AlreadyExists(format!("{path} is the root directory"))),
+        }
+    }
+
+    /// Opens a new file for writing.
+    ///
+    /// # Errors
+    /// See [`FsError::kind`].
+    pub async fn create_file(
+        &self,
+        path: &str,
+        options: CreateOptions,
+    ) -> Result<KeyWriter, FsError> {
+        let (volume, bucket, key) = self.inside_bucket(path)?;
+        let found = match options.parents {
+            true => self.bucket_or_new(&volume, &bucket).await?,
+            false => self.bucket(&volume, &bucket).await?,
+        };
+        let replication = super::write::replication(&found, self.settings.replication, 0);
+        let new = NewKey { replication: Some(replication), ..NewKey::default() };
+        Ok(self.client.create_exclusive((&volume, &bucket, &key), new, options).await?)
+    }
+
+    /// Opens a file for writing at its end, and returns its length too. See [`crate::OzoneClient::append_file`].
+    ///
+    /// # Errors
+    /// See [`FsError::kind`].
+    pub async fn append(&self, path: &str) -> Result<(KeyWriter, u64), FsError> {
+        let (volume, bucket, key) = self.inside_bucket(path)?;
+        self.bucket(&volume, &bucket).await?;
+        Ok(self.client.append_file(&volume, &bucket, &key).await?)
+    }
+
+    /// Renames a file or directory within its bucket to exactly `to`, whose parent must exist. With `overwrite` it atomically
+    /// replaces a file or an empty directory. A directory of a LEGACY bucket is renamed key by key, and replaces nothing.
+    ///
+    /// # Errors
+    /// See [`FsError::kind`].
+    pub async fn move_to(&self, from: &str, to: &str, overwrite: bool) -> Result<(), FsError> {
+        let ((volume, bucket, key), target) = (self.inside_bucket(from)?, self.inside_bucket(to)?);
+        if (&volume, &bucket) != (&target.0, &target.1) {
+            return Err(FsError::Io(format!(
+                "Failed to rename {from} to {to}: they are in different buckets"
+            )));
+        }
+        self.bucket(&volume, &bucket).await?;
+        let parent =
+            to.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty());
+        if !self.status(parent.unwrap_or("/")).await?.is_directory {
+            return Err(FsError::Io(format!(
+                "Failed to rename {from} to {to}: the parent is a file"
+            )));
+        }
+        let error = match self.client.move_key(&volume, &bucket, (&key, &target.2), overwrite).await
+        {
+            Ok(()) => return Ok(()),
+            Err(error) => error,
+        };
+        // A LEGACY bucket, or an Ozone Manager without the request: a plain rename does the same if the name is free.
+        let is_unsupported =
+            matches!(error.status(), Some(Status::NotSupportedOperation | Status::InvalidRequest));
+        if is_unsupported && !self.exists(to).await? && self.rename(from, to).await? {
+            return Ok(());
+        }
+        Err(error.into())
+    }
+}

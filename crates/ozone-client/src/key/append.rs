@@ -1,0 +1,53 @@
+//! Appending to a closed file and renaming over an existing one. Only Ozonide's Ozone Manager supports them.
+
+use om_proto::KeyArgs;
+use om_proto::extended::{Append, Extended, Move};
+
+use super::{KeyWriter, key_args};
+use crate::{ClientError, OzoneClient, names};
+
+impl OzoneClient {
+    /// Opens a closed, replicated file of a FILE_SYSTEM_OPTIMIZED bucket for writing at its end, and returns its length too.
+    /// If the writer is dropped, the file stays open until its lease is recovered.
+    ///
+    /// # Errors
+    /// `FILE_NOT_FOUND`, `KEY_UNDER_LEASE_SOFT_LIMIT_PERIOD` if the file is open, `NOT_SUPPORTED_OPERATION` with the reason, or see
+    /// [`ClientError`].
+    pub async fn append_file(
+        &self,
+        volume: &str,
+        bucket: &str,
+        path: &str,
+    ) -> Result<(KeyWriter, u64), ClientError> {
+        names::check_volume(volume)?;
+        names::check_bucket(bucket)?;
+        let request = Extended::Append(Append::new(volume, bucket, path)).into_request();
+        let response = self.om.submit(request).await?.create_file_response;
+        let opened = response.ok_or(ClientError::Malformed("the appended file"))?;
+        let args = KeyArgs {
+            is_multipart_key: Some(false),
+            sort_datanodes: Some(false),
+            ..key_args(volume, bucket, path)
+        };
+        let (key, length) = Box::pin(self.reopened(args, *opened)).await?;
+        Ok((key.into(), length))
+    }
+
+    /// Renames a file or directory to exactly `to`. With `overwrite` it atomically replaces a file or an empty directory.
+    ///
+    /// # Errors
+    /// `KEY_ALREADY_EXISTS`, `DIRECTORY_NOT_EMPTY`, `KEY_RENAME_ERROR`, or see [`ClientError`].
+    pub async fn move_key(
+        &self,
+        volume: &str,
+        bucket: &str,
+        (from, to): (&str, &str),
+        overwrite: bool,
+    ) -> Result<(), ClientError> {
+        names::check_volume(volume)?;
+        names::check_bucket(bucket)?;
+        names::check_new_key(to)?;
+        let request = Extended::Move(Move::new(volume, bucket, (from, to), overwrite));
+        self.om.submit(request.into_request()).await.map(drop)
+    }
+}
