@@ -69,6 +69,7 @@ SUITES = [
     ),
     Step("secure", "tests/interop/secure", 300, 1, SECURITY),
     Step("contract", "tests/contract/run", 240, 1.5, (*NAMESPACE, "tests/contract")),
+    Step("hdfs", "tests/hdfs/run", 240, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
     Step("block-volumes", "tests/nbd/run", 240, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
     Step("our-client", "tests/interop/run --client ours", 180, 0.5, COMMANDS),
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 40, 1, (*NAMESPACE, *RAFT)),

@@ -55,12 +55,19 @@ public final class Contracts {
       Map.entry("supports-file-reference", "false"),
       Map.entry("supports-content-check", "false"));
 
+  /** What the gateways promise beyond that, or less: as HDFS does, except for concat and permissions. */
+  private static final Map<String, Map<String, String>> BY_SCHEME = Map.of(
+      "hdfs", Map.of("supports-append", "true", "create-visibility-delayed", "false"),
+      "webhdfs", Map.of("supports-append", "true", "supports-strict-exceptions", "false", "supports-hflush", "false",
+          "supports-hsync", "false", "supports-unbuffer", "false"));
+
   private Contracts() { }
 
   static final class Contract extends AbstractBondedFSContract {
     Contract(Configuration conf) {
       super(conf);
       PROMISES.forEach((key, value) -> getConf().set("fs.contract." + key, value));
+      BY_SCHEME.getOrDefault(getScheme(), Map.of()).forEach((key, value) -> getConf().set("fs.contract." + key, value));
     }
 
     @Override public void init() { }

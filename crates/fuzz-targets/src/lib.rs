@@ -40,6 +40,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("sasl", security::sasl),
     ("tokens", security::tokens),
     ("certificates", security::certificates),
+    ("hdfs", hdfs_gateway::decode_anything),
     ("nbd", nbd::decode_anything),
     ("disk_keys", block_volume::decode_anything),
 ];

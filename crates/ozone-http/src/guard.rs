@@ -101,8 +101,11 @@ impl Guard {
         }
     }
 
-    /// Who asks, and what to tell them for the next time.
-    fn identify(&self, headers: &HeaderMap) -> Result<(Visitor, HeaderMap), Box<Response>> {
+    /// The authenticated client, and the headers to add to the response.
+    ///
+    /// # Errors
+    /// The response that asks for authentication, or rejects it.
+    pub fn identify(&self, headers: &HeaderMap) -> Result<(Visitor, HeaderMap), Box<Response>> {
         let acceptor = match &self.proofs {
             Proofs::Tickets(acceptor) => acceptor,
             Proofs::Keys(keys) => return self.of_key(keys, headers),

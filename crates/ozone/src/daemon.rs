@@ -1,4 +1,4 @@
-//! `ozone scm|om|datanode|s3g|nbd`: prepare a directory, or run one daemon until it is told to stop.
+//! `ozone scm|om|datanode|s3g|nbd|hdfs|httpfs`: prepare a directory, or run one daemon until it is told to stop.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use datanode::Datanode;
+use hdfs_gateway::{HdfsGateway, HttpFs};
 use nbd::NbdServer;
 use om::Om;
 use ozone_cli::GlobalArgs;
@@ -55,9 +56,9 @@ pub struct OmArgs {
 #[derive(Args, Debug)]
 pub struct S3gArgs {}
 
-/// Options of `ozone nbd`.
+/// Options of `ozone nbd`, `hdfs` and `httpfs`.
 #[derive(Args, Debug)]
-pub struct NbdArgs {}
+pub struct GatewayArgs {}
 
 /// Options of `ozone datanode`.
 #[derive(Args, Debug)]
@@ -208,7 +209,7 @@ pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode>
 ///
 /// # Errors
 /// The server could not be started.
-pub fn nbd(global: &GlobalArgs, NbdArgs {}: NbdArgs) -> anyhow::Result<ExitCode> {
+pub fn nbd(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
         let server = NbdServer::start(&conf).await.context("failed to start the NBD server")?;
         tracing::info!(address = %server.address(), http = ?server.http_address(), "NBD server is running");
@@ -217,6 +218,41 @@ pub fn nbd(global: &GlobalArgs, NbdArgs {}: NbdArgs) -> anyhow::Result<ExitCode>
     run(global, None, Configuration::refuse_unguarded_gateway, start, async |server, stop| {
         stop.requested().await;
         server.shutdown().await;
+        Ok(())
+    })
+}
+
+/// `ozone hdfs`.
+///
+/// # Errors
+/// The gateway could not be started.
+pub fn hdfs(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
+    let start = async |conf| {
+        let gateway =
+            HdfsGateway::start(&conf).await.context("failed to start the HDFS gateway")?;
+        tracing::info!(address = %gateway.address(), http = ?gateway.http_address(), "HDFS gateway is running");
+        Ok(Some(gateway))
+    };
+    run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
+        stop.requested().await;
+        gateway.shutdown().await;
+        Ok(())
+    })
+}
+
+/// `ozone httpfs`.
+///
+/// # Errors
+/// The gateway could not be started.
+pub fn httpfs(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
+    let start = async |conf| {
+        let gateway = HttpFs::start(&conf).await.context("failed to start the HttpFS gateway")?;
+        tracing::info!(address = ?gateway.address(), "HttpFS gateway is running");
+        Ok(Some(gateway))
+    };
+    run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
+        stop.requested().await;
+        gateway.shutdown().await;
         Ok(())
     })
 }

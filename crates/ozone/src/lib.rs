@@ -106,7 +106,11 @@ fn execute(cli: Cli) -> ExitCode {
         #[cfg(feature = "daemons")]
         Command::S3g(args) => served(daemon::s3g(&global, args)),
         #[cfg(feature = "daemons")]
-        Command::Nbd(args) => served(daemon::nbd(&global, args)),
+        Command::Nbd(_) => served(daemon::nbd(&global)),
+        #[cfg(feature = "daemons")]
+        Command::Hdfs(_) => served(daemon::hdfs(&global)),
+        #[cfg(feature = "daemons")]
+        Command::Httpfs(_) => served(daemon::httpfs(&global)),
         #[cfg(feature = "daemons")]
         Command::Local(args) => served(local::run(&global, args)),
     }

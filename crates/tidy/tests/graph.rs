@@ -273,6 +273,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("test-support", &[]),
     ("block-volume", &["om-proto", "ozone-client", "s3-lifecycle"]),
     (
+        "hdfs-gateway",
+        &[
+            "hadoop-auth",
+            "hadoop-rpc",
+            "hdds-types",
+            "om-proto",
+            "ozone-client",
+            "ozone-config",
+            "ozone-daemon",
+            "ozone-http",
+            "ozone-metrics",
+        ],
+    ),
+    (
         "nbd",
         &[
             "block-volume",
@@ -307,6 +321,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fuzz-targets",
         &[
             "block-volume",
+            "hdfs-gateway",
             "nbd",
             "ozone-host",
             "s3-gateway",
@@ -403,6 +418,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "ozone",
         &[
             "block-volume",
+            "hdfs-gateway",
             "nbd",
             "ozone-admin",
             "ozone-cli",

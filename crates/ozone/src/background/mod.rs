@@ -80,7 +80,11 @@ impl Daemon {
             cli::Command::Datanode(_) => "datanode",
             cli::Command::S3g(_) => "s3g",
             cli::Command::Nbd(_) => "nbd",
-            _ => bail!("ERROR: --daemon applies only to om, scm, datanode, s3g and nbd."),
+            cli::Command::Hdfs(_) => "hdfs",
+            cli::Command::Httpfs(_) => "httpfs",
+            _ => bail!(
+                "ERROR: --daemon applies only to om, scm, datanode, s3g, nbd, hdfs and httpfs."
+            ),
         };
         let environment = Environment::load(cli.global.config.clone())?;
         let pid_file =

@@ -19,7 +19,7 @@ use ozone_repair::RepairArgs;
 
 use crate::completion::CompletionArgs;
 #[cfg(feature = "daemons")]
-use crate::daemon::{DatanodeArgs, NbdArgs, OmArgs, S3gArgs, ScmArgs};
+use crate::daemon::{DatanodeArgs, GatewayArgs, OmArgs, S3gArgs, ScmArgs};
 use crate::daemonlog::DaemonlogArgs;
 use crate::genconf::GenconfArgs;
 use crate::getconf::GetconfArgs;
@@ -38,7 +38,7 @@ pub struct Cli {
     /// Options for all commands.
     #[command(flatten)]
     pub global: GlobalArgs,
-    /// Run om, scm, datanode, s3g or nbd in the background, stop it, or check that it runs
+    /// Run a daemon in the background, stop it, or check that it runs
     #[cfg(feature = "daemons")]
     #[arg(long, value_name = "start|stop|status", help_heading = None)]
     pub daemon: Option<String>,
@@ -103,7 +103,13 @@ pub enum Command {
     S3g(S3gArgs),
     /// Start an NBD server for block volumes
     #[cfg(feature = "daemons")]
-    Nbd(NbdArgs),
+    Nbd(GatewayArgs),
+    /// Start a gateway for hdfs:// clients
+    #[cfg(feature = "daemons")]
+    Hdfs(GatewayArgs),
+    /// Start a gateway for WebHDFS clients
+    #[cfg(feature = "daemons")]
+    Httpfs(GatewayArgs),
     /// Get or set the log levels of a running daemon
     Daemonlog(DaemonlogArgs),
     /// Write a template ozone-site.xml

@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use datanode::Datanode;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
+use hdfs_gateway::{HdfsGateway, HttpFs};
 use nbd::NbdServer;
 use om::{Om, Start};
 use ozone_config::Configuration;
@@ -32,6 +33,7 @@ pub struct LocalCluster {
     datanodes: Vec<Member<Datanode>>,
     s3: Gateway,
     nbd: Option<NbdServer>,
+    hdfs: Option<(HdfsGateway, HttpFs)>,
     client: Configuration,
 }
 
@@ -60,6 +62,13 @@ impl LocalCluster {
             Some(conf) => {
                 Some(NbdServer::start(conf).await.context("failed to start the NBD server")?)
             }
+            None => None,
+        };
+        let hdfs = match &sites.hdfs {
+            Some(conf) => Some((
+                HdfsGateway::start(conf).await.context("failed to start the HDFS gateway")?,
+                HttpFs::start(conf).await.context("failed to start the HttpFS gateway")?,
+            )),
             None => None,
         };
         let scms = start_scms(sites.scms, plan.scms.before.into()).await?;
@@ -92,7 +101,7 @@ impl LocalCluster {
             oms.push(Member { name, conf, addresses, running: Mutex::new(Some(om)) });
         }
         let (directory, client) = (plan.into_directory(), sites.client);
-        Ok(Self { directory, scms, oms, datanodes, s3, nbd, client })
+        Ok(Self { directory, scms, oms, datanodes, s3, nbd, hdfs, client })
     }
 
     /// Waits until keys can be written.
@@ -194,6 +203,11 @@ impl LocalCluster {
         self.s3.address()
     }
 
+    /// The gateways for HDFS clients, unless the cluster is secure.
+    pub fn hdfs(&self) -> Option<&(HdfsGateway, HttpFs)> {
+        self.hdfs.as_ref()
+    }
+
     /// The NBD server, with `--nbd`.
     pub fn nbd(&self) -> Option<&NbdServer> {
         self.nbd.as_ref()
@@ -231,6 +245,9 @@ impl LocalCluster {
     pub async fn shutdown(self) -> anyhow::Result<Directory> {
         if let Some(nbd) = self.nbd {
             nbd.shutdown().await;
+        }
+        if let Some((hdfs, httpfs)) = self.hdfs {
+            tokio::join!(hdfs.shutdown(), httpfs.shutdown());
         }
         self.s3.shutdown().await;
         for member in self.oms {

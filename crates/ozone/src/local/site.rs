@@ -24,6 +24,8 @@ pub struct Sites {
     pub gateway: Configuration,
     /// The NBD server, if one is wanted.
     pub nbd: Option<Configuration>,
+    /// The gateways for HDFS clients, unless the cluster is secure: they cannot use key files.
+    pub hdfs: Option<Configuration>,
     /// Clients.
     pub client: Configuration,
 }
@@ -78,6 +80,9 @@ pub fn prepare(
         let mut own = vec![
             ("ozone.metadata.dirs", plan.path(&folder("om", n.into()))),
             ("ozone.om.http-bind-host", host.clone()),
+            // For the HDFS gateway.
+            ("ozone.fs.hsync.enabled", "true".to_owned()),
+            ("ozone.hbase.enhancements.allowed", "true".to_owned()),
         ];
         if has_nbd {
             own.push(("hadoop.proxyuser.nbd.users", "*".to_owned()));
@@ -123,7 +128,20 @@ pub fn prepare(
         datanodes.push(daemon(own));
     }
     let nbd = has_nbd.then(|| of_nbd(plan)).transpose()?.map(daemon);
-    Ok(Sites { scms, oms, datanodes, gateway, nbd, client })
+    let is_secure = client.boolean("ozone.security.enabled", false)?;
+    let hdfs = (!is_secure).then(|| of_hdfs(plan)).transpose()?.map(daemon);
+    Ok(Sites { scms, oms, datanodes, gateway, nbd, hdfs, client })
+}
+
+fn of_hdfs(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {
+    Ok(vec![
+        ("ozonide.hdfs.address", plan.usual_address("hdfs", 8020)?),
+        ("ozonide.hdfs.data-address", format!("{}:0", plan.host)),
+        ("ozonide.hdfs.http.enabled", "false".to_owned()),
+        ("ozonide.httpfs.http-address", plan.usual_address("httpfs.http", 14000)?),
+        ("ozonide.httpfs.https-address", plan.usual_address("httpfs.https", 14001)?),
+        ("httpfs.http.hostname", plan.host.to_string()),
+    ])
 }
 
 fn of_nbd(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {

@@ -47,6 +47,12 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
         false => "any access key and secret",
     };
     println!("  S3             {}  {keys}", url(Some(cluster.s3())).trim());
+    if let Some((hdfs, httpfs)) = cluster.hdfs() {
+        let scheme = if cluster.is_https_only() { "swebhdfs" } else { "webhdfs" };
+        let web =
+            httpfs.address().map(|address| format!("  {scheme}://{address}/")).unwrap_or_default();
+        println!("  HDFS           hdfs://{}/{web}", hdfs.address());
+    }
     if let Some(nbd) = cluster.nbd() {
         let scheme = if nbd.requires_tls() { "nbds" } else { "nbd" };
         let pages = url(nbd.http_address());

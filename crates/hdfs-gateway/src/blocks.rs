@@ -1,0 +1,267 @@
+//! The blocks that HDFS clients see. For readers they are equal ranges of a key, and the block token says which.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use ozone_client::fs::FileHandle;
+use prost::Message;
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+
+use crate::exception::{Class, Result};
+use crate::proto::{
+    Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token, datanode,
+};
+use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose, now_ms};
+use crate::users::Users;
+
+const POOL: &str = "BP-ozonide";
+const DISK: i32 = 1;
+/// Block locations of recently opened files that are kept for their readers.
+const LOCATIONS_CACHED_MAX: u64 = 50_000;
+/// Blocks in one response. Clients ask again for the rest while they read.
+const LOCATED_MAX: usize = 100_000;
+
+pub struct Blocks {
+    users: Arc<Users>,
+    data_address: SocketAddr,
+    advertised_host: Option<String>,
+    is_colocated: bool,
+    /// By user and content id.
+    opened: Cache<(String, Bytes), FileHandle, ByBlocks>,
+}
+
+#[derive(Clone)]
+struct ByBlocks;
+
+impl Weighter<(String, Bytes), FileHandle> for ByBlocks {
+    fn weight(&self, _: &(String, Bytes), file: &FileHandle) -> u64 {
+        file.key().locations.len() as u64 + 1
+    }
+}
+
+/// Tells a file from one that replaced it: the id of its first block, which an append keeps.
+fn content_id(file: &FileHandle) -> Bytes {
+    let first = file.key().locations.iter().find(|location| location.length > 0);
+    let id = first.map_or([0; 2], |at| [at.block.container.0, at.block.local.0]);
+    id.into_iter().flat_map(u64::to_be_bytes).collect()
+}
+
+/// Positive, since a negative id marks a striped block.
+fn block_id(content_id: &[u8], index: u64) -> u64 {
+    let hash: [u8; 16] =
+        Md5::new().chain_update(content_id).chain_update(index.to_be_bytes()).finalize().into();
+    (u128::from_be_bytes(hash) >> 65) as u64
+}
+
+impl Blocks {
+    pub fn located(
+        &self,
+        id: u64,
+        (start, length): (u64, u64),
+        datanodes: Vec<Datanode>,
+        grant: &BlockGrant,
+    ) -> LocatedBlock {
+        let tokens = self.users.tokens.as_ref();
+        let expiry = tokens.map(|_| now_ms() + BLOCK_TOKEN_LIFETIME.as_millis() as u64);
+        let identifier = Bytes::from(BlockGrant { expiry, ..grant.clone() }.encode_to_vec());
+        let password =
+            tokens.map(|tokens| tokens.password(Purpose::Block, &identifier)).unwrap_or_default();
+        LocatedBlock {
+            block: Block { pool: POOL.to_owned(), id, generation: 1, length: Some(length) },
+            offset: start,
+            is_corrupt: false,
+            token: Token {
+                identifier,
+                password,
+                kind: "OZONIDE_BLOCK".to_owned(),
+                service: String::new(),
+            },
+            is_cached: vec![false; datanodes.len()],
+            storage_types: vec![DISK; datanodes.len()],
+            storage_ids: datanodes.iter().map(|node| format!("DS-{}", node.id.uuid)).collect(),
+            datanodes,
+        }
+    }
+
+    /// What the token of an operation on the data port allows.
+    pub fn grant(&self, header: &BlockHeader) -> Result<BlockGrant> {
+        let token = header.token.clone().unwrap_or_default();
+        let is_valid = |grant: &BlockGrant| {
+            self.users.tokens.as_ref().is_none_or(|tokens| {
+                tokens.is_signed(Purpose::Block, &token) && now_ms() < grant.expiry()
+            })
+        };
+        let grant = BlockGrant::decode(token.identifier.clone()).ok().filter(is_valid);
+        grant.ok_or_else(|| Class::InvalidToken.with("The block token is invalid or expired"))
+    }
+
+    pub fn new(
+        users: Arc<Users>,
+        data_address: SocketAddr,
+        advertised_host: Option<String>,
+        is_colocated: bool,
+    ) -> Self {
+        let opened =
+            Cache::with_weighter(LOCATIONS_CACHED_MAX as usize / 2, LOCATIONS_CACHED_MAX, ByBlocks);
+        Self { users, data_address, advertised_host, is_colocated, opened }
+    }
+
+    fn datanode(&self, ip: &str, host: &str) -> Datanode {
+        let port = self.data_address.port();
+        let id = datanode::Id {
+            ip: ip.to_owned(),
+            host: host.to_owned(),
+            uuid: format!("{ip}-{port}"),
+            data_port: port.into(),
+            ..datanode::Id::default()
+        };
+        Datanode { id, rack: "/default-rack".to_owned() }
+    }
+
+    /// This gateway, at an address that `client` can reach.
+    pub fn own_datanode(&self, client: SocketAddr) -> Datanode {
+        let mut ip = self.data_address.ip();
+        if ip.is_unspecified() && self.advertised_host.is_none() {
+            // Connecting a UDP socket sends nothing and chooses the route.
+            let client = SocketAddr::new(client.ip().to_canonical(), client.port());
+            let any: IpAddr = if client.is_ipv4() {
+                Ipv4Addr::UNSPECIFIED.into()
+            } else {
+                Ipv6Addr::UNSPECIFIED.into()
+            };
+            let routed = UdpSocket::bind((any, 0))
+                .and_then(|socket| socket.connect(client).and_then(|()| socket.local_addr()));
+            ip = routed.map_or(ip, |address| address.ip());
+        }
+        let host = self.advertised_host.clone().unwrap_or_else(|| ip.to_string());
+        self.datanode(&host, &host)
+    }
+
+    /// With colocated gateways, those beside the replicas of the byte at `position`, the client's own host first. Then this one.
+    fn datanodes(
+        &self,
+        file: &FileHandle,
+        position: u64,
+        own: &Datanode,
+        client: SocketAddr,
+    ) -> Vec<Datanode> {
+        let mut end = 0;
+        let stored =
+            file.key().locations.iter().take_while(|_| self.is_colocated).find(|location| {
+                end += location.length;
+                position < end
+            });
+        let nodes = stored
+            .and_then(|location| location.pipeline.as_deref())
+            .into_iter()
+            .flat_map(|it| &it.nodes);
+        let mut datanodes: Vec<Datanode> = Vec::new();
+        for node in nodes.map(|node| self.datanode(&node.ip, &node.host)).chain([own.clone()]) {
+            if datanodes.iter().all(|known| known.id.ip != node.id.ip) {
+                datanodes.push(node);
+            }
+        }
+        let client = client.ip().to_canonical().to_string();
+        datanodes.sort_by_key(|node| node.id.ip != client);
+        datanodes
+    }
+
+    /// The blocks of a file that overlap a range.
+    pub async fn locate(
+        &self,
+        (user, client): (&str, SocketAddr),
+        path: &str,
+        offset: u64,
+        length: u64,
+    ) -> Result<LocatedBlocks> {
+        let file = self.users.namespace(user).open(path).await?;
+        let (content_id, size, own) =
+            (content_id(&file), self.users.view.block_bytes, self.own_datanode(client));
+        let block = |index: u64| {
+            let range = (index * size, size.min(file.length() - index * size));
+            let grant = BlockGrant {
+                user: Some(user.to_owned()),
+                path: Some(path.to_owned()),
+                content_id: Some(content_id.clone()),
+                start: Some(range.0),
+                length: Some(range.1),
+                ..BlockGrant::default()
+            };
+            self.located(
+                block_id(&content_id, index),
+                range,
+                self.datanodes(&file, range.0, &own, client),
+                &grant,
+            )
+        };
+        let end = offset.saturating_add(length.max(1)).min(file.length());
+        let indexes = if offset < end { offset / size..end.div_ceil(size) } else { 0..0 };
+        let blocks = LocatedBlocks {
+            file_length: file.length(),
+            blocks: indexes.take(LOCATED_MAX).map(block).collect(),
+            is_under_construction: file.key().is_hsynced(),
+            last: file.length().checked_sub(1).map(|last| block(last / size)),
+            // Otherwise the client asks a datanode for the length, which already includes all that was synced.
+            is_last_complete: true,
+        };
+        self.opened.insert((user.to_owned(), content_id), file);
+        Ok(blocks)
+    }
+
+    /// The blocks of a listed file, for planning splits. Unless gateways are colocated, they need no lookup and cannot be read.
+    pub async fn outline(
+        &self,
+        caller: (&str, SocketAddr),
+        path: &str,
+        length: u64,
+        own: &Datanode,
+    ) -> LocatedBlocks {
+        if self.is_colocated
+            && let Ok(blocks) = self.locate(caller, path, 0, length).await
+        {
+            return blocks;
+        }
+        let size = self.users.view.block_bytes;
+        let block = |index: u64| {
+            let range = (index * size, size.min(length - index * size));
+            self.located(
+                block_id(path.as_bytes(), index),
+                range,
+                vec![own.clone()],
+                &BlockGrant::default(),
+            )
+        };
+        let blocks: Vec<_> = (0..length.div_ceil(size)).take(LOCATED_MAX).map(block).collect();
+        LocatedBlocks {
+            file_length: length,
+            last: blocks.last().cloned(),
+            blocks,
+            is_under_construction: false,
+            is_last_complete: true,
+        }
+    }
+
+    /// The file of a block that some gateway has located.
+    pub async fn file_of(&self, grant: &BlockGrant) -> Result<FileHandle> {
+        let (Some(user), Some(path), Some(wanted)) = (&grant.user, &grant.path, &grant.content_id)
+        else {
+            return Err(Class::Io.with("The block token is not for a read"));
+        };
+        let has_block = |file: &FileHandle| {
+            grant.start().checked_add(grant.length()).is_some_and(|end| end <= file.length())
+        };
+        let id = (user.clone(), wanted.clone());
+        if let Some(file) = self.opened.get(&id).filter(has_block) {
+            return Ok(file);
+        }
+        let file = self.users.namespace(user).open(path).await?;
+        if content_id(&file) != wanted || !has_block(&file) {
+            return Err(Class::Io.with(format!("{path} was replaced while it was being read")));
+        }
+        self.opened.insert(id, file.clone());
+        Ok(file)
+    }
+}

@@ -1,0 +1,168 @@
+//! `ozone hdfs`: the ports and background work of the gateway.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use hadoop_rpc::server::{Protocol, RpcServer, ServerSettings};
+use ozone_config::Configuration;
+use ozone_http::{HttpServer, Ports};
+use ozone_metrics::{Counter, Records};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::blocks::Blocks;
+use crate::leases::Leases;
+use crate::namenode::{self, NameNode};
+use crate::security::{self, Security};
+use crate::settings::{self, Hdfs, View};
+use crate::users::Users;
+use crate::{pages, transfer};
+
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a shutdown waits for open files to be closed.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
+/// No call of the client protocol carries file data.
+const RPC_FRAME_BYTES_MAX: usize = 1 << 20;
+
+/// What the RPC port and the data port share.
+pub struct Shared {
+    pub users: Arc<Users>,
+    pub blocks: Blocks,
+    pub leases: Leases,
+    pub bytes_read: Counter,
+    pub bytes_written: Counter,
+    pub failed_transfers: Counter,
+}
+
+/// A running gateway for `hdfs://`.
+pub struct HdfsGateway {
+    shared: Arc<Shared>,
+    rpc: RpcServer,
+    web: HttpServer,
+    stop: CancellationToken,
+}
+
+impl HdfsGateway {
+    /// Opens its ports: 8020, 9866 for data, and 19870 for the web pages.
+    ///
+    /// # Errors
+    /// A setting is wrong, or a port is taken.
+    pub async fn start(conf: &Configuration) -> anyhow::Result<Self> {
+        let (view, settings) = (View::read(conf)?, Hdfs::read(conf)?);
+        let security = Security::read(conf, settings::PRINCIPAL, settings::KEYTAB)?;
+        let cannot_listen =
+            |address: &str, key: &str| format!("failed to listen on {address} ({key})");
+        let data = TcpListener::bind(&settings.data_address).await;
+        let data =
+            data.with_context(|| cannot_listen(&settings.data_address, settings::DATA_ADDRESS))?;
+        let users = Arc::new(Users::new(conf, view, security.as_ref())?);
+        let shared = Arc::new(Shared {
+            blocks: Blocks::new(
+                Arc::clone(&users),
+                data.local_addr()?,
+                settings.advertised_host,
+                settings.is_colocated,
+            ),
+            users,
+            leases: Leases::default(),
+            bytes_read: Counter::default(),
+            bytes_written: Counter::default(),
+            failed_transfers: Counter::default(),
+        });
+
+        // Calls use connections to datanodes that belong to this runtime.
+        let limits = ServerSettings {
+            io_threads: 0,
+            security: security::of_rpc(conf, security.as_ref())?,
+            frame_bytes_max: RPC_FRAME_BYTES_MAX,
+            ..ServerSettings::read(conf)?
+        };
+        let protocol: Arc<dyn Protocol> = Arc::new(NameNode::new(Arc::clone(&shared)));
+        let rpc = async {
+            let address = tokio::net::lookup_host(&settings.address)
+                .await?
+                .next()
+                .context("the host has no address")?;
+            anyhow::Ok(
+                RpcServer::start(address, limits, vec![(namenode::PROTOCOL, protocol)]).await?,
+            )
+        };
+        let rpc = rpc.await.with_context(|| cannot_listen(&settings.address, settings::ADDRESS))?;
+
+        let daemon =
+            pages::daemon(conf, ("HdfsGateway", "HDFS Gateway"), shared.users.client.clone());
+        daemon.registry.register(rpc.source("HdfsGateway"));
+        let counted = Arc::clone(&shared);
+        daemon.registry.register(move |records| counted.collect(records));
+        // Several gateways may share a host.
+        let ports = Ports::open(&settings.http).await.unwrap_or_else(|error| {
+            tracing::warn!("failed to open the web port; this HDFS gateway has no metrics or health endpoints: {error:#}");
+            Ports::default()
+        });
+        let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
+
+        let stop = CancellationToken::new();
+        tokio::spawn(transfer::accept(
+            Arc::clone(&shared),
+            data,
+            settings.connections_max,
+            stop.clone(),
+        ));
+        let expiry = Arc::clone(&shared).expire_leases(settings.lease_hard_limit);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(expiry));
+        Ok(Self { shared, rpc, web, stop })
+    }
+
+    /// The address for `hdfs://`.
+    pub fn address(&self) -> SocketAddr {
+        self.rpc.address()
+    }
+
+    /// Where its web pages are.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.web.address()
+    }
+
+    /// Closes its ports, and the files that are open for writing.
+    pub async fn shutdown(self) {
+        self.stop.cancel();
+        let leases = &self.shared.leases;
+        let closed = async {
+            self.rpc.shutdown().await;
+            leases.revoke(leases.matching(|_, _| true)).await;
+        };
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await.is_err() {
+            tracing::warn!(
+                "timed out closing files; they stay open until their leases are recovered"
+            );
+        }
+        self.web.shutdown().await;
+    }
+}
+
+impl Shared {
+    async fn expire_leases(self: Arc<Self>, hard_limit: Duration) {
+        loop {
+            tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
+            let expired = self.leases.matching(|_, age| age >= hard_limit);
+            for file in &expired {
+                tracing::info!(
+                    path = file.path,
+                    "closing a file whose client has stopped renewing its lease"
+                );
+            }
+            self.leases.revoke(expired).await;
+        }
+    }
+
+    fn collect(&self, records: &mut Records) {
+        records
+            .record("HdfsGatewayMetrics")
+            .gauge("OpenFiles", self.leases.count() as u64)
+            .counter("ReadBytes", self.bytes_read.get())
+            .counter("WrittenBytes", self.bytes_written.get())
+            .counter("FailedTransfers", self.failed_transfers.get());
+    }
+}

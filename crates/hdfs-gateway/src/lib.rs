@@ -1,0 +1,48 @@
+//! Gateways for HDFS clients, over the same keys as `ofs://`.
+//!
+//! ```text
+//!  hdfs://     namenode/ (Hadoop RPC) ──► namespace.rs ──► ozone-client, as the calling user
+//!                 │ locates blocks            ▲
+//!              transfer/ (data port) ─► blocks.rs for reads, leases.rs for writes
+//!  webhdfs://  webhdfs/ (HTTP) ───────────────┘
+//! ```
+//! [`HdfsGateway`] is a NameNode and the only datanode that it names for a write, so a file's `KeyWriter` stays in one process. A
+//! packet is acknowledged only after an hsync. The blocks that readers see are ranges of the key, which any gateway can serve.
+//!
+//! Start reading at `namenode/mod.rs`, then `transfer/write.rs`.
+
+mod blocks;
+mod checksum;
+mod exception;
+mod gateway;
+mod httpfs;
+mod leases;
+mod namenode;
+mod namespace;
+mod pages;
+mod security;
+mod settings;
+mod tokens;
+mod transfer;
+mod users;
+mod webhdfs;
+
+mod proto {
+    #![allow(clippy::all, clippy::pedantic, missing_docs)]
+    include!(concat!(env!("OUT_DIR"), "/hdfs.rs"));
+}
+
+pub use gateway::HdfsGateway;
+pub use httpfs::HttpFs;
+
+/// Decodes any bytes as the input of the data port and as a WebHDFS request, for fuzzing.
+#[doc(hidden)]
+pub fn decode_anything(bytes: &[u8]) {
+    transfer::decode_anything(bytes);
+    let text = String::from_utf8_lossy(bytes);
+    let (path, query) = text.split_once('?').unwrap_or((&text, ""));
+    if let Ok(call) = webhdfs::Call::parse(path, query) {
+        assert!(call.path.starts_with('/') && !call.path.contains("//"));
+        let _ = (call.number("offset"), call.flag("overwrite"));
+    }
+}

@@ -1,0 +1,49 @@
+//! The calls for delegation tokens.
+
+use std::future::{Ready, ready};
+
+use super::Call;
+use crate::exception::{Class, Result};
+use crate::proto::{Empty, Number, Text, TokenMessage};
+use crate::tokens::Tokens;
+
+impl Call<'_> {
+    fn tokens(&self) -> Result<&Tokens> {
+        let tokens = self.shared.users.tokens.as_deref().filter(|_| self.context.proof.is_own());
+        tokens.ok_or_else(|| Class::Io.with("Delegation tokens can be issued, renewed and cancelled only with Kerberos authentication"))
+    }
+
+    /// Without security the reply is empty.
+    pub(super) fn issue_token(&self, renewer: Text) -> Ready<Result<TokenMessage>> {
+        let owner = (&*self.context.principal, self.context.real_user.as_deref());
+        let issue = |_| {
+            self.tokens().map(|tokens| tokens.issue("HDFS_DELEGATION_TOKEN", owner, &renewer.text))
+        };
+        ready(
+            self.shared
+                .users
+                .tokens
+                .as_ref()
+                .map(issue)
+                .transpose()
+                .map(|token| TokenMessage { token }),
+        )
+    }
+
+    pub(super) fn renew_token(&self, request: TokenMessage) -> Ready<Result<Number>> {
+        let expiry = self.tokens().and_then(|tokens| {
+            tokens.renew(&request.token.unwrap_or_default(), &self.context.user)
+        });
+        ready(expiry.map(|value| Number { value }))
+    }
+
+    pub(super) fn cancel_token(&self, request: TokenMessage) -> Ready<Result<Empty>> {
+        ready(
+            self.tokens()
+                .and_then(|tokens| {
+                    tokens.cancel(&request.token.unwrap_or_default(), &self.context.user)
+                })
+                .map(|()| Empty {}),
+        )
+    }
+}

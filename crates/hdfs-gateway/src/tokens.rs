@@ -1,0 +1,223 @@
+//! Delegation tokens and block tokens of a secure cluster.
+//!
+//! A token's password is an HMAC of its identifier under a secret that all gateways share, so any of them accepts it without a
+//! lookup. The price is that a delegation token needs no renewal, and that only the gateway that cancels one rejects it.
+
+use std::collections::HashMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use hadoop_auth::NameRules;
+use hadoop_auth::writable::{put_length, put_part, take_length, take_part};
+use hadoop_rpc::sasl::{InvalidToken, TokenOwner, TokenPasswords};
+use parking_lot::Mutex;
+use ring::hmac;
+
+use crate::exception::{Class, Result};
+use crate::proto::Token;
+
+/// Clients locate a block again when its token has expired.
+pub const BLOCK_TOKEN_LIFETIME: Duration = Duration::from_hours(10);
+const CANCELLED_MAX: usize = 1_000_000;
+
+/// Keeps a token of one kind from passing as the other.
+#[derive(Clone, Copy)]
+pub enum Purpose {
+    Delegation,
+    Block,
+}
+
+pub struct Tokens {
+    key: hmac::Key,
+    lifetime: Duration,
+    names: NameRules,
+    /// By password, with their expiry.
+    cancelled: Mutex<HashMap<Bytes, u64>>,
+}
+
+/// The fields of Hadoop's `AbstractDelegationTokenIdentifier` that matter here.
+pub struct Identifier {
+    pub owner: String,
+    renewer: String,
+    real_user: String,
+    expiry: u64,
+}
+
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+impl Identifier {
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![0];
+        [&self.owner, &self.renewer, &self.real_user]
+            .iter()
+            .for_each(|name| put_part(&mut bytes, name.as_bytes()));
+        let (sequence, key_id) = (u64::from(rand::random::<u32>() >> 1), 1);
+        [now_ms(), self.expiry, sequence, key_id]
+            .into_iter()
+            .for_each(|number| put_length(&mut bytes, number as usize));
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut rest = bytes.strip_prefix(&[0])?;
+        let mut name = || String::from_utf8(take_part(&mut rest)?.to_vec()).ok();
+        let (owner, renewer, real_user) = (name()?, name()?, name()?);
+        let (_issued, expiry) = (take_length(&mut rest)?, take_length(&mut rest)? as u64);
+        Some(Self { owner, renewer, real_user, expiry })
+    }
+}
+
+impl Tokens {
+    pub fn new(secret: &[u8], lifetime: Duration, names: NameRules) -> Self {
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, secret),
+            lifetime,
+            names,
+            cancelled: Mutex::default(),
+        }
+    }
+
+    pub fn password(&self, purpose: Purpose, identifier: &[u8]) -> Bytes {
+        Bytes::copy_from_slice(
+            hmac::sign(&self.key, &[&[purpose as u8], identifier].concat()).as_ref(),
+        )
+    }
+
+    pub fn is_signed(&self, purpose: Purpose, token: &Token) -> bool {
+        hmac::verify(
+            &self.key,
+            &[&[purpose as u8], &token.identifier[..]].concat(),
+            &token.password,
+        )
+        .is_ok()
+    }
+
+    pub fn short_name(&self, principal: &str) -> String {
+        self.names.short(principal).unwrap_or_else(|_| principal.to_owned())
+    }
+
+    /// For a user who has authenticated with Kerberos, directly or through `real_user`.
+    pub fn issue(
+        &self,
+        kind: &str,
+        (owner, real_user): (&str, Option<&str>),
+        renewer: &str,
+    ) -> Token {
+        let identifier = Identifier {
+            owner: owner.to_owned(),
+            renewer: self.short_name(renewer),
+            real_user: real_user.unwrap_or_default().to_owned(),
+            expiry: now_ms().saturating_add(self.lifetime.as_millis() as u64),
+        };
+        let identifier = Bytes::from(identifier.encode());
+        Token {
+            password: self.password(Purpose::Delegation, &identifier),
+            identifier,
+            kind: kind.to_owned(),
+            service: String::new(),
+        }
+    }
+
+    /// Does not check the password.
+    fn current(&self, bytes: &[u8]) -> Result<(Identifier, Bytes)> {
+        let identifier = Identifier::decode(bytes)
+            .ok_or_else(|| Class::InvalidToken.with("The delegation token is malformed"))?;
+        let password = self.password(Purpose::Delegation, bytes);
+        if identifier.expiry <= now_ms() || self.cancelled.lock().contains_key(&password) {
+            return Err(Class::InvalidToken.with(format!(
+                "The delegation token of {} is expired or cancelled",
+                identifier.owner
+            )));
+        }
+        Ok((identifier, password))
+    }
+
+    pub fn verify(&self, token: &Token) -> Result<Identifier> {
+        match self.is_signed(Purpose::Delegation, token) {
+            true => self.current(&token.identifier).map(|(identifier, _)| identifier),
+            false => {
+                Err(Class::InvalidToken
+                    .with("The delegation token was not issued by these gateways"))
+            }
+        }
+    }
+
+    /// Returns the expiry, which does not move.
+    pub fn renew(&self, token: &Token, user: &str) -> Result<u64> {
+        let identifier = self.verify(token)?;
+        match identifier.renewer == user {
+            true => Ok(identifier.expiry),
+            false => {
+                Err(Class::AccessControl.with(format!("{user} is not the renewer of the token")))
+            }
+        }
+    }
+
+    pub fn cancel(&self, token: &Token, user: &str) -> Result<()> {
+        let identifier = self.verify(token)?;
+        if identifier.renewer != user && self.short_name(&identifier.owner) != user {
+            return Err(
+                Class::AccessControl.with(format!("{user} is not authorized to cancel the token"))
+            );
+        }
+        let (mut cancelled, now) = (self.cancelled.lock(), now_ms());
+        if cancelled.len() >= CANCELLED_MAX {
+            cancelled.retain(|_, expiry| *expiry > now);
+        }
+        if cancelled.len() >= CANCELLED_MAX {
+            return Err(Class::Io
+                .with(format!("This gateway already keeps {CANCELLED_MAX} cancelled tokens")));
+        }
+        cancelled.insert(Bytes::copy_from_slice(&token.password), identifier.expiry);
+        Ok(())
+    }
+}
+
+impl TokenPasswords for Tokens {
+    fn find(&self, identifier: &[u8]) -> std::result::Result<TokenOwner, InvalidToken> {
+        let (Identifier { owner, real_user, .. }, password) =
+            self.current(identifier).map_err(|error| InvalidToken(error.message))?;
+        Ok(TokenOwner {
+            password: password.to_vec(),
+            user: owner,
+            real_user: Some(real_user).filter(|name| !name.is_empty()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gateway(secret: &str, lifetime: Duration) -> Tokens {
+        Tokens::new(secret.as_bytes(), lifetime, NameRules::default())
+    }
+
+    #[test]
+    fn a_token_is_valid_at_every_gateway_with_the_secret_and_only_as_issued() {
+        let token =
+            gateway("secret", Duration::from_hours(1)).issue("kind", ("alice", None), "yarn");
+        let other = gateway("secret", Duration::ZERO);
+        assert_eq!(other.verify(&token).unwrap().owner, "alice");
+        assert!(gateway("other", Duration::ZERO).verify(&token).is_err());
+        assert!(!other.is_signed(Purpose::Block, &token));
+        for at in 0..token.identifier.len() {
+            let mut forged = token.identifier.to_vec();
+            forged[at] ^= 1;
+            assert!(other.verify(&Token { identifier: forged.into(), ..token.clone() }).is_err());
+        }
+        assert!(other.verify(&other.issue("kind", ("alice", None), "")).is_err(), "it has expired");
+    }
+
+    #[test]
+    fn only_the_renewer_renews_and_only_it_or_the_owner_cancels() {
+        let tokens = gateway("secret", Duration::from_hours(1));
+        let token = tokens.issue("kind", ("alice", None), "yarn");
+        assert!(tokens.renew(&token, "yarn").unwrap() > now_ms());
+        assert!(tokens.renew(&token, "alice").is_err() && tokens.cancel(&token, "bob").is_err());
+        tokens.cancel(&token, "alice").unwrap();
+        assert!(tokens.find(&token.identifier).is_err());
+    }
+}

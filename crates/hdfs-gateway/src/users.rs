@@ -1,0 +1,54 @@
+//! One client for each user, so that the Ozone Manager authorizes and audits every call as that user's.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use ozone_client::fs::OzoneFileSystem;
+use ozone_client::{OmAddress, OzoneClient};
+use ozone_config::Configuration;
+use quick_cache::sync::Cache;
+
+use crate::namespace::Namespace;
+use crate::security::Security;
+use crate::settings::View;
+use crate::tokens::Tokens;
+
+/// Each has a connection to the Ozone Manager. The connections to datanodes are shared.
+const USERS_CACHED_MAX: usize = 1024;
+
+pub struct Users {
+    pub client: OzoneClient,
+    pub view: View,
+    /// In a secure cluster.
+    pub tokens: Option<Arc<Tokens>>,
+    known: Cache<String, Arc<Namespace>>,
+}
+
+impl Users {
+    pub fn new(
+        conf: &Configuration,
+        view: View,
+        security: Option<&Security>,
+    ) -> anyhow::Result<Self> {
+        let client = OzoneClient::new(
+            security.map_or(conf, |security| &security.logged_in),
+            &OmAddress::default(),
+        )?;
+        let tokens = security.map(|security| Arc::clone(&security.tokens));
+        Ok(Self { client, view, tokens, known: Cache::new(USERS_CACHED_MAX) })
+    }
+
+    pub fn namespace(&self, user: &str) -> Arc<Namespace> {
+        let Ok(namespace) = self.known.get_or_insert_with(user, || {
+            let client = match self.tokens {
+                Some(_) => self.client.for_proxy_user(user),
+                None => self.client.for_simple_user(user),
+            };
+            let root =
+                self.view.root.as_ref().map(|(volume, bucket)| (volume.as_str(), bucket.as_str()));
+            let fs = OzoneFileSystem::with_client(client, self.view.fs.clone(), root);
+            Ok::<_, Infallible>(Arc::new(Namespace { fs, block_bytes: self.view.block_bytes }))
+        });
+        namespace
+    }
+}
