@@ -123,7 +123,8 @@ async fn a_short_range_takes_one_request_to_each_replica_until_an_intact_one() {
         assert_eq!(found, data[from..data.len().min(from + 10)]);
         assert_eq!(
             cluster.nodes.iter().map(|node| node.calls()).collect::<Vec<_>>(),
-            [calls, calls, 0]
+            // The corrupt replica also gets a report.
+            [2 * calls, calls, 0]
         );
     }
 }
@@ -155,7 +156,8 @@ async fn a_small_block_takes_one_request_to_each_replica_until_a_sound_one() {
     let mut reader =
         BlockReader::open(&cluster.fresh_client(), &location, 0, 20_000).await.unwrap();
     assert_eq!(reader.next().await.unwrap(), Some(text(20_000)));
-    assert_eq!(cluster.nodes.iter().map(|node| node.calls()).collect::<Vec<_>>(), [1, 1, 0]);
+    // The corrupt replica also gets a report.
+    assert_eq!(cluster.nodes.iter().map(|node| node.calls()).collect::<Vec<_>>(), [2, 1, 0]);
 }
 
 #[tokio::test]

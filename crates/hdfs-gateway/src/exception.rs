@@ -1,4 +1,4 @@
-//! Errors as the Java exceptions by which HDFS clients tell them apart.
+//! Errors as the Java exceptions that HDFS clients expect.
 
 use std::fmt;
 use std::io::ErrorKind;

@@ -87,12 +87,8 @@ pub mod mark {
     pub const DELETED: &str = "deletedHsyncKey";
     /// On an open key: another writer replaced its visible half.
     pub const OVERWRITTEN: &str = "overwrittenHsyncKey";
-    /// On the open key of an append: how many of its blocks the file had before. Its expiry must not free them, because a
-    /// restore from a snapshot may have given them to another key by then.
-    pub const INHERITED_BLOCKS: &str = "ozonideInheritedBlocks";
     /// All of the above.
-    pub const OF_LEASES: [&str; 5] =
-        [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN, INHERITED_BLOCKS];
+    pub const OF_LEASES: [&str; 4] = [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN];
     /// A deleted key that had been committed.
     pub const COUNTED: &str = "CKDEL";
 }

@@ -46,7 +46,7 @@ pub struct State {
     pub checkpointed: (u64, u64),
     /// In the order of their sequence numbers, from the image's `next` on.
     sealed: VecDeque<Sealed>,
-    /// The open batch is to be sealed as soon as the window has room.
+    /// The open batch is to be sealed as soon as the window has space.
     must_seal: bool,
     failure: Option<DiskError>,
     /// Held by the reads that began since the last checkpoint.
@@ -160,7 +160,7 @@ impl Log {
         }
     }
 
-    /// Lets `change` add to the open batch, once that has room.
+    /// Lets `change` add to the open batch, once that has space.
     pub async fn append(self: &Arc<Self>, change: impl FnOnce(&mut State)) -> Result<()> {
         let mut change = Some(change);
         self.wait_for(|state| {

@@ -75,8 +75,7 @@ pub(in crate::command) fn apply(
     key::set_metadata(&mut file, mark::HSYNC_CLIENT, &append.client_id.cast_signed().to_string());
     file.update_id = Some(tx.at.index);
     // The lease counts from this time.
-    let mut open = KeyInfo { modification_time: append.now, ..file.clone() };
-    key::set_metadata(&mut open, mark::INHERITED_BLOCKS, &key::blocks(&file).count().to_string());
+    let open = KeyInfo { modification_time: append.now, ..file.clone() };
     tx.ns.put(bucket.layout.open_keys(), tables::with_id(&row, append.client_id), &open);
     crate::names::leaf(name).clone_into(&mut file.key_name);
     tx.ns.put(bucket.layout.keys(), row, &file);

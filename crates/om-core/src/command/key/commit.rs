@@ -75,7 +75,6 @@ impl Write for CommitKeyRequest {
         let still_open = first_hsync.then(|| open.clone());
         let is_copy = Operation::is_copy(&open, tx);
         let (mut key, unused) = finish(open, args, tx.at);
-        key.metadata.retain(|pair| pair.key != mark::INHERITED_BLOCKS);
         if is_copy {
             Operation::Copy.strip_metadata(&mut key);
         }

@@ -7,7 +7,7 @@ use om_proto::{BucketLayoutProto, DeleteOpenKeysRequest, KeyInfo, OpenKeyBucket}
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key::{self, block_of, mark};
+use crate::key::{self, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::reclaim::{self, DeletedRow, Unwanted};
@@ -102,10 +102,7 @@ fn uncommitted(mut open: KeyInfo, visible: &[KeyInfo]) -> KeyInfo {
     let earlier = open.key_location_list.len().saturating_sub(1);
     open.key_location_list.drain(..earlier);
     let shared: HashSet<_> = visible.iter().flat_map(key::blocks).map(block_of).collect();
-    let inherited =
-        key::metadata(&open, mark::INHERITED_BLOCKS).and_then(|count| count.parse().ok());
     for list in &mut open.key_location_list {
-        list.key_locations.drain(..list.key_locations.len().min(inherited.unwrap_or(0)));
         list.key_locations.retain(|block| !shared.contains(&block_of(block)));
     }
     // No bucket was charged for these blocks, so none gets anything back.
