@@ -40,7 +40,9 @@ pub fn normalize(path: &str) -> Result<String> {
     if !path.starts_with('/')
         || parts.iter().any(|part| matches!(*part, "." | "..") || part.contains(':'))
     {
-        return Err(Class::InvalidPath.with(format!("Invalid path name {path}")));
+        return Err(Class::InvalidPath.with(format!(
+            "Invalid path name {path}: it must be absolute, without ':', '.' and '..'"
+        )));
     }
     Ok(format!("/{}", parts.join("/")))
 }
@@ -98,7 +100,10 @@ impl Namespace {
     pub async fn open(&self, path: &str) -> Result<FileHandle> {
         match Box::pin(self.fs.open_file(path)).await {
             Ok(file) => Ok(file),
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput) => {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
+                    || error.status() == Some(Status::InvalidKeyName) =>
+            {
                 match self.status(path).await?.is_directory {
                     true => Err(Class::FileNotFound.with(format!("Path is not a file: {path}"))),
                     false => Err(error.into()),

@@ -1,6 +1,7 @@
 //! One client for each user, so that the Ozone Manager authorizes and audits every call as that user's.
 
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use ozone_client::fs::OzoneFileSystem;
@@ -35,7 +36,26 @@ impl Users {
             &OmAddress::default(),
         )?;
         let tokens = security.map(|security| Arc::clone(&security.tokens));
-        Ok(Self { client, view, tokens, known: Cache::new(USERS_CACHED_MAX) })
+        let users = Self { client, view, tokens, known: Cache::new(USERS_CACHED_MAX) };
+        users.check_root();
+        Ok(users)
+    }
+
+    /// Logs a root that clients cannot use. The gateway still runs, since the bucket or the Ozone Manager may come later.
+    fn check_root(&self) {
+        let Some((volume, bucket)) = self.view.root.clone() else { return };
+        let fs = OzoneFileSystem::with_client(
+            self.client.clone(),
+            self.view.fs.clone(),
+            Some((&volume, &bucket)),
+        );
+        tokio::spawn(async move {
+            if let Err(error) = Box::pin(fs.status("/")).await
+                && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
+            {
+                tracing::error!(%error, "/{volume}/{bucket} (ozonide.hdfs.root) does not exist or is not a file system bucket");
+            }
+        });
     }
 
     pub fn namespace(&self, user: &str) -> Arc<Namespace> {

@@ -58,6 +58,8 @@ struct Scanner {
     scm: ScmClient,
     datanodes: Datanodes,
     is_secure: bool,
+    /// `--status`.
+    only_shows: bool,
 }
 
 /// Runs `ozone admin container scan`.
@@ -73,7 +75,8 @@ pub fn run(session: &Session, args: &ScanArgs) -> Result<(), Failure> {
     } else {
         Datanodes::new(BlockSettings::load(&session.conf)?)
     };
-    let scanner = Scanner { scm: args.scm.client(session)?, datanodes, is_secure };
+    let scanner =
+        Scanner { scm: args.scm.client(session)?, datanodes, is_secure, only_shows: args.status };
     session.block_on(async {
         let (mut worst, mut starts) = (Outcome::Clean, !args.status);
         let mut pending: Vec<_> = ids.into_iter().map(|id| (ContainerId(id), Vec::new())).collect();
@@ -160,9 +163,10 @@ impl Scanner {
         };
         let request = scan::request(id.0.cast_signed(), &node.uuid, token, starts);
         let (outcome, state) = match self.datanodes.send(&node, request).await {
-            Ok(it) => {
-                describe(&it.read_container.and_then(|it| it.container_data).unwrap_or_default())
-            }
+            Ok(it) => describe(
+                &it.read_container.and_then(|it| it.container_data).unwrap_or_default(),
+                self.only_shows,
+            ),
             Err(error) => (Outcome::Failed, format!("FAILED: {error}")),
         };
         let index = replica.replica_index.filter(|index| *index > 0);
@@ -171,7 +175,7 @@ impl Scanner {
     }
 }
 
-fn describe(replica: &ContainerDataProto) -> (Outcome, String) {
+fn describe(replica: &ContainerDataProto, only_shows: bool) -> (Outcome, String) {
     let get = |key| replica.metadata.iter().rfind(|pair| pair.key == key).map(|pair| pair.value());
     let Some(state) = get(scan::STATE) else {
         return (
@@ -179,13 +183,17 @@ fn describe(replica: &ContainerDataProto) -> (Outcome, String) {
             "FAILED: the datanode does not support on-demand scans".to_owned(),
         );
     };
+    // A corrupt replica stays UNHEALTHY until it is repaired.
+    let is_repaired =
+        only_shows && state == scan::CORRUPT && replica.state().as_str_name() == "CLOSED";
     let outcome = match state {
+        _ if is_repaired => Outcome::Clean,
         scan::QUEUED | scan::RUNNING => Outcome::Pending,
         scan::HEALTHY | scan::NONE => Outcome::Clean,
         scan::CORRUPT => Outcome::Corrupt,
         _ => Outcome::Failed,
     };
-    let mut text = state.to_owned();
+    let mut text = if is_repaired { "REPAIRED" } else { state }.to_owned();
     if let Some(bytes) = get(scan::BYTES).and_then(|bytes| bytes.parse::<i64>().ok()) {
         let percent = bytes.saturating_mul(100) / replica.bytes_used().max(1);
         text += &format!(" {}%", percent.min(100));

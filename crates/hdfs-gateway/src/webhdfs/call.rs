@@ -33,8 +33,11 @@ impl Call {
         {
             parameters.entry(name.to_ascii_lowercase()).or_insert_with(|| value.into_owned());
         }
-        let mut call =
-            Self { path: normalize(&format!("/{path}"))?, operation: String::new(), parameters };
+        let mut call = Self {
+            path: normalize(&format!("/{}", path.trim_start_matches('/')))?,
+            operation: String::new(),
+            parameters,
+        };
         call.operation = call.required("op")?.to_ascii_uppercase();
         Ok(call)
     }

@@ -13,6 +13,8 @@ const CLOSES_PER_TURN_MAX: usize = 10_000;
 
 /// Turns of resending after which a container without any copy counts as never made.
 const PHANTOM_TURNS: u64 = 5;
+/// By then every member of an erasure-coded pipeline has reported the replica that the first write creates.
+const FIRST_WRITE_TIMEOUT_MS: Millis = 5 * 60_000;
 
 impl Core {
     /// Somebody wants this container closed: a full copy, a failing pipeline, an operator.
@@ -92,6 +94,25 @@ impl Core {
         for id in self.ledger.open_containers_without_pipeline() {
             self.close_container(id, now);
         }
+        for id in self.incomplete_erasure_coded_containers(now) {
+            self.close_container(id, now);
+        }
+    }
+
+    /// Open erasure-coded containers that a member still lacks, such as after it lost a disk while SCM was down. Nothing else
+    /// notices that, and only a closed container is reconstructed.
+    fn incomplete_erasure_coded_containers(&self, now: Millis) -> Vec<ContainerId> {
+        let pipelines =
+            self.ledger.pipelines().filter(|it| matches!(it.replication, ReplicationConfig::Ec(_)));
+        let incomplete = pipelines.flat_map(|pipeline| {
+            let open =
+                self.ledger.open_containers(pipeline.id).filter_map(|id| self.ledger.container(id));
+            open.filter(move |container| {
+                (1..pipeline.members.len()).contains(&container.replicas.len())
+                    && self.time_in_state(container, now) >= FIRST_WRITE_TIMEOUT_MS
+            })
+        });
+        incomplete.map(|container| container.id).collect()
     }
 
     /// A container that no datanode ever reported: no replica will close

@@ -131,6 +131,31 @@ fn an_open_container_whose_blocks_are_deleted_is_closed() {
 }
 
 #[test]
+fn an_open_container_that_a_member_lacks_is_closed() {
+    for (holders, expected) in [(5, ContainerState::Open), (4, ContainerState::Closing)] {
+        let mut world = cluster(&["/a"; 5]);
+        let id = allocate(&mut world, &request()).unwrap().container;
+        for index in 1..=holders {
+            let replica = ContainerReplicaProto {
+                container_id: id.0.cast_signed(),
+                ..unit(index, State::Open)
+            };
+            world.report(index, replica);
+        }
+        for (wait, expected) in [(0, ContainerState::Open), (5 * 60_000, expected)] {
+            world.pass(wait);
+            world.core.close_expired_containers(world.now);
+            world.settle();
+            assert_eq!(
+                world.core.ledger.container(id).unwrap().state,
+                expected,
+                "{holders} replicas"
+            );
+        }
+    }
+}
+
+#[test]
 fn too_few_datanodes_are_counted_in_the_error() {
     let mut world = cluster(&["/a"; 5]);
     let wide = BlockRequest { replication: ec("rs-6-3-1024k"), ..request() };
