@@ -67,7 +67,8 @@ SUITES = [
         1,
         TORTURE,
     ),
-    Step("secure", "tests/interop/secure", 300, 1, SECURITY),
+    # Alone: its tokens live for 10 s, which a JVM without a core of its own can exceed.
+    Step("secure", "tests/interop/secure", 300, 2, SECURITY),
     Step("contract", "tests/contract/run", 240, 1.5, (*NAMESPACE, "tests/contract")),
     Step("hdfs", "tests/hdfs/run", 240, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
     Step("block-volumes", "tests/nbd/run", 240, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),

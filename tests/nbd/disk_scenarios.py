@@ -31,7 +31,7 @@ def compare(file: pathlib.Path, uri: str, *options: str) -> None:
 
 def fio(it: Served, uri: str, *options: str) -> None:
     common = ("--ioengine=nbd", "--size=16M", "--bsrange=512-64k", "--iodepth=16", "--verify=crc32c", "--verify_state_save=0")
-    run("fio", "--name=verify", f"--uri={uri}", f"--aux-path={it.work}", *common, *options)
+    run("fio", f"--aux-path={it.work}", "--name=verify", *common, f"--uri={uri}", *options)
 
 
 def images(options: Options) -> str:
@@ -109,7 +109,8 @@ def errors(options: Options) -> str:
         it.disk("snapshot", DISK, "one")
         require(it.connect(f"{DISK}@one").write(0, data) == nbd.EPERM, "a snapshot takes a write")
 
-        run(*it.ozone, "sh", "bucket", "setquota", BUCKET, "--space-quota", "1KB")
+        used = json.loads(run(*it.ozone, "sh", "bucket", "info", BUCKET))["usedBytes"]
+        run(*it.ozone, "sh", "bucket", "setquota", BUCKET, "--space-quota", f"{used + 100}B")
         require(client.write(MB, b"q" * BLOCK, nbd.FUA) == nbd.ENOSPC, "the quota is not reported")
         run(*it.ozone, "sh", "bucket", "clrquota", BUCKET, "--space-quota")
         wait_until("a flush succeeds", lambda: client.request(nbd.FLUSH)[0] == 0)
@@ -347,6 +348,7 @@ def secure(options: Options) -> str:
 
     try:
         wait_until("the cluster runs", lambda: "Ctrl-C" in process.log.read_text() or not process.alive())
+        require(process.alive(), process.log.read_text())
         ozone = (options.binary, "--config", root / "data/conf")
         run(*ozone, "sh", "volume", "create", "/vol")
         run(*ozone, "sh", "volume", "addacl", "/vol", "-a", "world::r")

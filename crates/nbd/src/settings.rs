@@ -57,7 +57,10 @@ impl Settings {
 pub fn logged_in(conf: &Configuration, host: &str) -> anyhow::Result<Configuration> {
     let (mut conf, method) = (conf.clone(), hadoop_auth::method(conf)?);
     if method != Method::Claim {
-        let principal = conf.string(PRINCIPAL, "nbd/_HOST@REALM")?;
+        let principal = match method {
+            Method::Keys => format!("nbd/_HOST@{}", hadoop_auth::keys::REALM),
+            _ => conf.string(PRINCIPAL, "nbd/_HOST@REALM")?,
+        };
         conf.set(LOGIN_PRINCIPAL, principal.replace("_HOST", &host.to_lowercase()));
     }
     if method == Method::Kerberos {

@@ -259,12 +259,12 @@ async fn secure(
     })??;
     let Users { user, real_user } = users;
     let speaks_for = match (name, real_user) {
+        // The server must allow that. Omitting it would silently give the user the rights of our own key or token.
+        (_, Some(_)) => Some(user),
         // The token says whose it is.
         _ if with_token => None,
-        // For somebody else, who the server must let us speak for.
-        (Some(_), Some(_)) => Some(user),
         (Some(name), None) => Some(name),
-        (None, _) => Some(user),
+        (None, None) => Some(user),
     };
     let context = super::context(client, speaks_for, None, protocol);
     // Before the calls that wait already.

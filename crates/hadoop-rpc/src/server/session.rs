@@ -372,7 +372,7 @@ impl Session {
         })
     }
 
-    /// Who has proven a name may act for others with a ticket, if the rules allow it, and for nobody else with a token.
+    /// Who has proven a name may act for others with a ticket or a key, if the rules allow it, and for nobody else with a token.
     fn proven(&self, proven: Proven, claimed: String, protocol: String) -> Result<Peer, Refusal> {
         let Proven { name, real_user, proof, .. } = proven;
         let default = NameRules::default();
@@ -384,7 +384,7 @@ impl Session {
         };
         let (principal, real_user) = if claimed.is_empty() || claimed == name {
             (name, real_user)
-        } else if proof != Proof::Kerberos {
+        } else if !proof.is_own() {
             let message = format!(
                 "Authenticated user ({name} (auth:TOKEN)) doesn't match what the client claims to be \
                  ({claimed} (auth:SIMPLE))"
