@@ -361,7 +361,9 @@ def secure(options: Options) -> str:
         fails("PERMISSION_DENIED", *qemu_io(bob, "read 0 512"))
         (forged / "ca-cert.pem").write_bytes((root / "ca.pem").read_bytes() + (root / "other.pem").read_bytes())
         fails("", *qemu_io(forged, "read 0 512"))
-        wait_until("the forged certificate is logged", lambda: "UnknownIssuer" in process.log.read_text())
+        # GnuTLS withholds a certificate from an issuer that the server does not name.
+        causes = ("UnknownIssuer", "no certificates")
+        wait_until("the foreign certificate is logged", lambda: any(cause in process.log.read_text() for cause in causes))
         require(nbd.Client(port).go("vol/disks/vm")[0] == nbd.REPLY_ERROR + 5, "a client without TLS is served")
         owners = {key["owner"] for key in json.loads(run(*ozone, "sh", "key", "list", "--all", "/vol/disks")) if "/log/" in key["name"]}
         if owners != {"alice"}:
