@@ -90,8 +90,7 @@ def docker_compose() -> list[str]:
 
 def install_hadoop(directory: Path) -> None:
     """Creates `hdfs`, which takes `--config DIR dfs ...` and has only Hadoop's own jars, and puts Ozone's jar beside it."""
-    (TARGET / "contract").mkdir(parents=True, exist_ok=True)
-    class_path = runpy.run_path(str(ROOT / "tests/contract/run"))["class_path"](TARGET / "contract")
+    class_path = runpy.run_path(str(ROOT / "tests/contract/hadoop_jars.py"))["class_path"]()
     if not class_path:
         raise Unavailable("failed to download Hadoop")
     jars = class_path.split(":")
