@@ -378,3 +378,12 @@ async fn measure_small_writes() {
     println!("{:.0} writes/s", (WRITERS * WRITES) as f64 / seconds);
     node.raft.shutdown().await;
 }
+
+#[test]
+fn a_removal_that_is_repeated_after_another_has_succeeded_succeeds() {
+    let (root, machines) = (tempfile::tempdir().unwrap(), crate::machine::Machines::default());
+    let (disk, group) = (ratis_log::Disk::open(root.path()).unwrap(), uuid::Uuid::from_u128(33));
+    multiraft::removal::remove(&disk, group, &machines, true).unwrap();
+    assert_eq!(*machines.removed.lock(), [group]);
+    assert!(machines.drained.lock().is_empty());
+}
