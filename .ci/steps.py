@@ -42,7 +42,7 @@ REQUIRED = [
     Step("clippy", "cargo clippy --release --locked --workspace --all-targets -- -D warnings"),
     Step("build", "cargo build --release --locked --bins"),
     Step("build-tests", "cargo test --release --locked --no-run"),
-    Step("tests", "cargo test --release --locked"),
+    Step("tests", "cargo test --release --locked --no-fail-fast"),
     Step("released-data", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/check {OZONE}"),
     Step("released-programs", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/program/run {OZONE} ."),
 ]
