@@ -74,13 +74,13 @@ fn load_volume(
     let finalized = finalized_blocks(volume)?;
     let mut count = 0;
     for (id, dir) in container_dirs(volume) {
-        match load_container(store, volume, id, &dir, listed) {
+        match load_container(store, volume, id, &dir) {
             Ok(Some(container)) => {
                 if let Some(blocks) = finalized.get(&container.id()) {
                     container.finalized.write().extend(blocks);
                 }
                 count += 1;
-                store.enter(container);
+                store.enter(container, listed.get(&id).copied().flatten());
             }
             Ok(None) => {}
             Err(error) => {
@@ -105,7 +105,6 @@ fn load_container(
     volume: &Arc<Volume>,
     id: ContainerId,
     dir: &Path,
-    listed: &Listed,
 ) -> Result<Option<Container>, anyhow::Error> {
     let (host, path) = (&volume.host, descriptor_path(dir, id));
     let has_descriptor = host.exists(&path);
@@ -127,13 +126,6 @@ fn load_container(
         tracing::info!(container = %id, state = %descriptor.state, "removing an incomplete or deleted replica");
         store.remove_interrupted(volume, dir, &descriptor, schema)?;
         return Ok(None);
-    }
-    if let Some(Some(index)) = listed.get(&id)
-        && descriptor.replica_index > 0
-        && *index != descriptor.replica_index
-    {
-        let ours = descriptor.replica_index;
-        anyhow::bail!("it has replica index {ours}, but {index} was created here last");
     }
     if is_copy {
         // Nobody goes on rebuilding it, but its blocks may be the only ones left.

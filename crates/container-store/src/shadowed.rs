@@ -34,13 +34,17 @@ fn is_empty(container: &Container) -> bool {
 
 impl ContainerStore {
     /// At the start: of two replicas the more useful one is served. Those of an erasure-coded group cannot be compared: the
-    /// first one stays (`ContainerReader.resolveDuplicate`).
-    pub(crate) fn enter(&self, container: Container) {
+    /// one with `last_index`, the replica index that was created here last, is served, and otherwise the first.
+    pub(crate) fn enter(&self, container: Container, last_index: Option<u32>) {
         let container = Arc::new(container);
         let mut containers = self.containers.write();
         if let Some(other) = containers.get(&container.id()) {
             let is_coded = other.replica_index() > 0 || container.replica_index() > 0;
-            let first_stays = is_coded || rank(other) >= rank(&container);
+            let is_last = |it: &Container| Some(it.replica_index()) == last_index;
+            let first_stays = match is_coded {
+                true => is_last(other) || !is_last(&container),
+                false => rank(other) >= rank(&container),
+            };
             let (kept, left) = if first_stays { (other, &container) } else { (&container, other) };
             tracing::error!(
                 container = %container.id(), kept = %kept.dir().display(), left = %left.dir().display(),

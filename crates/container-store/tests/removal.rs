@@ -201,6 +201,25 @@ fn a_second_replica_on_another_volume_is_served_once_the_first_is_deleted() {
 }
 
 #[test]
+fn a_replica_with_an_earlier_index_is_served_once_the_later_one_is_deleted() {
+    let node = Node::new();
+    for (disk, index) in [("d1", 5), ("d2", 3)] {
+        let _ = fs::remove_dir_all(node.dir.path().join("meta"));
+        let store = node.start_on("dn-1", &[disk]);
+        let container = store.create(ID, &NewContainer::open("pipeline", index)).unwrap();
+        store.close_container(&container).unwrap();
+        store.close().unwrap();
+    }
+    let store = node.start_on("dn-1", &["d1", "d2"]);
+    for index in [3, 5] {
+        let served = store.get(ID).unwrap();
+        assert_eq!(served.replica_index(), index);
+        store.delete_container(&served, ReplicaDeletion::Empty).unwrap();
+    }
+    assert!(store.get(ID).is_none());
+}
+
+#[test]
 fn an_interrupted_repair_does_not_raise_the_bcsid() {
     let (one, two) = (Node::new(), Node::new());
     let (behind, peer) = (one.start("dn-1"), two.start("dn-2"));

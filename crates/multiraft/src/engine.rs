@@ -417,8 +417,16 @@ impl Engine {
         }
     }
 
-    /// Creates a group.
+    /// Creates a group. Like a removal, this continues if the caller is cancelled.
     pub async fn add_group(
+        self: Arc<Self>,
+        id: GroupId,
+        peers: Vec<RaftPeerProto>,
+    ) -> Result<(), RaftError> {
+        tokio::spawn(self.create(id, peers)).await.map_err(|_| RaftError::AlreadyClosed(id))?
+    }
+
+    async fn create(
         self: Arc<Self>,
         id: GroupId,
         peers: Vec<RaftPeerProto>,
@@ -488,8 +496,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Stops a group and removes its directory.
+    /// Stops a group and removes its directory. The removal continues if the caller is cancelled: its disk work cannot be, and
+    /// must not overlap with another removal.
     pub async fn remove_group(self: Arc<Self>, id: GroupId, delete: bool) -> Result<(), RaftError> {
+        let removal = tokio::spawn(self.stop_and_remove(id, delete));
+        removal.await.map_err(|_| RaftError::AlreadyClosed(id))?
+    }
+
+    async fn stop_and_remove(self: Arc<Self>, id: GroupId, delete: bool) -> Result<(), RaftError> {
         let _changing = self.changing.lock().await;
         let running = self.groups.write().remove(&id);
         if let Some(running) = running {

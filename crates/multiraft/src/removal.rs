@@ -96,14 +96,6 @@ pub fn remove(
     machines: &dyn StateMachines,
     delete: bool,
 ) -> Result<(), RaftError> {
-    // Of two concurrent removals, one fails on the log's lock. It is repeated after the other has removed the directory.
-    let directory = disk.state_machine_directory(group);
-    if disk.path().is_dir()
-        && directory.parent().is_some_and(|it| matches!(it.try_exists(), Ok(false)))
-    {
-        machines.removed(group);
-        return Ok(());
-    }
     let removed = drain(disk, group, machines).and_then(|is_drained| {
         let keep_in = (!delete || !is_drained).then(|| disk.path().join(REMOVED_GROUPS));
         disk.remove_group(group, keep_in.as_deref()).map_err(|error| failed(group, &error))

@@ -172,6 +172,20 @@ async fn a_log_that_cannot_be_drained_is_kept_until_a_restart_drains_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removal_is_completed_when_its_caller_is_cancelled() {
+    let root = tempfile::tempdir().unwrap();
+    let node = single(root.path()).await;
+    node.write(GROUP, 0, "acknowledged").await.unwrap();
+    let directory = node.raft.info(GROUP).unwrap().directory;
+    drop(futures_util::FutureExt::now_or_never(node.raft.remove_group(GROUP)));
+    until("the group is removed", || *node.machines.removed.lock() == [GROUP]).await;
+    assert!(!directory.exists());
+    assert!(matches!(node.raft.remove_group(GROUP).await, Err(RaftError::GroupMismatch(_))));
+    assert_eq!(*node.machines.drained.lock(), [1]);
+    node.raft.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_log_is_purged_behind_snapshots_and_still_opens() {
     let root = tempfile::tempdir().unwrap();
     let mut node = Node::start("one", root.path(), |s| {
@@ -377,13 +391,4 @@ async fn measure_small_writes() {
     let seconds = start.elapsed().as_secs_f64();
     println!("{:.0} writes/s", (WRITERS * WRITES) as f64 / seconds);
     node.raft.shutdown().await;
-}
-
-#[test]
-fn a_removal_that_is_repeated_after_another_has_succeeded_succeeds() {
-    let (root, machines) = (tempfile::tempdir().unwrap(), crate::machine::Machines::default());
-    let (disk, group) = (ratis_log::Disk::open(root.path()).unwrap(), uuid::Uuid::from_u128(33));
-    multiraft::removal::remove(&disk, group, &machines, true).unwrap();
-    assert_eq!(*machines.removed.lock(), [group]);
-    assert!(machines.drained.lock().is_empty());
 }
