@@ -66,6 +66,7 @@ impl World {
             self.run(LOOK_MS);
             if look >= LOOKS_UNTIL_OPERATOR {
                 self.operate();
+                self.add_requested_datanode();
                 self.reclaim();
                 // As the OM does when their keys expire. Until then, SCM keeps a corrupt replica that has more blocks than its successor.
                 self.delete_blocks(&self.oracle.failed_groups());
@@ -100,6 +101,20 @@ impl World {
                 }
             }
         });
+    }
+
+    /// As SCM advises where a lost block keeps every replica of its container in place.
+    fn add_requested_datanode(&mut self) {
+        let core = self.scms.core();
+        let is_requested = self.container_ids().into_iter().any(|id| {
+            let explained = core.explain_container(id, self.now).unwrap_or_default();
+            self.oracle.blocks_of(id).any(|(_, block)| block.is_excused)
+                && explained.iter().any(|line| line.contains("add a datanode to rebuild"))
+        });
+        if is_requested && self.nodes.len() < 2 * crate::faults::NODES_MAX {
+            tracing::info!("an operator adds a datanode");
+            self.add_node(Settings { packs: true, syncs_chunks: true, volumes: 1 });
+        }
     }
 
     fn container_ids(&self) -> Vec<ContainerId> {

@@ -25,6 +25,13 @@ use crate::node::{NodeIndex, Rack};
 use crate::placement::{most_in_one_rack, replicas_in};
 use crate::{Core, Millis};
 
+const NO_FREE_DATANODE: &str = "every datanode in service has a replica already";
+const UNDECODABLE: &str =
+    "some blocks have too few intact cells to be decoded; the logs of the datanodes name them";
+/// No replica makes room then, since each may hold a cell that such a block needs.
+const UNDECODABLE_AND_NO_FREE_DATANODE: &str = "some blocks have too few intact cells to be decoded, so all replicas \
+    are kept; add a datanode to rebuild the other blocks, or delete the keys that `ozone admin fsck` names";
+
 type Indexes = SmallVec<[u8; 4]>;
 /// Datanodes whose replicas must be read whole before a deletion.
 type Unverified = Vec<NodeIndex>;
@@ -123,9 +130,10 @@ impl Core {
             plan.obstacle = Some("fewer replica indexes are left than it has data blocks");
         } else if copies.iter().any(is_undecodable) {
             plan.health = Health::Unhealthy;
-            plan.obstacle = Some(
-                "some blocks have too few intact cells to be decoded; the logs of the datanodes name them",
-            );
+            plan.obstacle = Some(match plan.obstacle {
+                Some(NO_FREE_DATANODE) => UNDECODABLE_AND_NO_FREE_DATANODE,
+                _ => UNDECODABLE,
+            });
         } else if readable < data {
             plan.health = Health::Unhealthy;
         } else if !census.lost.is_empty() || !leaving.is_empty() {
@@ -224,7 +232,7 @@ impl Core {
             }
         }
         if spare.is_none() && is_crowded {
-            plan.obstacle = Some("every datanode in service has a replica already");
+            plan.obstacle = Some(NO_FREE_DATANODE);
         }
         let needs_other_sources = sources.healthy.len() < ec.data as usize;
         let beside = census.racks.clone();
