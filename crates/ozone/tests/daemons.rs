@@ -366,8 +366,8 @@ fn certificates_are_listed_and_keys_rotated(host: &Host) {
         let list: Vec<serde_json::Value> = serde_json::from_str(&list).unwrap();
         list.iter().map(|it| it["serialNumber"].as_u64().unwrap()).collect()
     };
-    host.wait_until("certificates of the root, SCM, OM and datanode", || serials("").len() == 4);
     let all = serials("");
+    assert_eq!(all.len(), 4, "those of the root, SCM, the OM and the datanode");
     assert_eq!(serials(" --role scm"), all[..2]);
     assert_eq!(serials(&format!(" --start {} --count 2", all[1])), all[1..3]);
     let table = host.ok("alice", "admin cert list");

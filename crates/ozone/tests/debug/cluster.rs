@@ -28,6 +28,7 @@ impl Cluster {
         let mut command = Command::new(OZONE);
         command.args(["local", "run", "--scm-port", "0", "--om-port", "0"]);
         command.arg("-Dozone.scm.close.container.wait.duration=1s");
+        command.arg("-Dozone.scm.ha.dbtransactionbuffer.flush.interval=1s");
         command.args(options).env("OZONE_LOG_DIR", home.path().join("logs"));
         command.arg("--data-dir").arg(home.path().join("cluster"));
         let daemon = Daemon::start_cluster(&mut command);

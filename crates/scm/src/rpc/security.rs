@@ -188,6 +188,8 @@ impl CertificateProtocol {
                     kind == Ok(Type::ListCaCertificate) || asked.role == Some(NodeType::Scm.into());
                 let table =
                     if is_of_scm { &tables::SCM_CERTIFICATES } else { &tables::VALID_CERTIFICATES };
+                // A certificate that was just issued is still in the transaction buffer.
+                self.flush().await?;
                 let rows = table.rows(&*self.machine.store(), Range::ALL);
                 let mut rows = rows.map_err(|error| RpcError::io(error.to_string()))?;
                 // A key is a serial number without leading zeros: the shorter one is the smaller.
