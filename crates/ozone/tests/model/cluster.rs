@@ -78,6 +78,15 @@ impl Cluster {
         Ok(Self { local, admin, home, http, runs: AtomicU64::new(0) })
     }
 
+    /// What `ozone admin fsck` counts.
+    pub async fn fsck_summary(&self) -> anyhow::Result<serde_json::Value> {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ozone"));
+        command.env("OZONE_CONF_DIR", self.local.directory().join("conf"));
+        command.args(["admin", "fsck", "--json"]);
+        let output = tokio::task::spawn_blocking(move || command.output()).await??;
+        Ok(serde_json::from_slice::<serde_json::Value>(&output.stdout)?["summary"].take())
+    }
+
     async fn add_user(&self, name: String) -> anyhow::Result<Account> {
         let key_file = self.home.path().join(&name);
         let cluster_keys = Keys::read(&self.local.keys().unwrap())?;

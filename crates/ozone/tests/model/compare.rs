@@ -20,9 +20,9 @@ use crate::s3;
 use crate::step::{Action, Age, Api, Caller, DIRECTORIES, FILES, Layout, USERS, User};
 
 /// Of a longer object only the end is read, which has the boundary between its parts.
-const READ_BYTES_MAX: usize = 200_000;
+pub const READ_BYTES_MAX: usize = 200_000;
 
-fn agree<T: PartialEq + Debug>(what: &str, actual: &T, expected: &T) -> anyhow::Result<()> {
+pub fn agree<T: PartialEq + Debug>(what: &str, actual: &T, expected: &T) -> anyhow::Result<()> {
     ensure!(actual == expected, "{what}:\n  actual   {actual:?}\n  expected {expected:?}");
     Ok(())
 }
@@ -58,6 +58,7 @@ impl Session<'_> {
         let prefix = ["", "", "d", "d/", "d/e/"].choose(&mut rng).unwrap();
         self.compare_listing(model, prefix, rng.random(), rng.random_range(1..6)).await?;
         self.compare_uploads(model).await?;
+        self.compare_snapshots((before, model), &mut rng).await?;
         self.compare_directory(model, DIRECTORIES.choose(&mut rng).unwrap()).await?;
 
         let mut caller =

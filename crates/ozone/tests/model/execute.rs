@@ -89,7 +89,7 @@ impl Session<'_> {
             }
             (_, Api::S3) => self.s3_call(*caller, operation, model).await?,
             (_, Api::Shell) => self.shell_command(*caller, operation).await?,
-            (_, Api::FileSystem) => match self.file_system_call(*caller, operation).await {
+            (_, Api::FileSystem) => match self.file_system_call(*caller, operation, model).await {
                 Ok(is_done) => is_done.then_some(()).ok_or_else(|| "false".to_owned()),
                 Err(error) => Err(error.to_string()),
             },
@@ -325,6 +325,7 @@ impl Session<'_> {
         &self,
         caller: Caller,
         operation: &Operation,
+        model: &Model,
     ) -> Result<bool, FsError> {
         let (fs, path) = (&self.account(caller.user.unwrap()).fs, |name| self.path(caller, name));
         match *operation {
@@ -332,6 +333,17 @@ impl Session<'_> {
                 let mut writer = fs.create(&path(name), content.len as u64, true).await?;
                 writer.write(content.bytes()).await?;
                 Ok(writer.close().await.map(|()| true)?)
+            }
+            Operation::Append(name, length) => {
+                let (mut writer, _) = fs.append(&path(name)).await?;
+                let old = model.current(name).map(|it| it.content).unwrap_or_default();
+                writer
+                    .write(Content { len: old.len + length, ..old }.bytes().slice(old.len..))
+                    .await?;
+                Ok(writer.close().await.map(|()| true)?)
+            }
+            Operation::Replace(from, to) => {
+                fs.move_to(&path(from), &path(to), true).await.map(|()| true)
             }
             Operation::Delete(name) => fs.delete(&path(name), false).await,
             Operation::DeleteRecursively(name) => fs.delete(&path(name), true).await,
@@ -384,6 +396,19 @@ impl Session<'_> {
             Operation::AddKeyAcl(name, grantee, rights) => {
                 let acl = format!("user:{}:{rights}", self.account(grantee).name);
                 self.shell(user, &["key", "addacl", "-a", &acl, &path(name)]).await
+            }
+            Operation::CreateSnapshot(name) => {
+                self.shell(user, &["snapshot", "create", &path(""), name]).await
+            }
+            Operation::DeleteSnapshot(name) => {
+                self.shell(user, &["snapshot", "delete", &path(""), name]).await
+            }
+            Operation::RestoreSnapshot(name, key) => {
+                self.shell(
+                    user,
+                    &["snapshot", "restore", &path(""), name, key.unwrap_or("--delete")],
+                )
+                .await
             }
             _ => bail!("the shell has no such operation"),
         }

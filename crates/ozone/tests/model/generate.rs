@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng};
 use crate::model::Model;
 use crate::step::{
     Action, Api, BucketAcl, Caller, Content, DIRECTORIES, Encryption, FILES, FIRST_PART_BYTES,
-    Layout, Operation, Properties, Retention, Run, Statement, Step, USERS, User,
+    Layout, Operation, Properties, Retention, Run, SNAPSHOTS, Statement, Step, USERS, User,
 };
 
 const STEPS: usize = 40;
@@ -204,7 +204,9 @@ impl Draw {
 
     fn file_system_call(&mut self, model: &Model) -> Operation {
         let (name, used) = (self.any_name(model), self.used_name(model));
-        match self.0.random_range(0..13) {
+        match self.0.random_range(0..18) {
+            13..=15 => Operation::Append(used, self.pick(&LENGTHS)),
+            16 | 17 => Operation::Replace(used, self.used_name(model)),
             0 | 1 => Operation::Put(name, self.content(), Properties::default()),
             2 => Operation::PutWithHsync(name, self.content()),
             3 => Operation::Delete(used),
@@ -218,7 +220,12 @@ impl Draw {
 
     fn shell_command(&mut self, model: &Model) -> Operation {
         let (name, used) = (self.any_name(model), self.used_name(model));
-        match self.0.random_range(0..13) {
+        let snapshots: Vec<_> = model.snapshots.keys().copied().chain([SNAPSHOTS[0]]).collect();
+        match self.0.random_range(0..24) {
+            13..=16 => Operation::CreateSnapshot(self.pick(&SNAPSHOTS)),
+            17 => Operation::DeleteSnapshot(self.pick(&snapshots)),
+            18..=20 => Operation::RestoreSnapshot(self.pick(&snapshots), None),
+            21..=23 => Operation::RestoreSnapshot(self.pick(&snapshots), Some(self.pick(&FILES))),
             0 | 1 => Operation::Put(name, self.content(), Properties::default()),
             11 | 12 => Operation::PutIfUnchanged(used, self.content()),
             2 => Operation::Delete(used),

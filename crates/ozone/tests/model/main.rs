@@ -18,6 +18,7 @@ mod model;
 mod predict;
 mod regressions;
 mod s3;
+mod snapshots;
 mod step;
 
 use std::time::{Duration, Instant};
@@ -181,4 +182,7 @@ async fn every_api_agrees_with_the_model() {
     });
     let reports = futures_util::future::join_all(shrunk).await;
     assert!(reports.is_empty(), "\n{}", reports.join("\n"));
+    let summary = cluster.fsck_summary().await.unwrap();
+    let findings = (&summary["missingKeys"], &summary["unreferencedBlocks"]);
+    assert_eq!(findings, (&0.into(), &0.into()), "{summary}");
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::access::Resource;
+use crate::snapshots::Snapshot;
 use crate::step::{Age, BucketAcl, Content, Layout, Properties, Retention, Run, Statement, User};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +60,10 @@ pub struct Model {
     pub bucket_acl: BucketAcl,
     pub bucket_policy: Vec<Statement>,
     pub user_policies: Vec<Statement>,
+    pub snapshots: BTreeMap<&'static str, Snapshot>,
+    pub deleted_snapshots: BTreeSet<&'static str>,
+    /// A conversion or rewrite may have left erasure-coded keys.
+    pub has_erasure_coding: bool,
     serials: u32,
 }
 
@@ -80,6 +85,9 @@ impl Model {
             bucket_acl: BucketAcl::Private,
             bucket_policy: Vec::new(),
             user_policies: run.user_policies.clone(),
+            snapshots: BTreeMap::new(),
+            deleted_snapshots: BTreeSet::new(),
+            has_erasure_coding: false,
             serials: 0,
         }
     }

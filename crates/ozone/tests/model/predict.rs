@@ -81,6 +81,11 @@ impl Request {
                 self.next.current(name)?;
                 self.put(name, content, Properties::default())
             }
+            O::Append(name, length) => self.append(name, length),
+            O::Replace(from, to) => self.replace(from, to),
+            O::CreateSnapshot(name) | O::DeleteSnapshot(name) | O::RestoreSnapshot(name, _) => {
+                self.snapshot_command(operation, name)
+            }
             O::BeginUpload(name, content, properties) => {
                 self.begin_upload(name, content, properties)
             }
@@ -136,7 +141,7 @@ impl Request {
             Operation::SetBucketPolicy(ref statements) => {
                 model.bucket_policy.clone_from(statements)
             }
-            Operation::Convert { .. } => {}
+            Operation::Convert { to_replicas } => model.has_erasure_coding |= !to_replicas,
             _ if model.is_tree() => return false,
             Operation::SetVersioning(true) => model.versioning = Versioning::Enabled,
             Operation::SetVersioning(false) if model.has_object_lock => return false,
@@ -495,11 +500,57 @@ impl Request {
         Some(is_written)
     }
 
+    /// Only the bucket's owner may change its snapshots.
+    fn snapshot_command(&mut self, operation: &Operation, name: &'static str) -> Outcome {
+        if self.next.deleted_snapshots.contains(name) {
+            return None;
+        }
+        if self.user() != User::Alice {
+            return Some(false);
+        }
+        match *operation {
+            Operation::RestoreSnapshot(_, key) => {
+                let mut statements = self.next.user_policies.iter().chain(&self.next.bucket_policy);
+                statements.all(|it| it.allows).then_some(())?;
+                self.next.restore_snapshot(name, key)
+            }
+            Operation::DeleteSnapshot(_) => {
+                self.next.deleted_snapshots.insert(name);
+                Some(self.next.snapshots.remove(name).is_some())
+            }
+            _ => Some(self.next.create_snapshot(name)),
+        }
+    }
+
+    /// It needs the rights of an overwrite, and changes only the bytes.
+    fn append(&mut self, name: &'static str, length: usize) -> Outcome {
+        if !self.is_plain(name) || self.next.has_erasure_coding {
+            return None;
+        }
+        self.looks_up(name);
+        self.create(name, Content::default(), Properties::default());
+        let is_tree = self.next.is_tree();
+        let Some(object) = self.next.current_mut(name) else { return Some(false) };
+        object.content.len += length;
+        Some(is_tree && object.properties.encryption.is_none())
+    }
+
+    fn replace(&mut self, from: &'static str, to: &'static str) -> Outcome {
+        let are_files = [from, to].iter().all(|it| self.next.current(it).is_some());
+        (self.next.is_tree() && are_files && from != to).then_some(())?;
+        self.looks_up(from);
+        self.looks_up(to);
+        self.needs(&[Action::DeleteObject], to, None);
+        self.moves(from, to);
+        Some(self.next.move_current(from, to))
+    }
+
     fn rewrite(&mut self, name: &'static str) -> Outcome {
         if !self.is_plain(name) || self.next.is_tree() && self.next.is_directory(name) {
             return None;
         }
         let Some(object) = self.next.current(name).cloned() else { return Some(false) };
+        self.next.has_erasure_coding = true;
         self.needs(&[Action::GetObject], name, None);
         self.create(name, object.content, object.properties);
         if !self.next.is_tree() && !self.next.may_rewrite(self.caller, &object) {

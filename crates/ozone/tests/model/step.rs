@@ -6,6 +6,8 @@ use bytes::Bytes;
 pub const FILES: [&str; 7] = ["a", "d", "d-1", "d/x", "d/y", "d/e/z", "secret/k"];
 /// Names of directories, as S3 writes them.
 pub const DIRECTORIES: [&str; 4] = ["a/", "d/", "d/e/", "secret/"];
+/// Names of snapshots. A deleted one is not used again in a run, since it stays taken until it is purged.
+pub const SNAPSHOTS: [&str; 4] = ["first", "second", "third", "fourth"];
 /// The first of two parts has the smallest size that S3 allows.
 pub const FIRST_PART_BYTES: usize = 5 << 20;
 
@@ -145,6 +147,8 @@ pub enum Operation {
     PutIfUnchanged(&'static str, Content),
     /// Writes half of a file and calls hsync; all APIs are compared. Then writes the rest, and closes it.
     PutWithHsync(&'static str, Content),
+    /// Adds so many bytes to a closed file, which continue its pattern.
+    Append(&'static str, usize),
     /// Creates a multipart upload and uploads its parts.
     BeginUpload(&'static str, Content, Properties),
     CompleteUpload(&'static str),
@@ -166,6 +170,8 @@ pub enum Operation {
     DeleteRecursively(&'static str),
     MakeDirectory(&'static str),
     Rename(&'static str, &'static str),
+    /// Renames a file over another one, as `hdfs://` does.
+    Replace(&'static str, &'static str),
     RenameDirectory(&'static str, &'static str),
     /// `ozone sh key rewrite` with another replication factor.
     Rewrite(&'static str),
@@ -182,6 +188,10 @@ pub enum Operation {
     SetBucketAcl(BucketAcl),
     SetBucketPolicy(Vec<Statement>),
     SetVersioning(bool),
+    CreateSnapshot(&'static str),
+    DeleteSnapshot(&'static str),
+    /// One key, or the whole bucket with `--delete`.
+    RestoreSnapshot(&'static str, Option<&'static str>),
     /// Converts all keys to erasure coding, or back to replicas. No client may see a difference.
     Convert {
         to_replicas: bool,
