@@ -76,6 +76,7 @@ SUITES = [
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 40, 1, (*NAMESPACE, *RAFT)),
     Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 50, 1, (*NAMESPACE, *RAFT)),
     Step("recovery", "tests/faults/recovery two-oms-lost all-scms-lost", 180, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
+    Step("restores", "tests/faults/restores --seed 1 --jobs 2", 240, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
     Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
     Step("deploy", "tests/deploy/run", 300, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
     Step("package", f"tools/package archive --binary {OZONE}", 30, 0.5, ("deploy/", "tools/package")),

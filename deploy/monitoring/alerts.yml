@@ -73,6 +73,16 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} containers are stuck in QUASI_CLOSED"}
+      - alert: BackupTooOld
+        expr: max by (service) (scm_recovery_metrics_newest_backup_age_seconds and on(instance) scmha_metrics_scmha_leader_state == 1) > 2 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "The newest backup of {{ $labels.service }} is {{ $value | humanizeDuration }} old"}
+      - alert: DeletionsOnHold
+        expr: max(scm_recovery_metrics_deletion_holds and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations: {summary: "No space is freed since a restore or recovery; see `ozone admin status`"}
       - alert: ClusterNearlyFull
         expr: max(scm_node_manager_total_remaining / scm_node_manager_total_capacity and on(instance) scmha_metrics_scmha_leader_state == 1) < 0.15
         for: 15m

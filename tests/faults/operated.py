@@ -64,8 +64,8 @@ class Operated(Machines):
         require(bool(done.returncode) == fails, f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
-    def follow(self, heading: str, *names: str, block: int = 0, **values: object) -> None:
-        """Runs a block of docs/recovery.md on the machine of each daemon, without the commands for other kinds of daemons.
+    def follow(self, heading: str, *names: str, block: int = 0, page: str = "recovery.md", **values: object) -> None:
+        """Runs a block of a page in docs/ on the machine of each daemon, without the commands for other kinds of daemons.
 
         `values` are for its placeholders.
         """
@@ -73,7 +73,7 @@ class Operated(Machines):
         for name in names:
             kind = KINDS[name[0]]
             others = set(KINDS.values()) - {kind}
-            for program, *words in manual.commands("recovery.md", heading, block):
+            for program, *words in manual.commands(page, heading, block):
                 require(program == "ozone", f"cannot run {program}")
                 if others & {word.removeprefix("--") for word in words}:
                     continue
@@ -84,6 +84,17 @@ class Operated(Machines):
 
     def replace(self, *names: str) -> None:
         self.follow("Replace a member", *names, block=1)
+
+    def back_up(self) -> None:
+        self.follow("Take a backup", "om1", page="backup.md")
+
+    def release(self) -> None:
+        """Ends the hold that a restore or recovery must have caused."""
+        self.await_problem("deletions: on hold")
+        # A release before a datanode has reported leaves its containers to a second one.
+        self.await_registration(*self.datanodes)
+        for _, *words in manual.commands("recovery.md", "Release the hold"):
+            self.until("the hold is released", lambda words=words: self.admin.run(*words))
 
     def disk(self, name: str) -> str:
         """The disk that holds a daemon's directories."""

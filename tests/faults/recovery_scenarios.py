@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from deployed import deployed
 from machines import BUCKET, DISK_BYTES, Options
-from operated import KINDS, SIZES, Operated, require
+from operated import KINDS, SIZES, Operated, remove, require
 
 STOP_SECONDS_MAX = 10
 # The defaults of ozone.scm.dead.node.interval and hdds.scm.wait.time.after.safemode.exit.
@@ -104,18 +104,20 @@ def two_oms_lost(options: Options) -> str:
         it.follow("Recover from the survivor", "om1")
         it.await_ready("om1")
         it.replace("om2", "om3")
+        it.release()
         return it.verify()
 
 
 def all_oms_lost(options: Options) -> str:
     """The namespace comes back from a backup, and fsck names what has changed since."""
     with operated(options, default_wait=AFTER_SAFE_MODE_SECONDS) as it:
-        it.follow("Backup", "om1")
+        it.back_up()
         it.objects.put(SIZES)
-        it.follow("Backup", "om1")
+        it.back_up()
         saved = dict(it.objects.files)
         deleted = max(saved, key=lambda name: int(name.rsplit("-", 1)[1]))
         write_to_new_containers(it)
+        it.admin.run("admin", "recovery", "unprotect", "--all")
         if not options.on_hosts:
             for name in it.datanodes:
                 it.configure(name, {"hdds.datanode.block.deleting.service.interval": "1s"})
@@ -138,6 +140,52 @@ def all_oms_lost(options: Options) -> str:
         require(report["summary"]["unreferencedBlocks"] == len(SIZES), f"fsck: {report}")
         it.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/{deleted}")
         it.objects.files = {name: digest for name, digest in saved.items() if name != deleted}
+        it.release()
+        return it.verify()
+
+
+def former_members(options: Options) -> str:
+    """After a lagging survivor was recovered, the former majority stays down, and no object ID of its history is used again."""
+    with operated(options, secure=False) as it:
+
+        def generation() -> int:
+            name = f"{BUCKET}/{it.objects.new('probe', 0)[0]}"
+            it.admin.run("fs", "-touch", name)
+            return json.loads(it.admin.run("sh", "key", "info", name))["generation"]
+
+        it.until("om3 has every write", lambda: len({it.readiness(name).get("appliedIndex") for name in it.oms}) == 1)
+        it.down("om3")
+        lost = max(generation() for _ in range(5))
+        it.down("om1", "om2")
+        it.follow("Recover from the survivor", "om3")
+        it.await_problem("deletions: on hold")
+        require(generation() > lost, "an ID of the lost history was used again")
+        it.down("om3")
+        for name in ("om1", "om2", "om1"):
+            require("no longer part of its service" in it.on(name, "om", fails=True), f"{name} did not explain why it stays down")
+        it.up("om3")
+        it.await_ready("om3")
+        it.follow("Replace a member", "om1")
+        it.replace("om1", "om2")
+        it.release()
+        return it.verify()
+
+
+def scm_without_backup(options: Options) -> str:
+    """All SCMs of a secure cluster are lost, and there is no backup."""
+    with operated(options) as it:
+        write_to_new_containers(it)
+        version = (it.data("om1") / "om/current/VERSION").read_text().splitlines()
+        cluster_id = next(line.removeprefix("clusterID=") for line in version if line.startswith("clusterID="))
+        it.wipe(*it.scms)
+        it.down(*it.oms, *it.datanodes)
+        it.follow("Rebuild SCM without a backup", "scm1", CID=cluster_id)
+        for name in (*it.oms, *it.datanodes):
+            for path in it.files(name):
+                remove([*path.rglob("certs"), *path.rglob("keys")])
+        it.up(*it.oms, *it.datanodes)
+        it.replace("scm2", "scm3")
+        it.release()
         return it.verify()
 
 
@@ -179,13 +227,14 @@ def two_scms_lost(options: Options) -> str:
         it.follow("Recover from the survivor", "scm3")
         it.replace("scm1", "scm2")
         it.restart(*it.oms, *it.datanodes)
+        it.release()
         return it.verify()
 
 
 def all_scms_lost(options: Options) -> str:
     """SCM comes back from a backup under a new root certificate, and loses none of the newer objects."""
     with operated(options) as it:
-        it.follow("Backup", "om1")
+        it.back_up()
         write_to_new_containers(it)
         write_to_new_containers(it)
         containers = set(it.admin.containers())
@@ -193,6 +242,7 @@ def all_scms_lost(options: Options) -> str:
         it.follow("Restore", "scm2")
         it.replace("scm1", "scm3")
         it.restart(*it.oms, *it.datanodes)
+        it.release()
         read = it.verify()
         new = set(it.admin.containers()) - containers
         require(min(new) > max(containers) + 1000, f"container ids {new} after {containers}")
@@ -341,10 +391,12 @@ ALL = (
     one_om_lost,
     two_oms_lost,
     all_oms_lost,
+    former_members,
     corrupt_om,
     one_scm_lost,
     two_scms_lost,
     all_scms_lost,
+    scm_without_backup,
     corrupt_scm,
     torn_log,
     full_disk,

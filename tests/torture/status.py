@@ -6,12 +6,15 @@ from collections.abc import Callable
 from typing import Any
 
 import faults
+from load import Load
 from place import Place
 
 # Two of them are longer than the 5 s after which the leader of a pipeline misses a follower.
 HEARTBEAT_SECONDS = 3
 SETTINGS = {"hdds.heartbeat.interval": f"{HEARTBEAT_SECONDS}s"}
 CLEAN_SECONDS_MAX = 180
+# Longer than any failover: writes that wait for so long are failing.
+STALL_SECONDS_MAX = 30
 
 
 def may_go_unnoticed(fault: faults.Fault) -> bool:
@@ -61,6 +64,15 @@ class StatusCheck:
         print(f"           status: {fault.name} {fault.target} {found}", flush=True)
         if not named and not may_go_unnoticed(fault):
             self.missed.append(f"status does not name {fault.name} of {fault.target}: {report['problems']}")
+
+    def agrees_with(self, load: Load) -> None:
+        """While no client can write, the status must be CRITICAL."""
+        stall = load.status.get("stall", 0)
+        if stall < STALL_SECONDS_MAX or self.missed:
+            return
+        report = self.report()
+        if report["status"] != "CRITICAL" and load.status["stall"] >= stall:
+            self.missed.append(f"status is {report['status']} after {stall:.0f} s without an acknowledged write: {report['problems']}")
 
     def becomes_clean(self, pause: Callable[[float], None]) -> list[str]:
         began = time.monotonic()

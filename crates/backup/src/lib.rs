@@ -60,8 +60,8 @@ pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
         );
         files.insert(place.clone(), path);
     }
-    let age = now().saturating_sub(Duration::from_millis(manifest.taken_millis));
-    Ok(Backup { cluster_id: manifest.cluster_id, age, files })
+    let Manifest { cluster_id, taken_millis: taken_ms, om_service, .. } = manifest;
+    Ok(Backup { cluster_id, taken_ms, om_service, files })
 }
 
 fn now() -> Duration {

@@ -27,6 +27,8 @@ pub struct Manifest {
     pub cluster_id: String,
     /// When the backup began, since 1970.
     pub taken_millis: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub om_service: Option<String>,
     pub om: Files,
     pub scm: Files,
 }
@@ -73,7 +75,12 @@ impl Manifest {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             text => text.with_context(|| format!("failed to read {}", path.display()))?,
         };
-        let corrupt = || format!("{} is corrupt", path.display());
+        let corrupt = || {
+            format!(
+                "{} is corrupt; use another backup, or delete this file to take a new one here",
+                path.display()
+            )
+        };
         let value: serde_json::Value = serde_json::from_slice(&text).with_context(corrupt)?;
         ensure!(
             value["format"] == FORMAT,
@@ -112,8 +119,14 @@ mod tests {
         let om =
             [(place.to_owned(), Stored::of(directory.path(), "file".into(), 0).unwrap())].into();
         let cluster_id = "CID-1".to_owned();
-        let manifest =
-            Manifest { format: FORMAT, cluster_id, taken_millis: 0, om, scm: Files::new() };
+        let manifest = Manifest {
+            format: FORMAT,
+            cluster_id,
+            taken_millis: 0,
+            om_service: None,
+            om,
+            scm: Files::new(),
+        };
         manifest.write(directory.path()).unwrap();
         directory
     }

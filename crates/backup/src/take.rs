@@ -34,6 +34,8 @@ pub struct Sources {
     pub om: Vec<String>,
     /// The SCMs.
     pub scm: Vec<String>,
+    /// The id of the OM service, which a restore under another id keeps its place by.
+    pub om_service: Option<String>,
     /// Limits the download, so that the leaders keep their latency; 0 means no limit.
     pub bytes_per_second: u64,
 }
@@ -52,6 +54,13 @@ pub struct Taken {
     pub bytes: u64,
     /// What came over the network.
     pub transferred_bytes: u64,
+}
+
+impl Taken {
+    /// The index of [`Self::transaction`].
+    pub fn index(&self) -> Option<u64> {
+        self.transaction.split_once('#')?.1.parse().ok()
+    }
 }
 
 /// Takes a backup of the cluster `cluster_id` into `directory`, which is new, empty, or holds an earlier backup of that
@@ -81,11 +90,22 @@ async fn update(
         bail!("{} holds a backup of another cluster, {}", directory.display(), previous.cluster_id);
     }
     let (taken_millis, none) = (now().as_millis() as u64, Files::new());
-    let part = async |daemon, members| {
+    let part_of = |daemon| {
         let known = previous.as_ref().map_or(&none, |previous| previous.files(daemon));
-        let part =
-            Part { directory, daemon, known }.take(client, members, sources.bytes_per_second).await;
-        part.with_context(|| format!("failed to back up {}.db", daemon.name()))
+        Part { directory, daemon, known }
+    };
+    // What a failed or killed backup has left may fill the disk.
+    let remove_leftovers = || {
+        [Daemon::OzoneManager, Daemon::Scm]
+            .into_iter()
+            .try_for_each(|it| part_of(it).remove_others())
+    };
+    remove_leftovers()?;
+    let part = async |daemon, members| {
+        let taken = part_of(daemon).take(client, members, sources.bytes_per_second).await;
+        // The next attempt retries a removal that fails here.
+        let taken = taken.inspect_err(|_| drop(remove_leftovers()));
+        taken.with_context(|| format!("failed to back up {}.db", daemon.name()))
     };
     let (om, of_om) = part(Daemon::OzoneManager, &sources.om).await?;
     let (scm, of_scm) = part(Daemon::Scm, &sources.scm).await?;
@@ -100,6 +120,7 @@ async fn update(
         format: manifest::FORMAT,
         cluster_id: cluster_id.to_owned(),
         taken_millis,
+        om_service: sources.om_service.clone(),
         om,
         scm,
     };
@@ -161,16 +182,8 @@ impl Part<'_> {
         }
         let (source, checkpoint::Fetched { places, received }) =
             self.download(client, members, bytes_per_second).await?;
-        let transaction = match self.verify(&places) {
-            Ok(transaction) => transaction,
-            Err(error) => {
-                // The next attempt must not reuse them.
-                self.remove_others()?;
-                return Err(
-                    error.context(format!("the checkpoint of {source} failed verification"))
-                );
-            }
-        };
+        let unverified = || format!("the checkpoint of {source} failed verification");
+        let transaction = self.verify(&places).with_context(unverified)?;
         let mut files = Files::new();
         for (place, path) in places {
             let relative = path.strip_prefix(self.directory)?;
@@ -236,7 +249,11 @@ impl Part<'_> {
     fn remove_others(&self) -> anyhow::Result<()> {
         let needed: HashSet<PathBuf> =
             self.known.values().map(|file| self.directory.join(&file.path)).collect();
-        for folder in fs::read_dir(self.directory.join(self.daemon.name()))? {
+        let own = self.directory.join(self.daemon.name());
+        if !own.try_exists()? {
+            return Ok(());
+        }
+        for folder in fs::read_dir(own)? {
             let folder = folder?.path();
             for entry in fs::read_dir(&folder).into_iter().flatten() {
                 let entry = entry?;

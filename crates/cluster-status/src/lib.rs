@@ -10,6 +10,7 @@
 mod findings;
 mod members;
 mod problems;
+mod recovery;
 mod storage;
 mod text;
 
@@ -19,6 +20,7 @@ use serde::Serialize;
 
 pub use members::{Member, Members, Prober, Role};
 pub use problems::{Problem, Severity};
+pub use recovery::{Recovery, hold_cause};
 pub use storage::{Datanode, Storage};
 
 /// What was observed, and what follows from it.

@@ -1,6 +1,7 @@
 //! What is wrong, by the observations alone.
 
 mod daemons;
+mod recovery;
 #[cfg(test)]
 mod tests;
 
@@ -97,6 +98,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
     problems.extend(of_service("om", "Ozone Manager", &members.ozone_managers, &daemons));
     problems.extend(of_service("scm", "SCM", &members.scms, &daemons));
     problems.extend(daemons.problems());
+    problems.extend(recovery::of_ozone_managers(&members.ozone_managers));
     match storage {
         Some(Ok(storage)) => {
             let leader = leading_scm(&members.scms);
@@ -106,6 +108,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
             problems.extend(of_writes(storage, &scm));
             problems.extend(storage.datanodes.iter().flat_map(of_datanode));
             problems.extend(of_containers(storage, &scm));
+            problems.extend(recovery::of_scm(storage, &scm));
         }
         Some(Err(error)) => {
             let message = format!("failed to list datanodes and containers: {error:#}");
@@ -195,7 +198,7 @@ fn of_service(
                 let advice = match members.len() {
                     1 => format!("start `ozone {command}`. If its disk is lost: `ozone repair restore DIR --{command}`"),
                     all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: `ozone repair restore DIR --{command}`"),
-                    _ => format!("start `ozone {command}`. If its disk is lost: `ozone {command} --bootstrap`"),
+                    _ => format!("start `ozone {command}`. If its disk is lost: `ozone {command} --bootstrap`. If another member was restored or recovered: `ozone repair reset --{command}` before that"),
                 };
                 let down = problem(severity, subject, &format!("down: {error}"), action, &advice);
                 Some(down.lasting(daemons.seconds_unreachable(&member.peer_names)))
@@ -368,7 +371,14 @@ const CONTAINER_HEALTH: [(&str, Severity, &str); 5] = [
 ];
 
 fn of_containers(storage: &Storage, scm: &Findings) -> impl Iterator<Item = Problem> {
-    storage.containers.iter().filter_map(|(health, count)| {
+    let closing = scm.of(Kind::ClosingDegraded).map(|it| {
+        let message = format!("{} CLOSING with too few healthy replicas", it.error);
+        let action = "they are re-replicated once they have closed";
+        let advice = "wait; `ozone admin container list --state CLOSING`";
+        problem(Severity::Warning, "containers", &message, action, advice)
+            .lasting(Some(it.for_seconds))
+    });
+    let closed = storage.containers.iter().filter_map(|(health, count)| {
         let (_, severity, action) =
             CONTAINER_HEALTH.iter().find(|(word, ..)| health.contains(word))?;
         let advice = match storage.container_samples.get(health).and_then(|ids| ids.first()) {
@@ -377,5 +387,6 @@ fn of_containers(storage: &Storage, scm: &Findings) -> impl Iterator<Item = Prob
         };
         let found = problem(*severity, "containers", &format!("{count} {health}"), action, &advice);
         Some(found.lasting(scm.seconds(Kind::Containers, health)))
-    })
+    });
+    closed.chain(closing)
 }

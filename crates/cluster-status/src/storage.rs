@@ -12,11 +12,13 @@ use hdds_proto::container::DatanodeUsageInfoRequestProto;
 use hdds_proto::hdds::{
     DatanodeDetailsProto, Node, NodeOperationalState, NodeState, PipelineState,
 };
+use hdds_proto::recovery;
 use hdds_types::ContainerId;
 use ozone_config::{Configuration, Unit};
 use ozone_http::PageClient;
 use serde::Serialize;
 
+use crate::Recovery;
 use crate::findings::Findings;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -134,6 +136,8 @@ pub struct Storage {
     pub safe_mode: Option<Vec<String>>,
     /// Lost replicas are replaced.
     pub replication_manager_running: bool,
+    /// `None` under an SCM of Java Ozone or of an earlier release.
+    pub recovery: Option<Recovery>,
 }
 
 impl Storage {
@@ -160,6 +164,7 @@ impl Storage {
             count: Some(i32::MAX.cast_unsigned()),
             ..Default::default()
         };
+        let state = recovery::Request::default();
         let queries = async {
             try_join!(
                 scm.query_nodes(None, None),
@@ -169,9 +174,10 @@ impl Storage {
                 scm.in_safe_mode(),
                 scm.safe_mode_rules(),
                 scm.is_replication_manager_running(),
+                scm.call_extension::<recovery::Response>(recovery::METHOD, &state),
             )
         };
-        let (nodes, usage, pipelines, report, in_safe_mode, rules, is_running) =
+        let (nodes, usage, pipelines, report, in_safe_mode, rules, is_running, recovery) =
             tokio::time::timeout(QUERY_TIMEOUT, Box::pin(queries)).await.context("timed out")??;
 
         let sum = |of: fn(&hdds_proto::hdds::DatanodeUsageInfoProto) -> i64| {
@@ -215,6 +221,7 @@ impl Storage {
                 .collect(),
             safe_mode: in_safe_mode.then(|| failing.collect()),
             replication_manager_running: is_running,
+            recovery: recovery.map(Recovery::from),
         };
         Box::pin(storage.add_details(&scm, http)).await;
         Ok(storage)

@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 
 use indicatif::HumanBytes;
 
-use crate::{Member, Report, Storage};
+use crate::{Member, Recovery, Report, Storage};
 
 /// JSON has all of them.
 const PROBLEMS_MAX: usize = 10;
@@ -69,7 +69,21 @@ impl Display for Storage {
             .iter()
             .map(|(nodes, count)| (format!("open with factor {nodes}"), *count));
         writeln!(f, "Pipelines       {}", counts(&pipelines.collect()))?;
-        write!(f, "Containers      {}", counts(&self.containers))
+        write!(f, "Containers      {}", counts(&self.containers))?;
+        self.recovery.iter().try_for_each(|recovery| write!(f, "\nBackup          {recovery}"))
+    }
+}
+
+impl Display for Recovery {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.newest_backup_age_seconds {
+            Some(seconds) => write!(f, "{} ago", duration(seconds))?,
+            None => write!(f, "none")?,
+        }
+        match (self.protected_backups, HumanBytes(self.protected_bytes)) {
+            (0, _) => Ok(()),
+            (count, bytes) => write!(f, "; {count} protected, keeping {bytes} of deleted data"),
+        }
     }
 }
 

@@ -70,6 +70,8 @@ struct Check<'a, C> {
     is_in_safe_mode: bool,
     suspects: BTreeMap<BlockKey, Suspect>,
     unreferenced: BTreeMap<BlockKey, Unreferenced>,
+    /// Blocks that a key referred to and SCM had queued for deletion.
+    queued: FxHashSet<BlockKey>,
     verdicts: FxHashSet<Arc<Verdict>>,
     unreachable: BTreeMap<Datanode, String>,
     /// Datanodes that list their block table only.
@@ -92,6 +94,7 @@ pub(crate) async fn run(
         is_in_safe_mode: false,
         suspects: BTreeMap::new(),
         unreferenced: BTreeMap::new(),
+        queued: FxHashSet::default(),
         verdicts: FxHashSet::default(),
         unreachable: BTreeMap::new(),
         plain: BTreeSet::new(),
@@ -101,7 +104,7 @@ pub(crate) async fn run(
     check.first_pass().await?;
     check.is_recheck = true;
     for (round, pause) in PAUSES.into_iter().enumerate() {
-        if check.suspects.is_empty() && check.unreferenced.is_empty() {
+        if check.suspects.is_empty() && check.unreferenced.is_empty() && check.queued.is_empty() {
             break;
         }
         tokio::time::sleep(pause).await;
@@ -118,10 +121,16 @@ impl<C: Cluster> Check<'_, C> {
         if let Some(service) = self.service.clone()
             && self.options.scope.volume.is_empty()
         {
+            let mut queued = FxHashSet::default();
             let mut pending = |(container, local_id)| {
-                references.containers.entry(container).or_default().entry(local_id).or_default();
+                let blocks = references.containers.entry(container).or_default();
+                // The release of a hold cancels such deletions.
+                if blocks.entry(local_id).or_default().is_needed() && !service.is_on_hold {
+                    queued.insert((container, local_id));
+                }
             };
             if self.pending_deletions(&mut pending).await? {
+                self.queued = queued;
                 let summary = &mut self.report.summary;
                 summary.unreferenced_checked = true;
                 let mut sort = |id, owner: &str| match owner == service.id {
@@ -192,8 +201,15 @@ impl<C: Cluster> Check<'_, C> {
     async fn recheck(&mut self, is_last: bool) -> Result<(), FsckError> {
         let suspects = std::mem::take(&mut self.suspects);
         let mut unreferenced = std::mem::take(&mut self.unreferenced);
-        let mut deleted = 0;
+        let (queued, mut deleted, mut doomed) = (std::mem::take(&mut self.queued), 0, Vec::new());
         let visit = |confirmed: &mut Confirmed, referrer: Referrer| {
+            // The queue was read before this scan, so the key was not deleted in between.
+            if referrer.kind().is_readable()
+                && doomed.len() < PROBLEMS_MAX
+                && referrer.blocks.iter().any(|block| queued.contains(&key_of(block)))
+            {
+                doomed.push(referrer.path.clone());
+            }
             for block in &referrer.blocks {
                 let was_found = unreferenced.remove(&key_of(block)).is_some();
                 deleted += u64::from(was_found && referrer.kind() == ReferrerKind::Deleted);
@@ -207,6 +223,11 @@ impl<C: Cluster> Check<'_, C> {
             }
             confirmed => confirmed?,
         };
+        for path in doomed {
+            self.problem(format!(
+                "SCM has queued a block of {path} for deletion; `ozone admin recovery release` cancels that"
+            ));
+        }
         if !unreferenced.is_empty() {
             let mut pending = |key| deleted += u64::from(unreferenced.remove(&key).is_some());
             self.pending_deletions(&mut pending).await?;
@@ -392,6 +413,11 @@ impl<C: Cluster> Check<'_, C> {
             report.notes.push("nothing was reclaimed because the check is incomplete".to_owned());
             return;
         };
+        if service.is_on_hold {
+            let problem =
+                "nothing was reclaimed: deletions are on hold until `ozone admin recovery release`";
+            return self.problem(problem.to_owned());
+        }
         let expiry = Duration::from_millis(service.open_key_expiry_ms);
         let is_old = |block: &&mut Unreferenced| {
             block.age_seconds.is_some_and(|seconds| Duration::from_secs(seconds) > expiry)

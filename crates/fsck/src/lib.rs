@@ -12,6 +12,7 @@
 
 mod check;
 mod cluster;
+mod release;
 mod remote;
 mod report;
 #[cfg(test)]
@@ -19,12 +20,15 @@ mod tests;
 mod text;
 mod verdict;
 
+use futures_util::future::LocalBoxFuture;
 use hdds_client::scm::{ScmClient, ScmError};
+use om_proto::fsck::Referrer;
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
 use thiserror::Error;
 
 pub use om_proto::fsck::Scope;
+pub use release::{Released, epoch};
 pub use report::{Outcome, Report};
 
 /// What to check.
@@ -90,9 +94,40 @@ pub fn check<'a>(
     conf: &'a Configuration,
     options: &'a Options,
     progress: &'a dyn Fn(Progress),
-) -> futures_util::future::LocalBoxFuture<'a, Result<Report, FsckError>> {
+) -> LocalBoxFuture<'a, Result<Report, FsckError>> {
     // Boxed, so that it is compiled here and not in its unoptimized caller.
     Box::pin(async move {
-        check::run(&remote::Remote::new(client, scm, conf)?, options, progress).await
+        check::run(&remote::Remote::new(client, scm, conf, None)?, options, progress).await
     })
+}
+
+/// Shows the referrers of a namespace, and returns what could not be read of it.
+pub type Namespace<'a> = &'a dyn Fn(&mut dyn FnMut(Referrer)) -> Result<Vec<String>, FsckError>;
+
+/// Checks whether the cluster has the blocks of another namespace than its current one, such as that of a backup.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_namespace<'a>(
+    namespace: Namespace<'a>,
+    client: &'a OzoneClient,
+    scm: &'a ScmClient,
+    conf: &'a Configuration,
+    progress: &'a dyn Fn(Progress),
+) -> LocalBoxFuture<'a, Result<Report, FsckError>> {
+    Box::pin(async move {
+        let cluster = remote::Remote::new(client, scm, conf, Some(namespace))?;
+        check::run(&cluster, &Options::default(), progress).await
+    })
+}
+
+/// Ends the hold after a restore or recovery, once the queued deletions of referenced blocks are cancelled.
+///
+/// # Errors
+/// The hold stays then, and the call can be repeated.
+pub fn release<'a>(
+    client: &'a OzoneClient,
+    scm: &'a ScmClient,
+) -> LocalBoxFuture<'a, Result<Released, FsckError>> {
+    Box::pin(release::run(client.om(), scm))
 }

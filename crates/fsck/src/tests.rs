@@ -67,7 +67,12 @@ impl Cluster for Fake {
             return Err(FsckError::Interrupted);
         }
         let open_key_expiry_ms = u64::from(EXPIRY_SECONDS) * 1000;
-        let service = ServiceInfo { id: "om".into(), cluster_id: "one".into(), open_key_expiry_ms };
+        let service = ServiceInfo {
+            id: "om".into(),
+            cluster_id: "one".into(),
+            open_key_expiry_ms,
+            ..ServiceInfo::default()
+        };
         Ok(View { service: Some(service), problems: state.problems.clone() })
     }
 

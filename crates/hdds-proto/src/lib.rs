@@ -6,6 +6,7 @@
 //! it by a test of `om-proto`.
 
 pub mod convert;
+pub mod recovery;
 
 #[allow(clippy::all, clippy::pedantic, missing_docs, non_camel_case_types)]
 mod messages {

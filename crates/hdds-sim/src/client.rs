@@ -239,7 +239,7 @@ impl World {
             return false;
         }
         self.scms.commit(now);
-        let Some(call) = self.scms.lead(now, |core| core.plan_deletion(&deleted)) else {
+        let Some(call) = self.scms.lead(now, |core| core.plan_deletion(&deleted, now)) else {
             return false;
         };
         tracing::info!(?blocks, "deleted");

@@ -6,6 +6,7 @@
 pub mod block;
 pub mod container;
 pub mod id;
+pub mod lost_ids;
 pub mod network;
 pub mod node;
 pub mod pipeline;

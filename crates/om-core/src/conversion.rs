@@ -78,6 +78,11 @@ fn is_convertible(bucket: &Bucket, key: &KeyInfo, target: ReplicationConfig) -> 
         && replication::of_stored(key) != target
 }
 
+/// Whether a deleted key has blocks that a conversion replaced after the backup that ends at this log index.
+pub fn is_needed_by_backup(deleted: &KeyInfo, backup_index: u64) -> bool {
+    key::metadata(deleted, CONVERTED_AT).is_some() && deleted.update_id() > backup_index
+}
+
 /// Whether a deleted key has blocks that a conversion replaced less than `grace` ago: readers may still have it open.
 pub fn is_in_grace_period(deleted: &KeyInfo, now: u64, grace: Duration) -> bool {
     let converted = key::metadata(deleted, CONVERTED_AT).and_then(|time| time.parse::<u64>().ok());

@@ -26,7 +26,7 @@ use crate::namespace::Namespace;
 use crate::snapshots::paths::{Candidates, Directories, leaf_of, parent_of};
 use crate::snapshots::{View, blocks, history};
 use crate::tables::{self, Table};
-use crate::{TableCache, key, parts, snapshots, versions};
+use crate::{TableCache, key, parts, replication, snapshots, versions};
 
 /// Subdirectories of one directory that wait in memory at most.
 const DIRECTORIES_PER_STEP_MAX: usize = 256;
@@ -312,7 +312,7 @@ impl Scan<'_> {
     fn separate_parts(&mut self, ns: &Namespace<'_>) -> Result<(), DbError> {
         self.rows(ns, &tables::MULTIPART_PARTS, b"", |scan, _, part: MultipartPartInfo| {
             let blocks = part.key_location_list.iter().flat_map(|list| &list.key_locations);
-            scan.report(ReferrerKind::Retained, String::new(), String::new(), blocks);
+            scan.report(ReferrerKind::Retained, Default::default(), None, blocks);
         })
     }
 
@@ -446,25 +446,28 @@ impl Scan<'_> {
     fn named(&mut self, kind: ReferrerKind, path: String, detail: String, key: &KeyInfo) {
         self.matches += 1;
         let (last, earlier) = key.key_location_list.split_last().unzip();
-        self.report(kind, path, detail, last.into_iter().flat_map(|list| &list.key_locations));
+        let last = last.into_iter().flat_map(|list| &list.key_locations);
+        self.report(kind, (path, detail), Some(key), last);
         let earlier = earlier.into_iter().flatten().flat_map(|list| &list.key_locations);
-        self.report(ReferrerKind::Retained, String::new(), String::new(), earlier);
+        self.report(ReferrerKind::Retained, Default::default(), None, earlier);
     }
 
     fn unnamed(&mut self, kind: ReferrerKind, key: &KeyInfo) {
-        self.report(kind, String::new(), String::new(), key::blocks(key));
+        self.report(kind, Default::default(), Some(key), key::blocks(key));
     }
 
     fn report<'k>(
         &mut self,
         kind: ReferrerKind,
-        path: String,
-        detail: String,
+        (path, detail): (String, String),
+        key: Option<&KeyInfo>,
         blocks: impl Iterator<Item = &'k KeyLocation>,
     ) {
         let blocks: Vec<_> = blocks.map(reference).collect();
         if !self.is_stopped && (kind.is_readable() || !blocks.is_empty()) {
-            let referrer = Referrer { kind: kind.into(), path, detail, blocks };
+            let replication =
+                key.map(|key| replication::of_stored(key).to_string()).unwrap_or_default();
+            let referrer = Referrer { kind: kind.into(), path, detail, blocks, replication };
             self.is_stopped = self.sink.referrer(referrer).is_break();
         }
     }

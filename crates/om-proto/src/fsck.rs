@@ -86,6 +86,12 @@ pub struct ServiceInfo {
     /// `ozone.om.open.key.expire.threshold`, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub open_key_expiry_ms: u64,
+    /// The number of its epoch.
+    #[prost(uint64, tag = "4")]
+    pub epoch: u64,
+    /// It was restored or recovered, and may not be the history that the blocks belong to.
+    #[prost(bool, tag = "5")]
+    pub is_on_hold: bool,
 }
 
 /// A key, or something else that refers to blocks.
@@ -103,6 +109,9 @@ pub struct Referrer {
     /// Its blocks.
     #[prost(message, repeated, tag = "4")]
     pub blocks: Vec<BlockReference>,
+    /// Their replication config as `TYPE/CONFIG`; empty if it is not known.
+    #[prost(string, tag = "5")]
+    pub replication: String,
 }
 
 /// Kinds of [`Referrer`].

@@ -11,6 +11,7 @@ pub mod listing;
 pub mod object;
 pub mod object_lock;
 pub mod partial;
+pub mod recovery;
 pub mod s3;
 pub mod snapshot;
 

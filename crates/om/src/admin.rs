@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
+use om_proto::recovery::{self, EpochRequest, EpochResponse};
 use om_proto::{
     CompactRequest, CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse, fsck,
 };
@@ -16,6 +17,7 @@ use crate::compaction::Compactions;
 use crate::reference_scan::ReferenceScans;
 use crate::ring::change::Membership;
 use crate::security::AccessControl;
+use crate::service::Context;
 
 /// Name of the administrators' protocol in RPC headers.
 pub const ADMIN: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
@@ -30,16 +32,55 @@ pub(crate) struct OmAdminProtocol {
     pub access: Arc<AccessControl>,
     pub compactions: Arc<Compactions>,
     pub scans: ReferenceScans,
+    pub context: Context,
+    pub cluster_id: String,
+}
+
+impl OmAdminProtocol {
+    async fn epoch(
+        &self,
+        call: &CallContext,
+        request: EpochRequest,
+    ) -> Result<EpochResponse, RpcError> {
+        let Context { raft, history, settings, .. } = &self.context;
+        if let Err(denied) = self.access.check_admin(call, "back up or recover the cluster") {
+            let message = denied.message.unwrap_or_default();
+            return Err(RpcError::new(hadoop_rpc::class::ACCESS_CONTROL, message));
+        }
+        raft.check_leader()?;
+        let failed = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
+        if request.releases {
+            history.release_locally().await.map_err(failed)?;
+        }
+        let is_on_hold = history.announce_now().await.map_err(|it| failed(it.into()))?.is_on_hold;
+        let epoch = history.epoch().map_err(|it| failed(it.into()))?;
+        Ok(EpochResponse {
+            epoch,
+            is_on_hold,
+            owner: settings.service.clone(),
+            cluster_id: self.cluster_id.clone(),
+        })
+    }
 }
 
 #[async_trait]
 impl Protocol for OmAdminProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["getOMConfiguration", "decommission", "compactDB", "triggerSnapshotDefrag", fsck::METHOD]
+        &[
+            "getOMConfiguration",
+            "decommission",
+            "compactDB",
+            "triggerSnapshotDefrag",
+            fsck::METHOD,
+            recovery::METHOD,
+        ]
     }
 
     fn placement(&self, method: &str, _: &Bytes) -> Placement {
-        if method == fsck::METHOD { Placement::Task } else { Placement::Connection }
+        match method {
+            fsck::METHOD | recovery::METHOD => Placement::Task,
+            _ => Placement::Connection,
+        }
     }
 
     async fn call(
@@ -62,6 +103,7 @@ impl Protocol for OmAdminProtocol {
                 encode(&self.membership.let_go(parse(request)?).await?)
             }
             fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
+            recovery::METHOD => encode(&self.epoch(&context, parse(request)?).await?),
             "compactDB" => {
                 let CompactRequest { column_family } = parse(request)?;
                 let error_msg = match self.access.check_admin(&context, "compact om.db") {

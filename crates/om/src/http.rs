@@ -59,11 +59,12 @@ fn diagnosis(service: &Service) -> Router {
     let scms = scms.map(|scm| Check::Connection(scm.to_string()));
     let checks: Vec<Check> = scms.chain(disks(service).map(Check::Directory)).collect();
     let (readiness, raft) = (readiness(service), service.raft.server.clone());
-    let metrics = service.metrics.clone();
+    let (metrics, history) = (service.metrics.clone(), service.history.clone());
     let (scm, scm_blocks) = (service.scm.clone(), service.scm_blocks.clone());
     let (cluster_id, access) = (service.cluster_id.clone(), service.access.clone());
     diagnosis::routes(move || {
         let mut findings = metrics.conversions.findings();
+        findings.extend(history.finding());
         for (scm, error) in [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat() {
             findings.push(Finding::new(Kind::OtherCluster, scm.to_string()).because(error));
         }

@@ -19,6 +19,7 @@ use ozone_http::{Ports, digests};
 
 use crate::allocator::BlockAllocator;
 use crate::encryption::KeyProvider;
+use crate::history::History;
 use crate::ids::UniqueIds;
 use crate::locations::{Locations, Topology};
 use crate::metrics::OmMetrics;
@@ -58,6 +59,7 @@ pub(crate) struct Service {
     pub scm_blocks: ScmBlockClient,
     pub cluster_id: String,
     pub metrics: Arc<OmMetrics>,
+    pub history: Arc<History>,
     pub audit: Option<Arc<AuditLog>>,
 }
 
@@ -69,6 +71,7 @@ pub(crate) struct Opened<'a> {
     pub raft: Arc<RaftHandle>,
     pub security: Option<Arc<Security>>,
     pub scm_blocks: ScmBlockClient,
+    pub history: Arc<History>,
     pub http_ports: &'a Ports,
 }
 
@@ -99,6 +102,7 @@ impl Service {
                 raft: raft.clone(),
                 tables: tables.clone(),
                 metrics: metrics.clone(),
+                history: opened.history.clone(),
             })),
             service_list: opened.service_list(conf)?,
             locations: Locations::new(scm.clone(), entries_max, ttl),
@@ -118,6 +122,7 @@ impl Service {
             scm_blocks: opened.scm_blocks.clone(),
             cluster_id: opened.cluster_id.to_owned(),
             metrics,
+            history: opened.history.clone(),
         })
     }
 
@@ -128,6 +133,7 @@ impl Service {
             raft: self.raft.clone(),
             tables: self.tables.clone(),
             metrics: self.metrics.clone(),
+            history: self.history.clone(),
         }
     }
 }

@@ -1,34 +1,44 @@
 //! Offline recovery of an Ozone Manager: from a backup, as the lone survivor, or from the other members.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use multiraft::TermIndex;
-use om_core::{Applied, deletion, tables};
+use hdds_proto::recovery::{Cause, Epoch};
+use hdds_types::lost_ids;
+use multiraft::{Committed, StateMachine, TermIndex};
+use om_core::{Agreed, Applied, deletion, tables};
+use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
-use ozone_daemon::recovery::{Backup, Repair, ids_within, require_stopped};
-use ozone_daemon::{durable, outvoted, properties};
+use ozone_daemon::recovery::{Backup, Repair, require_stopped};
+use ozone_daemon::{durable, outvoted, properties, removed};
 use ozone_db::{Batch, Durability};
+use ozone_http::PageClient;
 
+use crate::ids::now_ms;
+use crate::reference_scan::scan_all;
 use crate::ring::Member;
 use crate::ring::install::ORIGIN;
 use crate::settings::Settings;
 use crate::snapshots::FOLDER as SNAPSHOTS;
 pub use crate::snapshots::export::export as export_snapshots;
-use crate::storage::group_id;
-use crate::{database, identity, init};
+use crate::storage::{Storage, group_id};
+use crate::{database, epoch, identity, init, takeover};
 
 /// Object ids, update ids and upload ids derive from the log index.
 const ENTRIES_PER_SECOND_MAX: u64 = 1_000_000;
 const TERMS_PER_SECOND_MAX: u64 = 1;
+const HOLD: &str = "Nothing is deleted until `ozone admin recovery release`.";
 
-/// Replaces the state of this Ozone Manager by that of a backup, and makes it the only member of its service.
+/// Replaces the state of this Ozone Manager by that of a backup, and makes it the only member of its service, in a new epoch. For
+/// `inspection`, that epoch is read-only and stays unknown to SCM.
 ///
 /// # Errors
 /// A member is running, the directory belongs to another cluster, or the disk failed.
 pub fn restore(
     conf: &Configuration,
     backup: &Backup,
+    inspection: bool,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
     let settings = &Settings::read(conf)?;
@@ -48,20 +58,38 @@ pub fn restore(
         layout.is_none_or(|layout| layout <= init::LAYOUT_VERSION),
         "the backup was written by a newer release. Nothing was changed"
     );
+    repair.note(&backup.description());
+    // A corrupt database is a reason to restore.
+    if let Ok(Some(replaced)) = database::applied(directory) {
+        let links = linked(backup)?;
+        let restored = database::applied(links.path())?.map_or(0, |at| at.index);
+        repair.note(&format!(
+            "The database here is at log entry {}, the backup at {restored}",
+            replaced.index
+        ));
+    }
     repair.atomically(directory, "om", |repair| {
         state(settings).iter().chain([&version]).try_for_each(|path| repair.set_aside(path))?;
         let what = format!("Restoring {}", database::path(directory).display());
         repair.step(&what, || {
             backup.copy("om.db", &database::path(directory))?;
             backup.copy(SNAPSHOTS, &directory.join(SNAPSHOTS))?;
-            let applied = skip_lost_history(directory, backup)?;
+            let service = backup.om_service.as_deref().unwrap_or(&settings.service);
+            let cause = if inspection { Cause::Inspection } else { Cause::Restore };
+            let applied = begin_epoch(directory, service, cause)?;
             init::write_restored(settings, &backup.cluster_id, layout)?;
-            force_sole_member(settings, own, Some(applied)).map(drop)
+            force_sole_member(settings, own, applied)
         })
     })?;
+    if inspection {
+        repair.note(
+            "Start the Ozone Manager. It serves the backup read-only, and changes nothing in SCM.",
+        );
+        return Ok(());
+    }
     repair.note(&format!(
         "Writes after the backup are lost. Access keys and permissions that were revoked since are valid again: revoke them \
-         once more. {}, and run `ozone admin fsck` for the keys whose blocks were deleted since.",
+         once more. {}, and run `ozone admin fsck` for the keys whose blocks were deleted since. {HOLD}",
         next_steps(settings)
     ));
     Ok(())
@@ -86,13 +114,35 @@ pub fn recover(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<
     let mut last = applied.map(|at| at.index);
     multiraft::look_behind(&settings.ratis_directory, group, last, &mut |at, _| {
         last = Some(at.index);
-        std::ops::ControlFlow::Continue(())
+        ControlFlow::Continue(())
     })?;
-    let what = format!("Making {} the only member of {}", settings.node, settings.service);
-    repair.step(&what, || force_sole_member(settings, own, applied).map(drop))?;
+    if applied.is_some() {
+        let epoch = epoch::read(&database::look(&database::path(directory))?, &settings.service)?;
+        ensure!(
+            epoch.cause() != Cause::Inspection,
+            "this Ozone Manager was restored with --inspect; restore it again without that option. Nothing was changed"
+        );
+    }
+    repair.atomically(directory, "om", |repair| {
+        repair.step("Applying the Raft log to om.db", || replay(conf, settings))?;
+        let log = settings.ratis_directory.join(group.to_string());
+        [log, removed::marker(directory, "om")]
+            .iter()
+            .try_for_each(|path| repair.set_aside(path))?;
+        repair.step(
+            &format!("Making {} the only member of {}", settings.node, settings.service),
+            || {
+                force_sole_member(
+                    settings,
+                    own,
+                    begin_epoch(directory, &settings.service, Cause::Recover)?,
+                )
+            },
+        )
+    })?;
     repair.note(&format!(
         "{} has the log up to entry {}. If it was down or behind when the others were lost, the writes after that are lost. \
-         {}, and run `ozone admin fsck`.",
+         {}, and run `ozone admin fsck`. {HOLD}",
         settings.node,
         last.unwrap_or(0),
         next_steps(settings)
@@ -111,11 +161,61 @@ pub fn reset(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<()
         "this Ozone Manager has no peers to get its state from; use `ozone repair restore DIR --om`"
     );
     require_stopped([named(own(settings)?)])?;
-    repair.atomically(&settings.directory, "om", |repair| {
-        state(settings).iter().try_for_each(|path| repair.set_aside(path))
-    })?;
+    set_state_aside(settings, repair)?;
     repair.note("Start it with `ozone om --bootstrap`.");
     Ok(())
+}
+
+/// Moves the state of a removed member aside, so that it can be bootstrapped.
+pub(crate) fn reset_if_removed(settings: &Settings) -> anyhow::Result<()> {
+    if !removed::marker(&settings.directory, "om").try_exists()? {
+        return Ok(());
+    }
+    set_state_aside(settings, &mut Repair::new(false, &mut |line| tracing::info!("{line}")))
+}
+
+fn set_state_aside(settings: &Settings, repair: &mut Repair<'_>) -> anyhow::Result<()> {
+    repair.atomically(&settings.directory, "om", |repair| {
+        state(settings).iter().try_for_each(|path| repair.set_aside(path))
+    })
+}
+
+/// Shows everything in a backup that refers to blocks, and returns what could not be read. Blocks on the disk.
+///
+/// # Errors
+/// Its database does not open.
+pub fn scan_backup(
+    backup: &Backup,
+    visit: &mut dyn FnMut(Referrer),
+) -> anyhow::Result<Vec<String>> {
+    let (links, agreed) = (linked(backup)?, Agreed::default());
+    scan_all(&database::path(links.path()), links.path(), &agreed, &mut |referrer| {
+        visit(referrer);
+        ControlFlow::Continue(())
+    })
+}
+
+fn linked(backup: &Backup) -> anyhow::Result<tempfile::TempDir> {
+    let links = tempfile::tempdir()?;
+    backup.link(links.path())?;
+    Ok(links)
+}
+
+/// Applies the entries that the tables lack, committed or not: no other log is left that could contradict them.
+fn replay(conf: &Configuration, settings: &Settings) -> anyhow::Result<()> {
+    let group = group_id(&settings.service);
+    database::recover(&settings.directory)?;
+    takeover::check(settings, group)?;
+    let version = init::read_version(settings)?.context("om/current/VERSION is missing")?;
+    let Storage { machine, buffer, installer, .. } =
+        Storage::open(settings, &version, PageClient::read(conf, None)?)?;
+    let applied = machine.durable().map(|at| at.index);
+    multiraft::look_behind(&settings.ratis_directory, group, applied, &mut |at, entry| {
+        machine.apply(vec![Committed { at, entry: entry.clone(), context: None }]);
+        ControlFlow::Continue(())
+    })?;
+    buffer.stop()?;
+    Ok(om_core::parts::export(&**installer.tables.get().store())?)
 }
 
 fn own(settings: &Settings) -> anyhow::Result<&Member> {
@@ -146,36 +246,38 @@ fn state(settings: &Settings) -> Vec<PathBuf> {
     let replaced = database.with_added_extension("replaced");
     let mut paths = vec![database, replaced, directory.join(SNAPSHOTS), directory.join(ORIGIN)];
     paths.extend(logs.into_iter().chain(outvoted::markers(directory, "om")));
+    paths.push(removed::marker(directory, "om"));
     paths.dedup();
     paths
 }
 
-/// Moves the log index beyond any that the service has used since the backup, and forgets the open keys: they may have been
-/// committed, and their expiry would delete the blocks.
-fn skip_lost_history(directory: &Path, backup: &Backup) -> anyhow::Result<TermIndex> {
+/// Moves the log index beyond any that the service has used, and names the new epoch after it.
+fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<TermIndex> {
     let cache = database::open(directory)?;
-    let store = &**cache.store();
-    let at = Applied::in_store(store)?.context("the backup has no transaction info")?;
+    let (store, now) = (&**cache.store(), now_ms());
+    let at = Applied::in_store(store)?.context("om.db has no transaction info")?;
     let at = Applied {
-        term: at.term + ids_within(backup.age, TERMS_PER_SECOND_MAX),
-        index: at.index + ids_within(backup.age, ENTRIES_PER_SECOND_MAX),
+        term: lost_ids::skip(at.term, 0, TERMS_PER_SECOND_MAX, now),
+        index: lost_ids::skip(at.index, 0, ENTRIES_PER_SECOND_MAX, now),
     };
     let mut batch = Batch::default();
-    deletion::forget_open_keys(store, &mut batch)?;
+    // They may have been committed since the backup, and their expiry would delete the blocks.
+    if cause != Cause::Recover {
+        deletion::forget_open_keys(store, &mut batch)?;
+    }
     om_core::snapshots::keep_valid(store, at.index, &mut batch)?;
+    let service = epoch::read(store, service)?.service;
+    epoch::put(&mut batch, &Epoch { service, number: at.index, cause: cause.into() });
     batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, at.to_row());
     store.write(batch, Durability::Synced)?;
     Ok(TermIndex::new(at.term, at.index))
 }
 
-fn force_sole_member(
-    settings: &Settings,
-    own: &Member,
-    applied: Option<TermIndex>,
-) -> anyhow::Result<Option<u64>> {
+fn force_sole_member(settings: &Settings, own: &Member, applied: TermIndex) -> anyhow::Result<()> {
     let (log, group) = (&settings.ratis_directory, group_id(&settings.service));
     durable::create_directory(log)?;
-    Ok(multiraft::force_sole_member(log, group, own.peer(), applied)?)
+    multiraft::force_sole_member(log, group, own.peer(), Some(applied))?;
+    Ok(())
 }
 
 fn next_steps(settings: &Settings) -> &'static str {

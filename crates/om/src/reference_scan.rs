@@ -8,6 +8,7 @@
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,6 @@ use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::references::{self, Sink};
 use om_core::{Agreed, Failure, Namespace, TableCache, tables};
 use om_proto::fsck::{Referrer, ScanRequest, ScanResponse, ScanState, Scope, ServiceInfo};
-use ozone_daemon::archive::Copy;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use parking_lot::Mutex;
 use prost::Message;
@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::init;
 use crate::security::AccessControl;
-use crate::service::Context;
+use crate::service::{Context, Stopped};
 use crate::snapshots::SnapshotCheckpoints;
 
 /// Scans that run at once at most.
@@ -140,6 +140,8 @@ fn spawn(
         id: settings.service.clone(),
         cluster_id: version.cluster_id,
         open_key_expiry_ms: settings.open_key_expiry.as_millis().try_into().unwrap_or(u64::MAX),
+        epoch: context.history.epoch()?.number,
+        is_on_hold: context.history.is_on_hold(),
     };
     // Before the checkpoint: a reserved block moves on into the tables, never back.
     let reserved =
@@ -163,7 +165,7 @@ fn spawn(
     let agreed = settings.rules.agreed;
     std::thread::Builder::new().name("om-reference-scan".to_owned()).spawn(move || {
         let _ = pager.referrer(reserved);
-        let (state, message) = match scan(&checkpoint, &agreed, &scope, &mut pager) {
+        let (state, message) = match scan(checkpoint.path(), &agreed, &scope, &mut pager) {
             Ok(()) => (ScanState::Finished, String::new()),
             Err(Failure::Store(error)) => (ScanState::Failed, error.to_string()),
             Err(Failure::Refused(error)) => {
@@ -179,18 +181,52 @@ fn spawn(
 }
 
 fn scan(
-    checkpoint: &Copy,
+    database: &Path,
     agreed: &Agreed,
     scope: &Scope,
-    pager: &mut Pager,
+    sink: &mut dyn Sink,
 ) -> Result<(), Failure> {
     let settings = RocksSettings {
         block_cache_bytes: BLOCK_CACHE_BYTES,
         open_files_max: OPEN_FILES_MAX,
         ..RocksSettings::default()
     };
-    let store = RocksStore::open_read_only(checkpoint.path(), &tables::ALL, &settings)?;
-    references::scan(&Namespace::new(&TableCache::new(Arc::new(store)), agreed), scope, pager)
+    let store = RocksStore::open_read_only(database, &tables::ALL, &settings)?;
+    references::scan(&Namespace::new(&TableCache::new(Arc::new(store)), agreed), scope, sink)
+}
+
+/// Shows every referrer of a database that does not change, and returns what could not be read. `directory` has the checkpoints of
+/// its snapshots. Blocks on the disk.
+pub(crate) fn scan_all(
+    database: &Path,
+    directory: &Path,
+    agreed: &Agreed,
+    visit: &mut dyn FnMut(Referrer) -> ControlFlow<()>,
+) -> anyhow::Result<Vec<String>> {
+    let snapshots = SnapshotCheckpoints::new(directory);
+    let mut visitor = Visitor { visit, problems: Vec::new(), snapshots };
+    scan(database, agreed, &Scope::default(), &mut visitor).map_err(Stopped::from)?;
+    Ok(visitor.problems)
+}
+
+struct Visitor<'a> {
+    visit: &'a mut dyn FnMut(Referrer) -> ControlFlow<()>,
+    problems: Vec<String>,
+    snapshots: SnapshotCheckpoints,
+}
+
+impl Sink for Visitor<'_> {
+    fn referrer(&mut self, referrer: Referrer) -> ControlFlow<()> {
+        (self.visit)(referrer)
+    }
+
+    fn problem(&mut self, message: String) {
+        self.problems.extend((self.problems.len() < PROBLEMS_MAX).then_some(message));
+    }
+
+    fn open_snapshot(&mut self, id: &str) -> Result<Arc<TableCache>, String> {
+        self.snapshots.open(id)
+    }
 }
 
 /// Gathers what a scan finds into pages.

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol};
 use crate::grpc::GrpcServer;
+use crate::history::History;
 use crate::parts::{Opened, Service};
 use crate::reference_scan::ReferenceScans;
 use crate::ring::change::Newcomer;
@@ -27,8 +28,8 @@ use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
 use crate::service::expired_leases::LeaseRecovery;
 use crate::service::{
-    conversion, directory_deleting, key_deleting, lifecycle, open_key_cleanup,
-    reserved_block_cleanup, snapshots, token_removal, trash, upload_cleanup,
+    container_descriptions, conversion, directory_deleting, key_deleting, lifecycle,
+    open_key_cleanup, reserved_block_cleanup, snapshots, token_removal, trash, upload_cleanup,
 };
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
@@ -96,6 +97,10 @@ impl Om {
         let tls = security.as_deref().and_then(Security::tls).cloned();
         let pages = member_client(conf, &settings)?.of_cluster(cluster_id);
         let storage = Storage::open(&settings, &version, pages.clone())?;
+        let history =
+            History::new(conf, settings.clone(), storage.installer.tables.clone(), cluster_id);
+        let history = Arc::new(history?);
+        history.check_at_start().await?;
         let raft = storage.start_raft(&settings, cluster_id, address, tls.clone(), start);
         let raft = Arc::new(raft.await?);
 
@@ -111,6 +116,7 @@ impl Om {
                 raft,
                 security,
                 scm_blocks: scm_blocks.clone(),
+                history,
                 http_ports: &http_ports,
             },
         )?);
@@ -132,9 +138,9 @@ impl Om {
         Ok(Self { service, machine: storage.machine, rpc, grpc, http, stop, background })
     }
 
-    /// Ends when the others have let this Ozone Manager go: shut it down then.
+    /// Ends when this Ozone Manager was removed from its service, or its epoch was superseded: shut it down then.
     pub async fn removed(&self) {
-        self.machine.removal().await;
+        self.service.history.superseded.run_until_cancelled(self.machine.removal()).await;
     }
 
     /// Where clients call.
@@ -192,6 +198,7 @@ async fn initialize(
 ) -> anyhow::Result<init::Version> {
     if let Start::Newcomer { force } = start {
         let newcomer = Newcomer::of(conf, settings)?;
+        crate::recovery::reset_if_removed(settings)?;
         if !force {
             newcomer.check().await?;
         }
@@ -255,6 +262,8 @@ fn protocols(
         membership: service.membership.clone(),
         access: service.access.clone(),
         compactions: crate::compaction::Compactions::new(service.context().tables.current.clone()),
+        context: service.context(),
+        cluster_id: service.cluster_id.clone(),
         scans: ReferenceScans::new(service.context(), service.access.clone()),
     };
     vec![
@@ -306,6 +315,8 @@ fn spawn_leader_services(
             signals(),
             stop(),
         )),
+        tokio::spawn(service.history.clone().watch(service.raft.clone(), stop())),
+        tokio::spawn(container_descriptions::run(context(), stop())),
         tokio::spawn(snapshots::update_sizes(context(), stop())),
     ];
     if let Some(secured) = &service.access.secured {

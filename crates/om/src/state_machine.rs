@@ -232,6 +232,10 @@ impl StateMachine for OmStateMachine {
 
     fn left(&self) {
         tracing::info!("this Ozone Manager was removed from its Raft group");
+        let reason = "it was decommissioned, or another member was restored or recovered";
+        if let Err(error) = ozone_daemon::removed::note(&self.installer.directory, "om", reason) {
+            tracing::error!(%error, "failed to record that this member was removed");
+        }
         self.left.send_replace(true);
     }
 

@@ -39,6 +39,7 @@ const GATHER_MAX: Duration = Duration::from_millis(1);
 pub(crate) fn recover(settings: &Settings) -> anyhow::Result<()> {
     let group = group_id(&settings.service);
     outvoted::check(&settings.directory, "om")?;
+    ozone_daemon::removed::check(&settings.directory, "om")?;
     ozone_daemon::recovery::check(&settings.directory, "om")?;
     database::recover(&settings.directory)?;
     keep_log(settings, group)?;

@@ -37,6 +37,10 @@ impl Service {
             }
             return Ok(refusal(&request, OmError::new(Status::MetadataError, reason)));
         }
+        if self.history.is_read_only {
+            let message = "This Ozone Manager was restored for inspection and is read-only";
+            return Ok(refusal(&request, OmError::new(Status::NotSupportedOperation, message)));
+        }
         if let Some(abort) = Abort::from_request(&request) {
             return Box::pin(self.abort(&context.user, &request, abort)).await;
         }

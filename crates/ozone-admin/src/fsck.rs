@@ -11,7 +11,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use ozone_cli::Session;
 use ozone_cli::address::Address;
 use ozone_cli::failure::Failure;
-use ozone_client::{OmAddress, user};
+use ozone_client::{OmAddress, OzoneClient, user};
+use ozone_config::Configuration;
 
 use super::scm::{self, ScmOption};
 
@@ -38,48 +39,74 @@ pub struct FsckArgs {
     /// Delete unreferenced blocks that are older than ozone.om.open.key.expire.threshold
     #[arg(long)]
     reclaim: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The OM service and the SCMs that a command works with.
+#[derive(Args, Debug)]
+pub(super) struct Target {
     /// Service id of the Ozone Managers (default: the only one)
     #[arg(long = "om-service-id", value_name = "serviceID")]
-    om_service: Option<String>,
+    pub om_service: Option<String>,
     #[command(flatten)]
-    scm: ScmOption,
+    pub scm: ScmOption,
+}
+
+impl Target {
+    /// Clients for a long command, and the configuration of that for SCM. `address` may name other Ozone Managers.
+    pub fn connect(
+        &self,
+        session: &Session,
+        address: Option<&Address>,
+    ) -> Result<(OzoneClient, ScmClient, Configuration), Failure> {
+        let mut address =
+            address.cloned().map_or_else(|| Address::parse("/"), Ok).map_err(Failure::usage)?;
+        if address.om == OmAddress::Configured {
+            address.om = super::Service { id: self.om_service.clone() }.address(session)?;
+        }
+        let mut conf = self.scm.configuration(session);
+        if !session.conf.is_set(SCM_RETRY_TIMEOUT.0) {
+            conf.set(SCM_RETRY_TIMEOUT.0, SCM_RETRY_TIMEOUT.1);
+        }
+        let client = session.client(&address)?;
+        let scm = ScmClient::from_conf(&conf, &user::current());
+        Ok((client, scm::observed(scm.map_err(|error| Failure::new(error.to_string()))?), conf))
+    }
+}
+
+pub(super) fn failure(error: FsckError) -> Failure {
+    match error {
+        FsckError::Client(error) => error.into(),
+        error => Failure::new(error.to_string()),
+    }
 }
 
 pub(super) fn run(session: &Session, args: &FsckArgs) -> Result<(), Failure> {
-    let mut address =
-        Address::parse(args.path.as_deref().unwrap_or("/")).map_err(Failure::usage)?;
+    let address = Address::parse(args.path.as_deref().unwrap_or("/")).map_err(Failure::usage)?;
     if address.bucket.is_empty() && !address.key.is_empty() {
         return Err(Failure::usage("PATH must name a bucket before a key"));
     }
     if args.reclaim && !address.volume.is_empty() {
         return Err(Failure::usage("--reclaim checks the whole namespace; leave out PATH"));
     }
-    if address.om == OmAddress::Configured {
-        address.om = super::Service { id: args.om_service.clone() }.address(session)?;
-    }
-    let mut conf = args.scm.configuration(session);
-    if !session.conf.is_set(SCM_RETRY_TIMEOUT.0) {
-        conf.set(SCM_RETRY_TIMEOUT.0, SCM_RETRY_TIMEOUT.1);
-    }
-    let client = session.client(&address)?;
-    let scm = ScmClient::from_conf(&conf, &user::current());
-    let scm = scm::observed(scm.map_err(|error| Failure::new(error.to_string()))?);
+    let (client, scm, conf) = args.target.connect(session, Some(&address))?;
     let mut options = Options::default();
     options.scope = Scope { volume: address.volume, bucket: address.bucket, key: address.key };
     options.reclaim = args.reclaim;
 
     let bar = Bar::default();
     let report = session.block_on_transfer(async {
-        let checked = fsck::check(&client, &scm, &conf, &options, &|at| bar.show(at)).await;
-        checked.map_err(|error| match error {
-            FsckError::Client(error) => error.into(),
-            error => Failure::new(error.to_string()),
-        })
+        fsck::check(&client, &scm, &conf, &options, &|at| bar.show(at)).await.map_err(failure)
     });
     bar.clear();
-    let report = report?;
+    conclude(&report?, args.json)
+}
+
+/// Prints a report, and returns its exit code.
+pub(super) fn conclude(report: &Report, json: bool) -> Result<(), Failure> {
     // The exit code counts even if the reader of the output has gone.
-    match (print(&report, args.json).map_err(Failure::from), report.outcome()) {
+    match (print(report, json).map_err(Failure::from), report.outcome()) {
         (_, Outcome::Missing) => Err(Failure::Status(EXIT_MISSING)),
         (_, Outcome::Incomplete) => Err(Failure::Status(EXIT_INCOMPLETE)),
         (printed, _) => printed,
@@ -100,10 +127,10 @@ fn print(report: &Report, json: bool) -> io::Result<()> {
 
 /// The bar of the current phase, on stderr; indicatif hides it unless that is a terminal.
 #[derive(Default)]
-struct Bar(RefCell<Option<ProgressBar>>);
+pub(super) struct Bar(RefCell<Option<ProgressBar>>);
 
 impl Bar {
-    fn show(&self, progress: Progress) {
+    pub fn show(&self, progress: Progress) {
         if progress.done == 0 {
             self.clear();
             let (bar, template) = match progress.total {
@@ -125,7 +152,7 @@ impl Bar {
         }
     }
 
-    fn clear(&self) {
+    pub fn clear(&self) {
         if let Some(bar) = self.0.take() {
             bar.finish_and_clear();
         }

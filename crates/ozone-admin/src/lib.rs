@@ -19,6 +19,7 @@ pub mod pipeline;
 pub mod policy;
 mod reconcile;
 mod reconfig;
+mod recovery;
 pub mod replication_manager;
 mod ring;
 pub mod safe_mode;
@@ -57,6 +58,8 @@ pub enum AdminCommand {
     /// Back up the metadata of the Ozone Managers and SCMs to a directory
     #[cfg(feature = "daemons")]
     Backup(backup::BackupArgs),
+    /// Show and release the hold after a restore; list and drop the protections of backups
+    Recovery(recovery::RecoveryArgs),
     /// Ozone Managers: roles, leadership, upgrades, open files
     Om(om::OmAdminArgs),
     /// Storage Container Managers: roles, leadership, upgrades, key rotation
@@ -108,6 +111,7 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Status(args) => status::run(&session, &args),
         #[cfg(feature = "daemons")]
         AdminCommand::Backup(args) => backup::run(&session, &args),
+        AdminCommand::Recovery(args) => recovery::run(&session, &args),
         AdminCommand::Om(args) => om::run(&session, args.command),
         AdminCommand::Scm(args) => scm::run(&session, args.command),
         AdminCommand::SafeMode(args) => safe_mode::run(&session, args.command),

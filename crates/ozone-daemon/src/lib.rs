@@ -31,6 +31,7 @@ pub mod permissions;
 pub mod properties;
 pub mod racks;
 pub mod recovery;
+pub mod removed;
 pub mod stop;
 pub mod topology_schema;
 

@@ -21,13 +21,36 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Backup {
     /// `CID-<uuid>`.
     pub cluster_id: String,
-    /// How long ago it was taken.
-    pub age: Duration,
+    /// When it began, in milliseconds since 1970.
+    pub taken_ms: u64,
+    /// The id of the OM service; earlier releases did not record it.
+    pub om_service: Option<String>,
     /// Its files, by their path below the daemon's directory.
     pub files: BTreeMap<String, PathBuf>,
 }
 
 impl Backup {
+    /// Its date and age, for the operator.
+    pub fn description(&self) -> String {
+        let taken = chrono::DateTime::from_timestamp_millis(self.taken_ms.cast_signed());
+        let taken = taken.unwrap_or_default();
+        let minutes = (chrono::Utc::now() - taken).num_minutes().max(0);
+        let (date, hours) = (taken.format("%Y-%m-%d %H:%M:%S UTC"), minutes / 60);
+        format!("The backup was taken at {date}, {hours} h {} min ago", minutes % 60)
+    }
+
+    /// Lays the files out below the directory `target` as symbolic links, to be opened read-only.
+    ///
+    /// # Errors
+    /// A link cannot be created.
+    pub fn link(&self, target: &Path) -> std::io::Result<()> {
+        self.files.iter().try_for_each(|(place, source)| {
+            let path = target.join(place);
+            fs::create_dir_all(path.parent().unwrap_or(target))?;
+            std::os::unix::fs::symlink(source.canonicalize()?, path)
+        })
+    }
+
     /// Copies the files below `folder` to the directory `target`, durably.
     ///
     /// # Errors
@@ -54,13 +77,6 @@ impl Backup {
         let Some(path) = self.files.get(place) else { return Ok(None) };
         Ok(properties::read(path)?.and_then(|pairs| pairs.get("layoutVersion")?.parse().ok()))
     }
-}
-
-/// How many ids a cluster can have handed out within `age`, at a rate that it never reaches.
-pub fn ids_within(age: Duration, per_second: u64) -> u64 {
-    /// Covers clocks that differ between machines.
-    const MARGIN: Duration = Duration::from_secs(3600);
-    (age + MARGIN).as_secs().saturating_mul(per_second)
 }
 
 /// The steps of one repair: each is reported, and carried out unless this is a dry run.

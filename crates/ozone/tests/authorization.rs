@@ -17,7 +17,7 @@ use hdds_client::security::{ScmSecurityClient, Service};
 use hdds_client::{Datanodes, Pipeline};
 use hdds_proto::datanode::{self as dn, ContainerCommandRequestProto as Request};
 use hdds_proto::security::symmetric;
-use hdds_proto::{block, container, hdds, security};
+use hdds_proto::{block, container, hdds, recovery, security};
 use hdds_security::SecretKey;
 use hdds_security::token::{self, Access};
 use hdds_types::{BlockId, ContainerId, LocalId};
@@ -129,6 +129,20 @@ fn calls() -> Vec<Call> {
     }
     let pending = scm::location::PENDING_DELETIONS;
     add("9860", pending, location, pending, Vec::new());
+    add("9860", recovery::METHOD, location, recovery::METHOD, Vec::new());
+    for (name, command) in [
+        ("Announce", recovery::Command::Announce(Default::default())),
+        ("Activate", recovery::Command::Activate(Default::default())),
+        ("Cancel", recovery::Command::Cancel(Default::default())),
+        ("Release", recovery::Command::Release(Default::default())),
+        ("Describe", recovery::Command::Describe(Default::default())),
+        ("BeginBackup", recovery::Command::BeginBackup(Default::default())),
+        ("EndBackup", recovery::Command::EndBackup(Default::default())),
+        ("Unprotect", recovery::Command::Unprotect(Default::default())),
+    ] {
+        let request = recovery::Request::from(command).encode_to_vec();
+        add("9860", name, location, recovery::METHOD, request);
+    }
     for kind in all::<hdds::Type>() {
         add("9861", kind.as_str_name(), &[scm::datanode::PROTOCOL], submit, envelope(kind.into()));
     }

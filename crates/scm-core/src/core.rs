@@ -14,6 +14,7 @@ use crate::block::{Deletion, IdStock};
 use crate::ledger::Ledger;
 use crate::node::{Command, Leaving, NodeIndex, Nodes};
 use crate::pipeline::Tuning;
+use crate::recovery::{Adoption, Announcements};
 use crate::replication::Manager;
 use crate::rng::Rng;
 use crate::rules::Rules;
@@ -72,12 +73,10 @@ pub struct Core {
     pub(crate) burials: Vec<(NodeIndex, Vec<ContainerId>)>,
     /// Since when this SCM leads, or was started.
     pub(crate) leads_since: Millis,
-    /// Containers that datanodes hold and the tables do not know.
-    pub(crate) strangers: FxHashSet<ContainerId>,
+    pub(crate) adoption: Adoption,
+    pub(crate) announcements: Announcements,
     /// Datanodes that reported containers which the log had not brought yet.
     pub(crate) early: FxHashSet<DatanodeId>,
-    /// Containers of a lost history that are on their way through the log.
-    pub(crate) adopting: FxHashSet<ContainerId>,
     notes: Vec<String>,
     errors: Vec<String>,
     #[cfg(any(test, feature = "planted-bugs"))]
@@ -155,9 +154,9 @@ impl Core {
             bytes_sent: 0,
             burials: Vec::new(),
             leads_since: now,
-            strangers: FxHashSet::default(),
+            adoption: Adoption::default(),
+            announcements: Announcements::default(),
             early: FxHashSet::default(),
-            adopting: FxHashSet::default(),
             notes: Vec::new(),
             errors: Vec::new(),
             outbox: Vec::new(),
@@ -235,7 +234,7 @@ impl Core {
         self.outbox.clear();
         self.under_way.clear();
         self.coming.clear();
-        self.adopting.clear();
+        self.adoption.proposed.clear();
     }
 
     /// Proposes a change, unless the same is under way. Only the leader's wishes count.
@@ -318,6 +317,11 @@ impl Core {
                 self.suspect(*id, None);
             }
             Call::RestoreContainer { id, .. } => self.suspect(*id, None),
+            Call::UpdateContainerInfo(info) if info.suppressed() => self.evaluate_safe_mode(now),
+            // The replication config of an adopted container may have been corrected.
+            Call::UpdateContainerInfo(info) if info.pipeline_id.is_none() => {
+                self.suspect(ContainerId(info.container_id.cast_unsigned()), None);
+            }
             Call::AllocateBatch { name, expected, last } => {
                 self.ids.add(name, expected + 1..=*last);
             }

@@ -53,6 +53,7 @@ pub mod topology;
 pub use crate::core::{Core, Identity};
 pub use ledger::{Ledger, Refusal};
 pub use log::Call;
+pub use recovery::RecoveryPlan;
 pub use rules::{Rules, UnknownContainer};
 
 /// Milliseconds since the epoch (UTC), from the shell's clock, which never goes back.

@@ -72,7 +72,7 @@ impl SafeMode {
         for container in ledger.containers_from(ContainerId(0)) {
             let closed =
                 matches!(container.state, ContainerState::Closed | ContainerState::QuasiClosed);
-            if closed && container.keys > 0 {
+            if closed && container.keys > 0 && !container.suppressed {
                 let kind = match container.replication {
                     ReplicationConfig::Ec(_) => &mut safe_mode.ec,
                     _ => &mut safe_mode.ratis,

@@ -80,6 +80,18 @@ pub enum Callers {
 /// Port 9860, the method `listPendingDeletions`.
 pub const PENDING_DELETIONS: Callers = Callers::Administrators;
 
+/// Port 9860, the method `recovery`.
+pub fn recovery(command: Option<&hdds_proto::recovery::Command>) -> Callers {
+    use hdds_proto::recovery::Command::*;
+    match command {
+        None => Callers::ReadOnlyAdministrators,
+        Some(Announce(_) | Describe(_)) => Callers::AdministratorsOr(&[Daemon::OzoneManager]),
+        Some(
+            Activate(_) | Cancel(_) | Release(_) | BeginBackup(_) | EndBackup(_) | Unprotect(_),
+        ) => Callers::Administrators,
+    }
+}
+
 /// Port 9860.
 pub fn location(kind: container::Type) -> Callers {
     use container::Type::*;

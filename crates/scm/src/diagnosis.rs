@@ -57,5 +57,13 @@ fn findings(core: &Core, now: Millis) -> Vec<Finding> {
         let finding = Finding::new(Kind::NoSpace, it.required_nodes().to_string());
         Some(finding.because(core.space_shortage(it, now)?))
     });
-    pipelines.chain(containers).chain(stopped).chain(no_space).collect()
+    let (unknown, unreferenced) = core.unknown_containers();
+    let counted = [
+        (Kind::UnknownContainers, unknown),
+        (Kind::UnreferencedContainers, unreferenced),
+        (Kind::ClosingDegraded, core.degraded_closing_containers()),
+    ];
+    let counted = counted.into_iter().filter(|(_, count)| *count > 0);
+    let counted = counted.map(|(kind, count)| Finding::new(kind, "").because(count.to_string()));
+    pipelines.chain(containers).chain(stopped).chain(no_space).chain(counted).collect()
 }

@@ -375,6 +375,10 @@ impl StateMachine for Machine {
 
     fn left(&self) {
         tracing::info!("this SCM was removed from its Raft group");
+        let reason = "it was decommissioned, or another member was restored or recovered";
+        if let Err(error) = ozone_daemon::removed::note(self.directory(), "scm", reason) {
+            tracing::error!(%error, "failed to record that this member was removed");
+        }
         self.left.send_replace(true);
     }
 

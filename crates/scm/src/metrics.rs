@@ -2,6 +2,7 @@
 
 mod decommission;
 mod deletion;
+mod recovery;
 mod safe_mode;
 
 use std::collections::HashMap;
@@ -24,6 +25,7 @@ pub fn register(registry: &Registry, about: &About, sources: Sources) {
         // What the lock is held for is counting; writing comes after it.
         let seen = shared.read(Seen::new);
         seen.collect(records);
+        recovery::collect(&shared.with(|core, now| core.recovery_response(None, now)), records);
     });
     let suspension = about.suspension.clone();
     registry.register(move |records| suspension.collect(records));

@@ -2,15 +2,15 @@
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use hdds_client::addresses::ScmPort;
+use hdds_types::lost_ids;
 use multiraft::{GroupId, TermIndex};
 use ozone_config::Configuration;
 use ozone_daemon::archive::Copy;
-use ozone_daemon::recovery::{Backup, Repair, ids_within, require_stopped};
-use ozone_daemon::{directories, durable, outvoted};
+use ozone_daemon::recovery::{Backup, Repair, require_stopped};
+use ozone_daemon::{directories, durable, outvoted, removed};
 use ozone_db::{Batch, Durability, Store};
 use scm_core::ledger::load::local_id_start;
 use scm_core::node::LAYOUT_VERSION;
@@ -22,8 +22,8 @@ use crate::settings::ScmSettings;
 use crate::storage::{self, DB_DIRS, Initialized};
 use crate::{database, security};
 
-/// How far a survivor is taken to be behind at most.
-const SURVIVOR_LAG_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// A rate of elections that no service keeps up.
+const TERMS_PER_SECOND_MAX: u64 = 1;
 
 /// Replaces the state of this SCM by that of a backup, and makes it the only member of its service.
 ///
@@ -51,6 +51,7 @@ pub fn restore(
     }
     let layout = backup.layout_version("scm/current/VERSION")?.unwrap_or(LAYOUT_VERSION);
     ensure!(layout <= LAYOUT_VERSION, "the backup is of a newer release. Nothing was changed");
+    repair.note(&backup.description());
     repair.atomically(base, "scm", |repair| {
         let mut replaced = state(settings, base, Some(group));
         if known.is_none() {
@@ -64,7 +65,7 @@ pub fn restore(
                 None => storage::create_restored(base, &backup.cluster_id, layout)?,
             };
             backup.copy("scm.db", &path)?;
-            let applied = skip_lost_history(&*database::open(&path)?, backup.age)?;
+            let applied = skip_lost_history(&*database::open(&path)?)?;
             force_sole_member(settings, &version, applied)
         })
     })?;
@@ -96,7 +97,7 @@ pub fn recover(conf: &Configuration, repair: &mut Repair<'_>) -> anyhow::Result<
         let copy = Copy::make(&path, |target| Ok(original.checkpoint(target)?))?;
         let store = database::open(copy.path())?;
         replay(&*store, &settings.ratis_directory, group, &version)?;
-        draft = Some((skip_lost_history(&*store, SURVIVOR_LAG_MAX)?, copy));
+        draft = Some((skip_lost_history(&*store)?, copy));
         Ok(())
     })?;
     repair.atomically(&base, "scm", |repair| {
@@ -150,6 +151,7 @@ fn state(settings: &ScmSettings, base: &Path, group: Option<GroupId>) -> Vec<Pat
     let mut paths = vec![database.with_added_extension("replaced"), database];
     paths.extend(group.map(|group| settings.ratis_directory.join(group.to_string())));
     paths.extend(outvoted::markers(base, "scm"));
+    paths.push(removed::marker(base, "scm"));
     paths
 }
 
@@ -191,14 +193,14 @@ fn replay(
 }
 
 /// Also raises the term: datanodes ignore the commands of a lower one than they have seen.
-fn skip_lost_history(store: &dyn Store, age: Duration) -> anyhow::Result<TermIndex> {
-    let (now, seconds, mut batch) = (wall_now(), ids_within(age, 1), Batch::default());
+fn skip_lost_history(store: &dyn Store) -> anyhow::Result<TermIndex> {
+    let (now, mut batch) = (wall_now(), Batch::default());
     let (term, index) =
         tables::transaction_info(store)?.context("scm.db has no transaction info")?;
     let mut ledger = Ledger::load(store, now)?;
     ledger.start_sequences(store, local_id_start(now))?;
-    ledger.skip_lost_history(seconds, now, &mut batch)?;
-    let at = TermIndex::new(term + seconds, index + 1);
+    ledger.skip_lost_history(now, &mut batch)?;
+    let at = TermIndex::new(lost_ids::skip(term, 0, TERMS_PER_SECOND_MAX, now), index + 1);
     tables::put_transaction_info(&mut batch, at.term, at.index);
     store.write(batch, Durability::Synced)?;
     Ok(at)
@@ -216,12 +218,14 @@ fn force_sole_member(
     Ok(())
 }
 
-fn next_steps(settings: &ScmSettings) -> &'static str {
-    match settings.members.len() {
-        1 => "Start SCM, then restart the other daemons.",
+fn next_steps(settings: &ScmSettings) -> String {
+    let start = match settings.members.len() {
+        1 => "Start SCM",
         _ => {
-            "Start this SCM; on each of the others run `ozone repair reset --scm` and `ozone scm --bootstrap`, and start it. \
-             Then restart the other daemons."
+            "Start this SCM; on each of the others run `ozone repair reset --scm` and `ozone scm --bootstrap`, and start it"
         }
-    }
+    };
+    format!(
+        "{start}. In a secure cluster, restart the other daemons. No block is deleted until `ozone admin recovery release`."
+    )
 }

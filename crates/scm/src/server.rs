@@ -96,6 +96,7 @@ impl Scm {
             clock,
         };
         outvoted::check(&base, "scm")?;
+        ozone_daemon::removed::check(&base, "scm")?;
         recovery::check(&base, "scm")?;
         database::recover(&opening.database)?;
         let is_first = version.first_scm == identity.scm_id;
@@ -171,6 +172,7 @@ impl Scm {
             pages: Arc::default(),
             secrets,
             security: security.clone(),
+            recovery: Arc::default(),
         };
         if shared.read(|core| core.ledger.finalizing && core.leader_term.is_some()) {
             let service = service.clone();
@@ -183,7 +185,7 @@ impl Scm {
         let (calls, pages) = (service.calls.clone(), service.pages.clone());
         let audit = AuditLog::open(conf, "scm", "SCMAudit", &settings.host)?;
         let location = audit::of_locations(LocationProtocol(service.clone()), audit.as_ref());
-        let location = Arc::new(rpc::WithPendingDeletions(location, service.clone()));
+        let location = Arc::new(rpc::WithOwnMethods(location, service.clone()));
         let door = SecuritySettings::door(conf, Daemon::Scm, &settings.host, &RULES, None)?;
         let limits = ServerSettings { security: door, ..ServerSettings::read(conf)? };
         let certificates = match security {

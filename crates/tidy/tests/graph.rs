@@ -355,6 +355,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "ozone-reconfig",
             "backup",
+            "om",
             "cluster-status",
             "fsck",
             "hadoop-auth",

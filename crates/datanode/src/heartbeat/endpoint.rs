@@ -47,6 +47,8 @@ pub struct Endpoint {
     schedule: Schedule,
     /// Tries in a row that failed; the first is logged.
     failures: u32,
+    /// The id of the SCM that last responded at this address.
+    scm_id: Option<String>,
 }
 
 impl Endpoint {
@@ -60,7 +62,7 @@ impl Endpoint {
     ) -> Self {
         let now = Instant::now();
         let schedule = Schedule { node: now, containers: now, pipelines: now };
-        Self { node, client, mailbox, interval, passive, schedule, failures: 0 }
+        Self { node, client, mailbox, interval, passive, schedule, failures: 0, scm_id: None }
     }
 
     /// Talks until `stop`.
@@ -119,7 +121,7 @@ impl Endpoint {
     }
 
     /// The first answer of any SCM opens the disks and starts the services.
-    async fn get_version(&self) -> anyhow::Result<Arc<Services>> {
+    async fn get_version(&mut self) -> anyhow::Result<Arc<Services>> {
         let version = self.client.get_version().await?;
         if self.passive {
             return self.node.services().context("waiting for SCM before Recon");
@@ -129,11 +131,14 @@ impl Endpoint {
             pair.and_then(|pair| pair.value.clone()).filter(|value| !value.is_empty())
         };
         let cluster = value("clusterID").context("the version response of SCM has no clusterID")?;
-        value("scmUuid").context("the version response of SCM has no scmUuid")?;
+        let scm_id = value("scmUuid").context("the version response of SCM has no scmUuid")?;
         let layout = value(CLUSTER_LAYOUT).and_then(|text| text.parse().ok());
         let services = self.node.start_services(&cluster, layout).await?;
         // Before a heartbeat could reach another cluster, whose term would outrank that of this one.
         self.client.expect_cluster(&cluster);
+        if self.scm_id.replace(scm_id.clone()).is_some_and(|before| before != scm_id) {
+            self.node.leadership.forget();
+        }
         let packs = match self.node.settings.packs_small_blocks {
             Some(packs) => packs,
             None => value(PACKS_SMALL_BLOCKS).is_some_and(|value| value == "true"),

@@ -17,6 +17,11 @@ impl Leadership {
         }
     }
 
+    /// An SCM was replaced by one with another id, which may have begun a new Raft group with lower terms.
+    pub fn forget(&self) {
+        *self.term.lock() = None;
+    }
+
     /// Whether an order of this term counts: not one of an earlier leader. SCMs without a ring send
     /// no term.
     pub fn counts(&self, term: Option<i64>) -> bool {

@@ -2,7 +2,7 @@
 
 mod datanodes;
 mod listing;
-mod namespace;
+pub(crate) mod namespace;
 
 use hdds_client::scm::location::ContainerFilter;
 use hdds_client::scm::{ScmBlockClient, ScmClient, ScmError};
@@ -14,8 +14,8 @@ use om_proto::fsck::{Referrer, Scope};
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
 
-use crate::FsckError;
 use crate::cluster::{BlockKey, Cluster, Datanode, Holdings, View};
+use crate::{FsckError, Namespace};
 use datanodes::Replicas;
 
 /// Containers in one request to SCM; Java Ozone allows 4,096.
@@ -26,6 +26,8 @@ pub(crate) struct Remote<'a> {
     scm: &'a ScmClient,
     conf: &'a Configuration,
     replicas: Replicas<'a>,
+    /// Replaces that of the OM.
+    namespace: Option<Namespace<'a>>,
 }
 
 impl<'a> Remote<'a> {
@@ -33,9 +35,16 @@ impl<'a> Remote<'a> {
         client: &'a OzoneClient,
         scm: &'a ScmClient,
         conf: &'a Configuration,
+        namespace: Option<Namespace<'a>>,
     ) -> Result<Self, FsckError> {
         let is_secure = conf.boolean("ozone.security.enabled", false).map_err(ClientError::from)?;
-        Ok(Self { client, scm, conf, replicas: Replicas::new(client.datanodes(), scm, is_secure) })
+        Ok(Self {
+            client,
+            scm,
+            conf,
+            replicas: Replicas::new(client.datanodes(), scm, is_secure),
+            namespace,
+        })
     }
 }
 
@@ -45,6 +54,10 @@ impl Cluster for Remote<'_> {
         scope: &Scope,
         visit: &mut dyn FnMut(Referrer),
     ) -> Result<View, FsckError> {
+        if let Some(scan) = self.namespace {
+            let problems = scan(visit)?.iter().map(|one| format!("failed to read {one}")).collect();
+            return Ok(View { service: None, problems });
+        }
         match namespace::scan(self.client.om(), scope, visit).await? {
             Some(view) => Ok(view),
             None => listing::scan(self.client, scope, visit).await,
@@ -80,20 +93,7 @@ impl Cluster for Remote<'_> {
     }
 
     async fn pending_deletions(&self, visit: &mut dyn FnMut(BlockKey)) -> Result<bool, FsckError> {
-        let mut start = 0;
-        loop {
-            let page = match self.scm.pending_deletions(start).await {
-                Err(error) if is_class(&error, "RpcNoSuchMethodException") => return Ok(false),
-                page => page?,
-            };
-            for transaction in &page {
-                transaction.local_id.iter().for_each(|id| visit((transaction.container_id(), *id)));
-            }
-            match page.last().and_then(|last| last.tx_id().checked_add(1)) {
-                Some(next) if next > start => start = next,
-                _ => return Ok(true),
-            }
-        }
+        pending_transactions(self.scm, &mut |_, block| visit(block)).await
     }
 
     async fn probe(&self) -> Result<Vec<(Datanode, String)>, FsckError> {
@@ -130,6 +130,27 @@ impl Cluster for Remote<'_> {
             Some(block) => Err(format!("SCM answered {}", block.result().as_str_name())),
             None if results.len() < blocks.len() => Err("SCM did not confirm them".to_owned()),
             None => Ok(()),
+        }
+    }
+}
+
+/// Shows each block of SCM's deleted block log with its transaction; false if this SCM cannot list them.
+pub(crate) async fn pending_transactions(
+    scm: &ScmClient,
+    visit: &mut dyn FnMut(i64, BlockKey),
+) -> Result<bool, FsckError> {
+    let mut start = 0;
+    loop {
+        let page = match scm.pending_deletions(start).await {
+            Err(error) if is_class(&error, "RpcNoSuchMethodException") => return Ok(false),
+            page => page?,
+        };
+        for it in &page {
+            it.local_id.iter().for_each(|id| visit(it.tx_id(), (it.container_id(), *id)));
+        }
+        match page.last().and_then(|last| last.tx_id().checked_add(1)) {
+            Some(next) if next > start => start = next,
+            _ => return Ok(true),
         }
     }
 }

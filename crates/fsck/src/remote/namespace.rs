@@ -8,7 +8,7 @@ use crate::FsckError;
 use crate::cluster::View;
 
 /// `None` if the OM does not have the method.
-pub(super) async fn scan(
+pub(crate) async fn scan(
     om: &OmClient,
     scope: &Scope,
     visit: &mut dyn FnMut(Referrer),
@@ -41,7 +41,7 @@ pub(super) async fn scan(
     }
 }
 
-fn lacks_method(error: &ClientError) -> bool {
+pub(crate) fn lacks_method(error: &ClientError) -> bool {
     let ClientError::Rpc(_, Some(cause)) = error else { return false };
     let cause = cause.to_string();
     cause.split(':').next().is_some_and(|class| class.ends_with("RpcNoSuchMethodException"))

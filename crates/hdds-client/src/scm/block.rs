@@ -145,10 +145,24 @@ impl ScmBlockClient {
         &self,
         keys: Vec<KeyBlocks>,
     ) -> Result<Vec<DeleteKeyBlocksResultProto>, ScmError> {
+        self.delete_key_blocks_with(keys, &[]).await
+    }
+
+    /// As [`Self::delete_key_blocks`], with encoded fields that are appended to the envelope.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn delete_key_blocks_with(
+        &self,
+        keys: Vec<KeyBlocks>,
+        extension: &[u8],
+    ) -> Result<Vec<DeleteKeyBlocksResultProto>, ScmError> {
         let mut message = envelope(Type::DeleteScmKeyBlocks);
         message.delete_scm_key_blocks_request =
             Some(Box::new(DeleteScmKeyBlocksRequestProto { key_blocks: keys }));
-        let response = self.send(&message).await?.delete_scm_key_blocks_response;
+        let mut encoded = message.encode_to_vec();
+        encoded.extend_from_slice(extension);
+        let response = self.send_encoded(encoded).await?.delete_scm_key_blocks_response;
         Ok(response.ok_or_else(|| missing("deleteScmKeyBlocksResponse"))?.results)
     }
 
@@ -212,7 +226,11 @@ impl ScmBlockClient {
         &self,
         request: &ScmBlockLocationRequest,
     ) -> Result<ScmBlockLocationResponse, ScmError> {
-        let bytes = self.channel.call(Bytes::from(request.encode_to_vec())).await?;
+        self.send_encoded(request.encode_to_vec()).await
+    }
+
+    async fn send_encoded(&self, request: Vec<u8>) -> Result<ScmBlockLocationResponse, ScmError> {
+        let bytes = self.channel.call(Bytes::from(request)).await?;
         let response = ScmBlockLocationResponse::decode(bytes)
             .map_err(|error| ScmError::Malformed(error.to_string()))?;
         check(response.status, response.message.as_deref())?;

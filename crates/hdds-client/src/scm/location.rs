@@ -550,6 +550,23 @@ impl ScmClient {
         Ok(answer.deleted_blocks_transactions)
     }
 
+    /// Calls a method that only Ozonide's SCM has; `None` if the leader lacks it.
+    ///
+    /// # Errors
+    /// See [`ScmError`].
+    pub async fn call_extension<R: Message + Default>(
+        &self,
+        method: &'static str,
+        request: &impl Message,
+    ) -> Result<Option<R>, ScmError> {
+        match self.channel.call_method(method, request.encode_to_vec().into()).await {
+            Err(error) if error.class().ends_with("RpcNoSuchMethodException") => Ok(None),
+            response => R::decode(response?)
+                .map(Some)
+                .map_err(|error| ScmError::Malformed(error.to_string())),
+        }
+    }
+
     /// Sends a whole envelope.
     ///
     /// # Errors

@@ -49,7 +49,7 @@ pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationT
     let mut looked: Option<(u64, Instant)> = None;
     let next_round = || tokio::time::timeout(ROUND, changed.notified());
     while let Some(woken) = stop.run_until_cancelled(next_round()).await {
-        if !context.raft.accepts_writes() || !context.tables.look(|ns| ns.has_object_model()) {
+        if !context.may_work() || !context.tables.look(|ns| ns.has_object_model()) {
             (tasks, looked) = (Vec::new(), None);
             continue;
         }

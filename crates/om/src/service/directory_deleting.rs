@@ -20,7 +20,7 @@ pub async fn run(context: Context, stop: CancellationToken) {
     let mut walk = TreeWalk::default();
     let interval = &context.settings.live.directory_deleting_interval;
     while stop.run_until_cancelled(interval.sleep()).await.is_some() {
-        if !context.raft.accepts_writes() {
+        if !context.may_work() {
             continue;
         }
         context.metrics.deleting.directories_begin();

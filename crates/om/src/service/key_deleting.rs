@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::delete_scm_block_result::Result as BlockResult;
 use hdds_proto::block::{DeleteKeyBlocksResultProto, KeyBlocks};
+use hdds_proto::recovery::Sender;
 use om_core::snapshots::checkpoints::Needed;
 use om_core::{Namespace, conversion, key, replication, tables};
 use om_proto::{
@@ -15,10 +16,12 @@ use om_proto::{
     RepeatedKeyInfo, Type,
 };
 use ozone_db::DbError;
+use prost::Message;
 use tokio_util::sync::CancellationToken;
 
 use super::deleting_metrics::KeyRound;
 use super::{Context, Stopped};
+use crate::history::Announced;
 use crate::ids::now_ms;
 
 /// Blocks handed to SCM in one request at most.
@@ -60,6 +63,10 @@ async fn round(
     start: &mut Vec<u8>,
     stop: &CancellationToken,
 ) -> Result<u64, Stopped> {
+    let Announced { is_on_hold: false, backup_index, .. } = context.history.announce().await?
+    else {
+        return Ok(0);
+    };
     let mut left = context.settings.live.key_deleting_limit.load(Ordering::Relaxed);
     let mut whole = KeyRound::default();
     let mut next = Some(std::mem::take(start));
@@ -70,7 +77,8 @@ async fn round(
         let begun = Instant::now();
         let limit = left.min(KEYS_PER_REQUEST_MAX);
         let grace = context.settings.conversion_grace_period;
-        let found = context.tables.plan(move |ns| next_rows(ns, &from, limit, grace)).await?;
+        let found =
+            context.tables.plan(move |ns| next_rows(ns, &from, limit, grace, backup_index)).await?;
         next = found.next;
         if found.rows.is_empty() {
             break;
@@ -93,12 +101,14 @@ struct Found {
     next: Option<Vec<u8>>,
 }
 
-/// The next rows that neither a snapshot nor the reader of a converted key needs, up to the limit of one request.
+/// The next rows that no snapshot needs, up to the limit of one request. The old blocks of a converted key stay for its readers,
+/// and until the newest backup has the new ones.
 fn next_rows(
     ns: &Namespace<'_>,
     start: &[u8],
     limit: usize,
     grace: Duration,
+    backup_index: Option<u64>,
 ) -> Result<Found, DbError> {
     let now = now_ms();
     let (mut rows, mut next) = (Vec::new(), None);
@@ -110,7 +120,10 @@ fn next_rows(
             // A row goes as a whole.
             let mut stays = false;
             for key in &info.key_info {
-                stays |= conversion::is_in_grace_period(key, now, grace) || needed.has(ns, key)?;
+                stays |= conversion::is_in_grace_period(key, now, grace)
+                    || backup_index
+                        .is_some_and(|index| conversion::is_needed_by_backup(key, index))
+                    || needed.has(ns, key)?;
             }
             Ok((info, stays))
         });
@@ -144,7 +157,7 @@ async fn reclaim(
     let keys: Vec<KeyBlocks> = rows.iter().map(key_blocks).collect();
     let with_blocks: Vec<KeyBlocks> =
         keys.into_iter().filter(|key| !key.blocks.is_empty()).collect();
-    let rejected = delete_blocks(scm, with_blocks, Unwanted::InDeletedTable).await?;
+    let rejected = delete_blocks(context, scm, with_blocks, Unwanted::InDeletedTable).await?;
     rows.retain(|deleted| !rejected.keys.contains(&deleted.row));
     let mut bytes = 0;
     if !rows.is_empty() {
@@ -181,6 +194,7 @@ pub(super) struct Rejected {
 
 /// The one place where this Ozone Manager has SCM delete blocks.
 pub(super) async fn delete_blocks(
+    context: &Context,
     scm: &ScmBlockClient,
     blocks: Vec<KeyBlocks>,
     why: Unwanted,
@@ -190,7 +204,8 @@ pub(super) async fn delete_blocks(
     }
     tracing::debug!(keys = blocks.len(), ?why, "deleting blocks");
     let mut keys: HashSet<String> = blocks.iter().map(|key| key.key.clone()).collect();
-    let results = scm.delete_key_blocks(blocks).await?;
+    let sender = Sender { epoch: Some(context.history.epoch()?) }.encode_to_vec();
+    let results = scm.delete_key_blocks_with(blocks, &sender).await?;
     let error = refused(&mut keys, &results);
     Ok(Rejected { keys, error })
 }
@@ -276,7 +291,6 @@ mod tests {
     use om_core::{Agreed, At, TableCache};
     use om_proto::SnapshotInfo;
     use ozone_db::{Batch, Durability, MemoryStore, Store};
-    use prost::Message;
 
     use super::*;
 
@@ -317,7 +331,7 @@ mod tests {
         cache.apply(Applied { term: 2, index: 100 }, rows.into());
         let agreed = Agreed::default();
         let ns = Namespace::new(&cache, &agreed);
-        let found = next_rows(&ns, b"", 10, Duration::ZERO).unwrap();
+        let found = next_rows(&ns, b"", 10, Duration::ZERO, None).unwrap();
         let names: Vec<_> =
             found.rows.iter().map(|row| row.info.key_info[0].key_name.as_str()).collect();
         assert_eq!(names, ["key10", "key60"]);

@@ -1,5 +1,6 @@
 //! Background work of the leader.
 
+pub mod container_descriptions;
 pub mod conversion;
 pub(crate) mod deleting_metrics;
 pub mod directory_deleting;
@@ -21,6 +22,7 @@ use om_proto::{OmRequest, OmResponse, UserInfo};
 use ozone_db::DbError;
 use tokio_util::sync::CancellationToken;
 
+use crate::history::History;
 use crate::metrics::OmMetrics;
 use crate::prepare::Preparer;
 use crate::raft_handle::RaftHandle;
@@ -61,6 +63,7 @@ pub(crate) struct Context {
     pub raft: Arc<RaftHandle>,
     pub tables: Arc<Tables>,
     pub metrics: Arc<OmMetrics>,
+    pub history: Arc<History>,
 }
 
 /// The client version of the OM's own requests.
@@ -83,11 +86,15 @@ impl Context {
         Ok(self.raft.write_own(request).await?)
     }
 
-    /// Waits for the next round of a service; false once it must end. Rounds without leadership, or in
-    /// which nothing may be written, are skipped.
+    /// Whether background services may work: this OM leads, can write, and has no hold after a restore.
+    fn may_work(&self) -> bool {
+        self.raft.accepts_writes() && !self.history.is_on_hold()
+    }
+
+    /// Waits for the next round of a service in which it [may work](Self::may_work); false once it must end.
     async fn next_round(&self, interval: Duration, stop: &CancellationToken) -> bool {
         while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
-            if self.raft.accepts_writes() {
+            if self.may_work() {
                 return true;
             }
         }

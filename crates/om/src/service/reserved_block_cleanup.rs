@@ -68,7 +68,7 @@ async fn delete_some(
     let unused: Vec<Reservation> = unused.await?;
     if !unused.is_empty() {
         let blocks = vec![key_blocks(&unused)];
-        let rejected = key_deleting::delete_blocks(scm, blocks, Unwanted::Unused).await?;
+        let rejected = key_deleting::delete_blocks(context, scm, blocks, Unwanted::Unused).await?;
         rejected.error.map_or(Ok(()), Err)?;
         tracing::info!(blocks = unused.len(), "sent unused reserved blocks to SCM for deletion");
     }

@@ -62,7 +62,7 @@ async fn next_round(
 ) -> bool {
     let waiting = async {
         let _ = tokio::time::timeout(timeout, signal.notified()).await;
-        while !context.raft.accepts_writes() {
+        while !context.may_work() {
             tokio::time::sleep(LEADERSHIP_POLL).await;
         }
     };

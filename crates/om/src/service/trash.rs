@@ -80,7 +80,7 @@ pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationTo
             () = tokio::time::sleep(wait) => {}
             () = stop.cancelled() => return,
         }
-        if context.raft.check_leader().is_err() {
+        if context.raft.check_leader().is_err() || context.history.is_on_hold() {
             continue;
         }
         context.metrics.trash.active_cycles.add(1);

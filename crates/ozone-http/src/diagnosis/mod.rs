@@ -62,6 +62,16 @@ pub enum Kind {
     NoSpace,
     /// The daemon's certificate has expired, or is not valid yet.
     CertificateInvalid,
+    /// Datanodes report containers that SCM does not know, and keys may refer to them. The error is their number.
+    UnknownContainers,
+    /// Likewise, but no key refers to them.
+    UnreferencedContainers,
+    /// Containers lack a healthy replica, and are being closed. The error is their number.
+    ClosingDegraded,
+    /// An Ozone Manager's deletions are on hold, under an SCM that does not report that.
+    OnHold,
+    /// An Ozone Manager was restored for inspection.
+    ReadOnly,
     /// Of a later release.
     #[serde(other)]
     Unknown,

@@ -16,6 +16,9 @@ pub enum MemberCommand {
         /// Directory written by `ozone admin backup`
         #[arg(value_name = "DIR")]
         directory: PathBuf,
+        /// Restore a read-only Ozone Manager that changes nothing in SCM, to look at the backup beside the running service
+        #[arg(long, conflicts_with = "scm")]
+        inspect: bool,
         /// Whose state.
         #[command(flatten)]
         target: Target,
@@ -57,10 +60,11 @@ pub(crate) fn run(session: &Session, command: &MemberCommand) -> Result<(), Fail
     }
     if target.om {
         match command {
-            Restore { directory, .. } => {
+            Restore { directory, inspect, .. } => {
                 om::recovery::restore(
                     conf,
                     &backup::open(directory, Daemon::OzoneManager)?,
+                    *inspect,
                     repair,
                 )?;
             }

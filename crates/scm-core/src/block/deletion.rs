@@ -13,6 +13,7 @@ use hdds_proto::hdds::{
     CommandStatusReportsProto, DeleteBlocksCommandProto, DeletedBlocksTransaction,
     DeletedBlocksTransactionSummary,
 };
+use hdds_proto::recovery::KeptBlocks;
 use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth, ReplicationConfig};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
@@ -21,6 +22,7 @@ use super::DeletionStats;
 use super::reclaim::Reclaim;
 use crate::ledger::{Container, DeletedBlocks, Replica, ReplicaState, sequence};
 use crate::node::{Command, Node};
+use crate::recovery::is_protected;
 use crate::{Call, Core, Millis};
 
 /// From this layout on transactions carry the sizes of their blocks (`STORAGE_SPACE_DISTRIBUTION`).
@@ -97,14 +99,18 @@ impl Deletion {
 }
 
 impl Core {
-    /// Groups blocks into one transaction per container. `None` when ids must come first: try again
+    /// Groups blocks into one transaction per container and set of backups that protect them. `None` when ids must come first: try again
     /// when the state has changed. The call is to be replicated by the caller, who answers then.
-    pub fn plan_deletion(&mut self, blocks: &[DeletedKeyBlock]) -> Option<Call> {
+    pub fn plan_deletion(&mut self, blocks: &[DeletedKeyBlock], now: Millis) -> Option<Call> {
         // Software of an older layout cannot take over what has sizes.
         let sized = self.ledger.layout_version() >= SIZES_LAYOUT;
-        let mut by_container: BTreeMap<ContainerId, DeletedBlocksTransaction> = BTreeMap::new();
+        let protections = self.ledger.recovery(now).protections;
+        let mut bounds: Vec<i64> = protections.iter().map(|it| it.last_local_id).collect();
+        bounds.sort_unstable();
+        let mut by_container = BTreeMap::<(ContainerId, usize), DeletedBlocksTransaction>::new();
         for block in blocks {
-            let transaction = by_container.entry(block.container).or_default();
+            let class = bounds.partition_point(|last| *last < block.local);
+            let transaction = by_container.entry((block.container, class)).or_default();
             transaction.local_id.push(block.local);
             if let Some((size, replicated, per_replica)) = block.sizes.filter(|_| sized) {
                 let add = |total: &mut Option<u64>, part: u64| {
@@ -132,7 +138,7 @@ impl Core {
         let transactions: Vec<_> = by_container
             .into_iter()
             .zip(ids)
-            .map(|((container, mut transaction), id)| {
+            .map(|(((container, _), mut transaction), id)| {
                 transaction.tx_id = id;
                 transaction.container_id = container.0.cast_signed();
                 #[allow(deprecated, reason = "Java still writes it")]
@@ -147,6 +153,37 @@ impl Core {
         Some(Call::AddTransactions { transactions, summary: sized.then_some(summary) })
     }
 
+    /// Removes blocks from their transactions. The rest of a transaction keeps its id, by which protections cover it.
+    pub(crate) fn plan_cancellation(&mut self, kept: &[KeptBlocks]) -> Vec<Call> {
+        let (mut totals, mut rests, mut ids) = (self.deletion_totals(), Vec::new(), Vec::new());
+        for KeptBlocks { transaction: id, local_ids } in kept {
+            let Some(whole) = self.ledger.deleted.get(*id) else { continue };
+            let (mut rest, kept) = (whole.clone(), FxHashSet::from_iter(local_ids));
+            rest.local_id.retain(|local_id| !kept.contains(local_id));
+            totals = DeletedBlocks::without(&totals, [whole]);
+            if rest.local_id.is_empty() {
+                ids.push(*id);
+                continue;
+            }
+            // The sizes of single blocks are not stored.
+            let (left, all) = (rest.local_id.len() as u64, whole.local_id.len() as u64);
+            let sizes = [
+                &mut rest.total_block_size,
+                &mut rest.total_block_replicated_size,
+                &mut rest.total_size_per_replica,
+            ];
+            sizes.into_iter().flatten().for_each(|size| *size = *size / all * left);
+            totals = DeletedBlocks::with(&totals, [&rest]);
+            rests.push(rest);
+        }
+        self.deletion.totals = Some(totals);
+        let summary = (self.ledger.layout_version() >= SIZES_LAYOUT).then_some(totals);
+        let remove = (!ids.is_empty()).then_some(Call::RemoveTransactions { ids, summary });
+        let add = Some(rests).filter(|rests| !rests.is_empty());
+        let add = add.map(|transactions| Call::AddTransactions { transactions, summary });
+        remove.into_iter().chain(add).collect()
+    }
+
     /// The counters of the block deleting service.
     pub fn deletion_stats(&self) -> &DeletionStats {
         &self.deletion.stats
@@ -159,7 +196,8 @@ impl Core {
     /// One round: sends what datanodes can take, forgets what needs no deletion any more.
     pub fn delete_blocks(&mut self, now: Millis) {
         let waiting = self.safe_mode.waits_after_exit(now, self.rules.wait_after_safe_mode_ms);
-        if self.leader_term.is_none() || waiting {
+        let recovery = self.ledger.recovery(now);
+        if self.leader_term.is_none() || waiting || !recovery.holds.is_empty() {
             return;
         }
         // At the limit, only transactions that have begun go on; they make room.
@@ -184,7 +222,7 @@ impl Core {
                 continue;
             }
             let id = ContainerId(transaction.container_id.max(0).cast_unsigned());
-            if self.ledger.kept.containers.contains(&id) {
+            if self.ledger.kept.containers.contains(&id) || is_protected(&recovery, transaction) {
                 continue;
             }
             let container = self.ledger.container(id);

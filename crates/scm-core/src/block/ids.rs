@@ -13,9 +13,8 @@ use crate::{Call, Core};
 #[derive(Default)]
 pub struct IdStock {
     batches: BTreeMap<String, VecDeque<RangeInclusive<i64>>>,
-    /// The highest container id that somebody has: what a lost or older database gives out anew must lie
-    /// beyond it.
-    last_container: i64,
+    /// The highest id of each sequence that may be in use, whatever a lost or older database says.
+    passed: BTreeMap<String, i64>,
 }
 
 /// Beyond any container that a cluster will ever have: a datanode that reports such an id is mistaken.
@@ -25,13 +24,25 @@ impl IdStock {
     /// A container with this id exists.
     pub(crate) fn pass_container(&mut self, id: ContainerId) {
         if id.0 <= CONTAINER_ID_MAX {
-            self.last_container = self.last_container.max(id.0.cast_signed());
+            self.pass(sequence::CONTAINER_ID, id.0.cast_signed());
         }
+    }
+
+    /// No id up to `last` is handed out any more.
+    pub(crate) fn pass(&mut self, name: &str, last: i64) {
+        if last > self.passed(name) {
+            self.passed.insert(name.to_owned(), last);
+        }
+    }
+
+    /// Gives up the rest of the batches of a sequence.
+    pub(crate) fn discard(&mut self, name: &str) {
+        self.batches.remove(name);
     }
 
     /// Ids up to this one are in use.
     fn passed(&self, name: &str) -> i64 {
-        if name == sequence::CONTAINER_ID { self.last_container } else { 0 }
+        self.passed.get(name).copied().unwrap_or(0)
     }
 
     fn take(&mut self, name: &str) -> Option<i64> {

@@ -163,7 +163,7 @@ fn a_missing_pipeline_is_made_and_waited_for() {
 
 fn deletion(world: &mut World, blocks: &[DeletedKeyBlock]) {
     for _ in 0..5 {
-        if let Some(call) = world.core.plan_deletion(blocks) {
+        if let Some(call) = world.core.plan_deletion(blocks, world.now) {
             return world.apply(call);
         }
         world.settle();

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 
 use hdds_types::{ContainerEvent, ContainerId, ContainerState, PipelineId, ReplicationConfig};
 
+use crate::ledger::{Container, ReplicaState};
 use crate::node::{Command, NodeIndex};
 use crate::{Call, Core, Millis};
 
@@ -17,6 +18,18 @@ const PHANTOM_TURNS: u64 = 5;
 const FIRST_WRITE_TIMEOUT_MS: Millis = 5 * 60_000;
 
 impl Core {
+    /// Containers that have lost a replica, or have a corrupt one, and must close before it can be replaced.
+    pub fn degraded_closing_containers(&self) -> usize {
+        let closing = self.closing.keys().filter_map(|id| self.ledger.container(*id));
+        let is_degraded = |it: &&Container| {
+            let intact =
+                it.replicas.iter().filter(|it| it.state != ReplicaState::Unhealthy).count();
+            it.state == ContainerState::Closing
+                && (1..it.replication.required_nodes()).contains(&intact)
+        };
+        closing.filter(is_degraded).count()
+    }
+
     /// Somebody wants this container closed: a full copy, a failing pipeline, an operator.
     pub fn close_container(&mut self, id: ContainerId, now: Millis) {
         if self.leader_term.is_none() {

@@ -13,8 +13,6 @@ use crate::{Call, Core, Millis};
 
 /// Replicas of a full report taken in under one lock, so that allocations get their turn in between.
 pub const REPLICAS_PER_STEP: usize = 64;
-/// Containers that are not in the tables and were spoken of in the log.
-const STRANGERS_MAX: usize = 10_000;
 
 impl Core {
     /// All copies of a datanode are about to be reported: those that are not `named` are gone. Follow
@@ -22,6 +20,7 @@ impl Core {
     pub fn drop_unnamed_replicas(&mut self, id: DatanodeId, named: &FxHashSet<ContainerId>) {
         let Some(node) = self.nodes.get(id) else { return };
         let index = node.index;
+        self.adoption.retain_replicas(id, |container| named.contains(&container));
         let missing: Vec<ContainerId> =
             node.containers.iter().filter(|id| !named.contains(id)).copied().collect();
         for container in missing {
@@ -177,6 +176,10 @@ impl Core {
             return;
         }
         self.ids.pass_container(container);
+        if ReplicaState::from_wire(report.state) == Some(ReplicaState::Deleted) {
+            self.adoption.retain_replicas(node, |other| other != container);
+            return;
+        }
         if self.leader_term.is_none() {
             self.early.insert(node);
             return;
@@ -190,9 +193,9 @@ impl Core {
                 DeleteReason::ContainerUnknown(index, replica_index(report)),
                 now,
             );
-        } else if self.strangers.len() < STRANGERS_MAX && self.strangers.insert(container) {
+        } else if self.note_unknown(node, container, replica_index(report)) {
             self.note(format!(
-                "datanode {node} reported unknown container {container}, which is not in scm.db; the replica is kept. If there are many, scm.db may be lost or older than the data: see docs/recovery.md"
+                "datanode {node} reported unknown container {container}, which is not in scm.db; the replica is kept, and adopted if a key refers to it"
             ));
         }
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use hdds_proto::hdds::{
     ContainerInfoProto, DeletedBlocksTransaction, DeletedBlocksTransactionSummary, NodeType,
 };
+use hdds_types::container::UNKNOWN_OWNER;
 use hdds_types::{ContainerEvent, ContainerId, ContainerState, PipelineId, PipelineState};
 use ozone_db::Batch;
 use prost::Message;
@@ -135,7 +136,8 @@ impl Ledger {
         Ok(Answer::Void)
     }
 
-    /// The record as sent, but what this SCM has observed stays.
+    /// The record as sent, but what this SCM has observed stays. Owner and replication config change only in an adopted container,
+    /// which has no pipeline.
     fn replace_container(
         &mut self,
         info: &ContainerInfoProto,
@@ -151,7 +153,16 @@ impl Ledger {
         container.reported |= sent.was_reported();
         container.delete_transaction = container.delete_transaction.max(sent.delete_transaction);
         container.sequence = container.sequence.max(sent.sequence);
+        let (state, before) = (container.state, container.replication);
+        if container.pipeline.is_none() && &*sent.owner != UNKNOWN_OWNER {
+            (container.owner, container.replication) = (sent.owner, sent.replication);
+        }
         put_container(container, batch);
+        let after = container.replication;
+        self.count(state, before, false);
+        self.count(state, after, true);
+        // Safe mode does not wait for it any more.
+        self.deleted_now.iter_mut().filter(|_| sent.suppressed).for_each(|ids| ids.push(sent.id));
         Ok(Answer::Void)
     }
 

@@ -23,6 +23,11 @@ impl DeletedBlocks {
         self.transactions.range((Excluded(id), Unbounded)).map(|(_, transaction)| transaction)
     }
 
+    /// The highest id.
+    pub fn last_id(&self) -> Option<i64> {
+        self.transactions.last_key_value().map(|(id, _)| *id)
+    }
+
     /// How many there are.
     pub fn len(&self) -> usize {
         self.transactions.len()

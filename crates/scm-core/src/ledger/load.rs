@@ -93,7 +93,7 @@ impl Ledger {
     /// above what a container has seen. Software before the sequences kept the last one in row 0.
     fn last_deletion(&self) -> i64 {
         let noted = self.deleted.get(0).map(|transaction| transaction.tx_id);
-        let waiting = self.deleted.transactions.last_key_value().map(|(id, _)| *id);
+        let waiting = self.deleted.last_id();
         let seen = self.containers.values().map(|container| container.delete_transaction).max();
         noted.max(waiting).max(seen).unwrap_or(0).max(0)
     }

@@ -120,9 +120,9 @@ fn an_open_container_whose_blocks_are_deleted_is_closed() {
     let mut world = cluster(&["/a"; 5]);
     let AllocatedBlock { container, local, .. } = allocate(&mut world, &request()).unwrap();
     let blocks = [crate::block::DeletedKeyBlock { container, local, sizes: None }];
-    let call = world.core.plan_deletion(&blocks).or_else(|| {
+    let call = world.core.plan_deletion(&blocks, world.now).or_else(|| {
         world.settle();
-        world.core.plan_deletion(&blocks)
+        world.core.plan_deletion(&blocks, world.now)
     });
     world.apply(call.unwrap());
     world.core.delete_blocks(world.now);

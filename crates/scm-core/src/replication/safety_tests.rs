@@ -504,7 +504,7 @@ fn block_deletion_does_not_wait_for_datanodes_out_of_service() {
         let blocks = [DeletedKeyBlock { container: ID, local: 1, sizes: None }];
         let call = (0..5).find_map(|_| {
             world.settle();
-            world.core.plan_deletion(&blocks)
+            world.core.plan_deletion(&blocks, world.now)
         });
         world.apply(call.unwrap());
         world.core.delete_blocks(world.now);

@@ -128,7 +128,7 @@ fn a_copy_that_was_made_while_blocks_were_deleted_loses_them_too() {
     let blocks = [DeletedKeyBlock { container: id, local: 1, sizes: None }];
     let call = (0..5).find_map(|_| {
         world.settle();
-        world.core.plan_deletion(&blocks)
+        world.core.plan_deletion(&blocks, world.now)
     });
     world.apply(call.unwrap());
     world.core.delete_blocks(world.now);

@@ -16,6 +16,7 @@ use hdds_proto::block::{
     ScmBlockLocationRequest, ScmBlockLocationResponse, SortDatanodesResponseProto, Status, Type,
 };
 use hdds_proto::hdds::{AddScmResponseProto, ContainerBlockId, GetScmInfoResponseProto};
+use hdds_proto::recovery::Sender;
 use hdds_types::ContainerId;
 use prost::Message;
 use scm_core::block::{Allocation, BlockRequest, DeletedKeyBlock};
@@ -71,7 +72,7 @@ impl Protocol for BlockProtocol {
         _method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
-        let request: ScmBlockLocationRequest = decode(request)?;
+        let (encoded, request) = (request.clone(), decode::<ScmBlockLocationRequest>(request)?);
         let kind = command_type(request.cmd_type)?;
         self.0.authorize(authorization::blocks(kind), &context).await?;
         let call = self.0.calls.block.begin(request.cmd_type);
@@ -84,7 +85,7 @@ impl Protocol for BlockProtocol {
             ..ScmBlockLocationResponse::default()
         };
         let carried = context.trace_of(request.trace_id.as_deref());
-        let served = self.serve(request, &mut response);
+        let served = self.serve(request, encoded, &mut response);
         match trace::traced(carried.as_deref(), "ScmBlockLocation", served).await {
             Ok(()) => {}
             Err(Failure::Rpc(error)) => return Err(error),
@@ -103,6 +104,7 @@ impl BlockProtocol {
     async fn serve(
         &self,
         request: ScmBlockLocationRequest,
+        encoded: Bytes,
         response: &mut ScmBlockLocationResponse,
     ) -> Result<(), Failure> {
         match Type::try_from(request.cmd_type) {
@@ -112,6 +114,11 @@ impl BlockProtocol {
                 response.allocate_scm_block_response = Some(Box::new(blocks));
             }
             Ok(Type::DeleteScmKeyBlocks) => {
+                let _shared = self.0.recovery.read().await;
+                // Java Ozone, earlier releases and fsck name no epoch.
+                if let Some(epoch) = decode::<Sender>(encoded)?.epoch {
+                    self.0.shared.with(|core, now| core.check_sender(&epoch, now))?;
+                }
                 let results = self.delete(need(request.delete_scm_key_blocks_request)?).await?;
                 response.delete_scm_key_blocks_response = Some(Box::new(results));
             }
@@ -224,7 +231,7 @@ impl BlockProtocol {
         let deadline = Instant::now() + self.0.pipeline_wait;
         let mut changes = self.0.shared.changes();
         let call = loop {
-            if let Some(call) = self.0.shared.with(|core, _| core.plan_deletion(blocks)) {
+            if let Some(call) = self.0.shared.with(|core, now| core.plan_deletion(blocks, now)) {
                 break call;
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {

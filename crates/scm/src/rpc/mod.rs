@@ -8,7 +8,8 @@ mod datanode;
 pub mod finalize;
 mod location;
 mod nodes;
-mod pending_deletions;
+mod own_methods;
+mod recovery;
 pub mod security;
 mod view;
 
@@ -35,7 +36,7 @@ use crate::shared::Shared;
 pub use block::BlockProtocol;
 pub use datanode::DatanodeProtocol;
 pub use location::LocationProtocol;
-pub use pending_deletions::WithPendingDeletions;
+pub use own_methods::WithOwnMethods;
 
 /// What every protocol needs.
 #[derive(Clone)]
@@ -62,6 +63,8 @@ pub struct Service {
     pub secrets: Secrets,
     /// In a secure cluster.
     pub security: Option<Arc<Security>>,
+    /// Held exclusively by a recovery command, and shared by deletions: none is committed after its epoch was fenced.
+    pub recovery: Arc<tokio::sync::RwLock<()>>,
 }
 
 /// Calls of the three protocols by type.

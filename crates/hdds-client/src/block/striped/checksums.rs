@@ -106,6 +106,14 @@ impl BlockGroup {
         let units = self.preferred_units().into_iter();
         for unit in units.filter(|unit| self.layout.is_in_every_stripe(*unit)) {
             match self.chunk(stripe, unit).await {
+                // With a wrong cell size no stripe checksum fits either, and nothing else would verify the decoded cells.
+                Ok(chunk) if chunk.len > self.layout.cell_bytes() => {
+                    let cause = format!(
+                        "a chunk of {} bytes does not fit the replication config",
+                        chunk.len
+                    );
+                    found = found.or(Err(failure(self.block, cause)));
+                }
                 Ok(chunk) => {
                     let cells = self.split(stripe, unit, chunk);
                     let is_valid = cells.is_some();

@@ -1,4 +1,4 @@
-//! A further method on port 9860, for `ozone admin fsck`: the transactions of the deleted block log.
+//! The methods on port 9860 that Java Ozone lacks: the transactions of the deleted block log, and recovery.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use hdds_proto::container::{
     GetFailedDeletedBlocksTxnRequestProto, GetFailedDeletedBlocksTxnResponseProto,
 };
 use hdds_proto::hdds::DeletedBlocksTransactionInfo;
+use hdds_proto::recovery::METHOD as RECOVERY;
 use prost::Message;
 use scm_core::Core;
 
@@ -20,22 +21,22 @@ use crate::authorization;
 /// A page ends with the transaction that reaches this many blocks.
 const PAGE_BLOCKS_MAX: usize = 20_000;
 
-/// The location protocol with the method [`PENDING_DELETIONS`].
-pub struct WithPendingDeletions(pub Arc<dyn Protocol>, pub Service);
+/// The location protocol with these methods.
+pub struct WithOwnMethods(pub Arc<dyn Protocol>, pub Service);
 
 #[async_trait]
-impl Protocol for WithPendingDeletions {
+impl Protocol for WithOwnMethods {
     fn version(&self) -> u64 {
         self.0.version()
     }
 
     fn methods(&self) -> &'static [&'static str] {
-        &[METHOD, PENDING_DELETIONS]
+        &[METHOD, PENDING_DELETIONS, RECOVERY]
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
         match method {
-            PENDING_DELETIONS => Placement::Task,
+            PENDING_DELETIONS | RECOVERY => Placement::Task,
             _ => self.0.placement(method, request),
         }
     }
@@ -47,6 +48,10 @@ impl Protocol for WithPendingDeletions {
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
         let Self(location, service) = self;
+        if method == RECOVERY {
+            let response = super::recovery::serve(service, &context, decode(request)?).await?;
+            return Ok(response.encode_to_vec().into());
+        }
         if method != PENDING_DELETIONS {
             return location.call(context, method, request).await;
         }

@@ -1,0 +1,60 @@
+//! Problems after a restore or recovery.
+
+use ozone_http::diagnosis::Kind;
+
+use super::{Problem, Severity, member_subject, problem};
+use crate::findings::Findings;
+use crate::{Member, Role, Storage};
+
+fn hold(cause: &str) -> Problem {
+    problem(
+        Severity::Warning,
+        "deletions",
+        &format!("on hold: {cause}"),
+        "clients are served; lifecycle rules, trash, expiry, conversions and block deletion wait",
+        "check the keys with `ozone admin fsck`, repeat the changes that were lost, then `ozone admin recovery release`",
+    )
+}
+
+pub(super) fn of_ozone_managers(members: &[Member]) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for leader in members.iter().filter(|member| member.role == Role::Leader) {
+        if let Some(seconds) = leader.findings.seconds(Kind::OnHold, "") {
+            problems.push(hold("the OM service was restored or recovered").lasting(Some(seconds)));
+        }
+        if let Some(seconds) = leader.findings.seconds(Kind::ReadOnly, "") {
+            let subject = member_subject("Ozone Manager", leader);
+            let (message, advice) = ("restored for inspection", "stop it when you are done");
+            let found =
+                problem(Severity::Critical, &subject, message, "writes are rejected", advice);
+            problems.push(found.lasting(Some(seconds)));
+        }
+    }
+    problems
+}
+
+pub(super) fn of_scm(storage: &Storage, scm: &Findings) -> Vec<Problem> {
+    let holds = storage.recovery.iter().flat_map(|recovery| &recovery.holds);
+    let holds = holds.map(|(cause, seconds)| hold(cause).lasting(Some(*seconds)));
+    let unknown = scm.of(Kind::UnknownContainers).map(|it| {
+        problem(
+            Severity::Critical,
+            "containers",
+            &format!("datanodes have {} that SCM does not know; keys in them are unreadable", it.error),
+            "the Ozone Manager scans its keys, and SCM adopts the containers that they refer to",
+            "wait for the scan. Under a Java Ozone Manager: stop SCM, and `ozone repair recover --scm`",
+        )
+        .lasting(Some(it.for_seconds))
+    });
+    let unreferenced = scm.of(Kind::UnreferencedContainers).map(|it| {
+        problem(
+            Severity::Warning,
+            "containers",
+            &format!("datanodes have {} that neither SCM nor any key refers to", it.error),
+            "their replicas are kept",
+            "to free their space: `ozone admin recovery release`, then `ozone admin fsck --reclaim`",
+        )
+        .lasting(Some(it.for_seconds))
+    });
+    holds.chain(unknown).chain(unreferenced).collect()
+}

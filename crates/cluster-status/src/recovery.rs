@@ -1,0 +1,48 @@
+//! Holds and backups, as the leading SCM knows them.
+
+use hdds_proto::recovery::{Cause, Hold, Response};
+use serde::Serialize;
+
+/// Holds and backups.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Recovery {
+    /// Why deletions are on hold, each with its duration in seconds.
+    #[serde(skip)]
+    pub(crate) holds: Vec<(String, u64)>,
+    /// Nothing is deleted until an administrator releases the hold.
+    pub on_hold: bool,
+    /// Of several OM services, the oldest.
+    pub newest_backup_age_seconds: Option<u64>,
+    /// Backups whose blocks are kept.
+    pub protected_backups: usize,
+    /// Deleted blocks that are kept for them, on all replicas.
+    pub protected_bytes: u64,
+}
+
+/// What has caused a hold, for operators.
+pub fn hold_cause(hold: &Hold) -> String {
+    match &hold.epoch {
+        Some(epoch) if epoch.cause() == Cause::Recover => {
+            format!("the OM service {} was recovered from a survivor", epoch.service)
+        }
+        Some(epoch) => format!("the OM service {} was restored from a backup", epoch.service),
+        None => "SCM was restored or recovered".to_owned(),
+    }
+}
+
+impl From<Response> for Recovery {
+    fn from(Response { state, now_ms, protected_bytes, .. }: Response) -> Self {
+        let seconds = |since_ms: u64| now_ms.saturating_sub(since_ms) / 1_000;
+        let backups = state.services.iter().filter_map(|it| it.newest_backup.as_ref());
+        let complete = backups.filter(|backup| backup.taken_ms > 0);
+        Self {
+            holds: state.holds.iter().map(|it| (hold_cause(it), seconds(it.since_ms))).collect(),
+            on_hold: !state.holds.is_empty(),
+            newest_backup_age_seconds: complete.map(|backup| seconds(backup.taken_ms)).max(),
+            protected_backups: state.protections.len(),
+            protected_bytes,
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The row of `om.db` that names its history. Only `ozone repair` writes it, and other members get it with the leader's snapshot.
+
+use hdds_proto::recovery::{Cause, Epoch};
+use om_core::tables;
+use ozone_db::{Batch, CodecError, DbError, Store};
+
+const TABLE: &str = tables::ALL[tables::META_SLOT];
+/// Its value is `NUMBER CAUSE SERVICE`. The service keeps its name here even if it is restored under another id.
+const KEY: &[u8] = b"#EPOCH";
+
+/// A database without the row is in the original history of `service`.
+pub(crate) fn read(store: &dyn Store, service: &str) -> Result<Epoch, DbError> {
+    let Some(row) = store.get(TABLE, KEY)? else {
+        return Ok(Epoch { service: service.to_owned(), number: 0, cause: Cause::Creation.into() });
+    };
+    parse(&row).ok_or_else(|| DbError::Codec {
+        table: TABLE,
+        key: KEY.escape_ascii().to_string(),
+        source: CodecError("expected NUMBER CAUSE SERVICE".to_owned()),
+    })
+}
+
+fn parse(row: &[u8]) -> Option<Epoch> {
+    let mut words = std::str::from_utf8(row).ok()?.splitn(3, ' ');
+    let (number, cause) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    Some(Epoch { number, cause, service: words.next()?.to_owned() })
+}
+
+pub(crate) fn put(batch: &mut Batch, Epoch { service, number, cause }: &Epoch) {
+    batch.put(TABLE, KEY, format!("{number} {cause} {service}").into_bytes());
+}

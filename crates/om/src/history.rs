@@ -1,0 +1,233 @@
+//! Keeps this Ozone Manager within its epoch: it deletes nothing on its own during a hold, and stops when it is superseded.
+//!
+//! SCM is the authority, and the leader announces its epoch there every few seconds. Until SCM has responded, the original
+//! history counts as current and any later one as on hold.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use hdds_client::addresses::{self, ScmPort};
+use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
+use hdds_proto::recovery::{Cause, Command, Epoch, METHOD, Request, Response, Standing};
+use ozone_config::Configuration;
+use ozone_daemon::{durable, removed};
+use ozone_db::{DbError, Store};
+use ozone_http::diagnosis::{Finding, Kind};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::current::CurrentTables;
+use crate::raft_handle::RaftHandle;
+use crate::service::Stopped;
+use crate::settings::Settings;
+use crate::{epoch, users};
+
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
+/// How soon a new leader, or one that SCM has not responded to, announces.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// An SCM without the method logs every call, so it is asked this rarely.
+const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(600);
+/// Holds the number of the epoch that was released under an SCM without the method.
+const RELEASED_FILE: &str = "om-released-epoch";
+
+/// SCM's last response.
+#[derive(Clone, Default)]
+pub(crate) struct Announced {
+    epoch: u64,
+    pub is_on_hold: bool,
+    /// The last log index of the newest backup, if one was ever begun.
+    pub backup_index: Option<u64>,
+    /// Containers whose replication config SCM needs.
+    pub undescribed: Vec<u64>,
+    /// When SCM last turned out to lack the method.
+    unsupported: Option<Instant>,
+}
+
+/// See the [module](self).
+pub(crate) struct History {
+    settings: Arc<Settings>,
+    tables: CurrentTables,
+    /// Tries each SCM once.
+    scm: ScmClient,
+    announced: Mutex<Option<Announced>>,
+    /// Restored with `--inspect`.
+    pub is_read_only: bool,
+    /// Cancelled when another epoch has replaced this one.
+    pub superseded: CancellationToken,
+}
+
+impl History {
+    pub fn new(
+        conf: &Configuration,
+        settings: Arc<Settings>,
+        tables: CurrentTables,
+        cluster_id: &str,
+    ) -> anyhow::Result<Self> {
+        let scms = addresses::scm_nodes(conf)?;
+        let scms = scms.iter().map(|node| node.require(ScmPort::Client));
+        let once = ScmClientSettings {
+            retry_timeout: Duration::ZERO,
+            retries_min: 0,
+            ..ScmClientSettings::read(conf)?
+        };
+        let scm = ScmClient::of_nodes(
+            scms.collect::<Result<_, _>>()?,
+            once,
+            conf,
+            &users::process_user(),
+        )?;
+        scm.expect_cluster(cluster_id);
+        let cause = epoch::read(&**tables.get().store(), &settings.service)?.cause();
+        let (announced, superseded) = Default::default();
+        let is_read_only = cause == Cause::Inspection;
+        Ok(Self { settings, tables, scm, announced, is_read_only, superseded })
+    }
+
+    pub fn epoch(&self) -> Result<Epoch, DbError> {
+        let tables = self.tables.get();
+        let store: &dyn Store = &**tables.store();
+        epoch::read(store, &self.settings.service)
+    }
+
+    /// Whether lifecycle rules, trash, expiry, conversions and block deletion must wait.
+    pub fn is_on_hold(&self) -> bool {
+        let Ok(epoch) = self.epoch() else { return true };
+        let announced = self.announced.lock();
+        let known = announced.as_ref().filter(|it| it.epoch == epoch.number);
+        known.map_or(epoch.number != 0, |it| it.is_on_hold)
+    }
+
+    /// The containers of SCM's last response that need a description.
+    pub fn has_undescribed_containers(&self) -> bool {
+        self.announced.lock().as_ref().is_some_and(|it| !it.undescribed.is_empty())
+    }
+
+    /// A hold that SCM does not report.
+    pub fn finding(&self) -> Option<Finding> {
+        let is_unknown_to_scm = self
+            .announced
+            .lock()
+            .as_ref()
+            .is_some_and(|it| it.unsupported.is_some() && it.is_on_hold);
+        let kind = if self.is_read_only { Kind::ReadOnly } else { Kind::OnHold };
+        (self.is_read_only || is_unknown_to_scm).then(|| Finding::new(kind, ""))
+    }
+
+    /// `None` if SCM lacks the method.
+    pub async fn send(&self, command: Command) -> Result<Option<Response>, ScmError> {
+        self.scm.call_extension(METHOD, &Request::from(command)).await
+    }
+
+    /// Asks SCM for the standing of this epoch.
+    pub async fn announce(&self) -> Result<Announced, Stopped> {
+        let epoch = self.epoch()?;
+        let mut announced =
+            Announced { epoch: epoch.number, is_on_hold: true, ..Default::default() };
+        if self.is_read_only {
+            return Ok(announced);
+        }
+        let unsupported = self.announced.lock().as_ref().and_then(|it| it.unsupported);
+        let unsupported = unsupported.filter(|since| since.elapsed() < UNSUPPORTED_INTERVAL);
+        let response = match unsupported {
+            Some(_) => None,
+            None => {
+                let sent = self.send(Command::Announce(epoch.clone()));
+                let last = "timed out".to_owned();
+                let timeout = |_| ScmError::Unavailable { tries: 1, last };
+                tokio::time::timeout(ANNOUNCE_TIMEOUT, sent).await.map_err(timeout)??
+            }
+        };
+        match response {
+            Some(response) => {
+                let service = response.state.service(&epoch.service);
+                announced.backup_index =
+                    service.and_then(|it| Some(it.newest_backup.as_ref()?.om_index));
+                announced.is_on_hold = response.standing() != Standing::Current;
+                if response.standing() == Standing::Superseded {
+                    self.stop_superseded(&epoch).await;
+                } else {
+                    announced.undescribed = response.undescribed_containers;
+                }
+            }
+            None => {
+                announced.unsupported = unsupported.or(Some(Instant::now()));
+                announced.is_on_hold = epoch.number != 0 && !self.was_released(&epoch).await;
+            }
+        }
+        let before = self.announced.lock().replace(announced.clone());
+        match (before.is_some_and(|it| it.is_on_hold), announced.is_on_hold) {
+            (false, true) => tracing::warn!(
+                "deletions are on hold after a restore or recovery, until `ozone admin recovery release`"
+            ),
+            (true, false) => tracing::info!("the hold on deletions was released"),
+            _ => {}
+        }
+        Ok(announced)
+    }
+
+    /// Asks SCM again even if it lacked the method: it may have been replaced since.
+    pub async fn announce_now(&self) -> Result<Announced, Stopped> {
+        self.announced.lock().iter_mut().for_each(|it| it.unsupported = None);
+        self.announce().await
+    }
+
+    fn released_file(&self) -> PathBuf {
+        self.settings.directory.join(RELEASED_FILE)
+    }
+
+    async fn was_released(&self, epoch: &Epoch) -> bool {
+        let path = self.released_file();
+        let text = tokio::task::spawn_blocking(move || std::fs::read_to_string(path)).await;
+        matches!(text, Ok(Ok(text)) if text.trim().parse() == Ok(epoch.number))
+    }
+
+    /// Ends the hold on this member, for an SCM that keeps no holds.
+    pub async fn release_locally(&self) -> anyhow::Result<()> {
+        let (path, text) = (self.released_file(), format!("{}\n", self.epoch()?.number));
+        let written = tokio::task::spawn_blocking(move || durable::replace(&path, text.as_bytes()));
+        written.await?.with_context(|| format!("failed to write {RELEASED_FILE}"))
+    }
+
+    async fn stop_superseded(&self, epoch: &Epoch) {
+        let reason = format!(
+            "its epoch {} of {} was replaced by a restore or recovery",
+            epoch.number, epoch.service
+        );
+        tracing::error!("this Ozone Manager stops: {reason}");
+        let directory = self.settings.directory.clone();
+        let noted = tokio::task::spawn_blocking(move || removed::note(&directory, "om", &reason));
+        if let Ok(Err(error)) = noted.await {
+            tracing::error!(%error, "failed to record that this member was removed");
+        }
+        self.superseded.cancel();
+    }
+
+    /// Keeps former members from electing a leader among themselves. An SCM that is down does not prevent a start.
+    ///
+    /// # Errors
+    /// The epoch is superseded.
+    pub async fn check_at_start(&self) -> anyhow::Result<()> {
+        // An empty member has no epoch yet.
+        if self.tables.get().flushed()?.is_some()
+            && let Err(error) = self.announce().await
+        {
+            tracing::debug!(%error, "failed to announce the epoch");
+        }
+        removed::check(&self.settings.directory, "om")
+    }
+
+    /// Announces while this member leads, until stopped.
+    pub async fn watch(self: Arc<Self>, raft: Arc<RaftHandle>, stop: CancellationToken) {
+        let watching = async {
+            loop {
+                let is_answered = raft.check_leader().is_ok() && self.announce().await.is_ok();
+                let interval = if is_answered { ANNOUNCE_INTERVAL } else { RETRY_INTERVAL };
+                tokio::time::sleep(interval).await;
+            }
+        };
+        stop.run_until_cancelled(watching).await;
+    }
+}

@@ -1,0 +1,67 @@
+//! Gives an SCM that has lost a part of its history the replication config and the owner of containers, from the keys in them.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use hdds_proto::recovery::{Command, Describe, Description};
+use om_proto::fsck::Referrer;
+use tokio_util::sync::CancellationToken;
+
+use super::Context;
+use crate::reference_scan::scan_all;
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// After a failure, since each attempt scans the whole namespace.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+const CONTAINERS_PER_REQUEST_MAX: usize = 2_000;
+
+/// Works until stopped.
+pub async fn run(context: Context, stop: CancellationToken) {
+    let working = async {
+        loop {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            if context.raft.check_leader().is_ok()
+                && context.history.has_undescribed_containers()
+                && let Err(error) = round(&context, stop.clone()).await
+            {
+                tracing::warn!("failed to describe containers to SCM; will retry: {error:#}");
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+    };
+    stop.run_until_cancelled(working).await;
+}
+
+async fn round(context: &Context, stop: CancellationToken) -> anyhow::Result<()> {
+    tracing::info!("scanning the namespace for containers that SCM does not know");
+    let tables = context.tables.clone();
+    let scanning = tokio::task::spawn_blocking(move || {
+        let (checkpoint, mut configs) = (tables.checkpoint()?, HashMap::<u64, String>::new());
+        let mut visit = |referrer: Referrer| {
+            for block in referrer.blocks.iter().filter(|_| !referrer.replication.is_empty()) {
+                let id = block.container.cast_unsigned();
+                configs.entry(id).or_insert_with(|| referrer.replication.clone());
+            }
+            if stop.is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        scan_all(checkpoint.path(), &tables.directory, &tables.agreed(), &mut visit)?;
+        anyhow::Ok(configs)
+    });
+    let configs = scanning.await??;
+    // The scan has covered the containers that were reported meanwhile too.
+    let ids = context.history.announce().await?.undescribed;
+    for ids in ids.chunks(CONTAINERS_PER_REQUEST_MAX) {
+        let describe = |id: &u64| Description {
+            container: *id,
+            replication: configs.get(id).cloned().unwrap_or_default(),
+        };
+        let (owner, containers) =
+            (context.settings.service.clone(), ids.iter().map(describe).collect());
+        let describe = Describe { owner, containers, adopts_unreferenced: false };
+        context.history.send(Command::Describe(describe)).await?;
+    }
+    tracing::info!(containers = ids.len(), "described containers to SCM");
+    context.history.announce().await?;
+    Ok(())
+}

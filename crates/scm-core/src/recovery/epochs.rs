@@ -1,0 +1,130 @@
+//! One history of an OM service at a time.
+//!
+//! ```text
+//!  announce a new epoch ─► on hold ─► activate: other epochs are fenced ─► cancel the deletions of its blocks ─► release
+//! ```
+//! A restored OM may be a trial beside the running service, so it replaces the current epoch only when an administrator releases
+//! the hold. A recovered one replaces it at once.
+
+use std::collections::BTreeMap;
+
+use hdds_proto::recovery::{Cause, Epoch, Hold, Standing, State};
+
+use super::{RECORDS_MAX, rejected, service_mut};
+use crate::{Core, Millis, ScmError};
+
+/// An epoch counts as running for so long after its last announcement, which its leader repeats every few seconds.
+const RUNNING_MS: Millis = 20_000;
+
+/// When this SCM first and last heard of each epoch.
+#[derive(Default)]
+pub struct Announcements(BTreeMap<(String, u64), (Millis, Millis)>);
+
+fn current(state: &State, service: &str) -> u64 {
+    state.service(service).map_or(0, |service| service.current_epoch)
+}
+
+/// SCM's own hold concerns every service.
+fn concerns(hold: &Hold, service: &str) -> bool {
+    hold.epoch.as_ref().is_none_or(|epoch| epoch.service == service)
+}
+
+pub(super) fn standing(state: &State, epoch: &Epoch) -> Standing {
+    let mut holds = state.holds.iter().filter(|hold| concerns(hold, &epoch.service));
+    if current(state, &epoch.service) == epoch.number {
+        if holds.next().is_some() { Standing::OnHold } else { Standing::Current }
+    } else if holds.any(|hold| hold.epoch.as_ref() == Some(epoch)) {
+        Standing::OnHold
+    } else {
+        Standing::Superseded
+    }
+}
+
+/// Makes an epoch the current one. The hold stays, as that of this epoch alone.
+fn make_current(state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
+    service_mut(state, &epoch.service)?.current_epoch = epoch.number;
+    let is_rival = |other: &Epoch| other.service == epoch.service && other != epoch;
+    state.holds.retain(|hold| !hold.epoch.as_ref().is_some_and(is_rival));
+    Ok(())
+}
+
+pub(super) fn release(state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
+    if current(state, &epoch.service) != epoch.number {
+        return Err(superseded(epoch));
+    }
+    state.holds.retain(|hold| !concerns(hold, &epoch.service));
+    Ok(())
+}
+
+fn superseded(epoch: &Epoch) -> ScmError {
+    rejected(format!("epoch {} is not the current one of {}", epoch.number, epoch.service))
+}
+
+impl Core {
+    pub(super) fn announce_epoch(
+        &mut self,
+        state: &mut State,
+        epoch: &Epoch,
+        now: Millis,
+    ) -> Result<(), ScmError> {
+        let heard = &mut self.announcements.0;
+        if heard.len() >= RECORDS_MAX {
+            heard.retain(|_, (_, last)| now < *last + RUNNING_MS);
+        }
+        if heard.len() < RECORDS_MAX {
+            heard.entry((epoch.service.clone(), epoch.number)).or_insert((now, now)).1 = now;
+        }
+        let known = state.service(&epoch.service).map(|service| &service.known_epochs);
+        if epoch.number == 0 || known.is_some_and(|known| known.contains(&epoch.number)) {
+            return Ok(());
+        }
+        let known = &mut service_mut(state, &epoch.service)?.known_epochs;
+        // An epoch that is forgotten counts as new again, which only causes a hold.
+        known.drain(..known.len().saturating_sub(RECORDS_MAX));
+        known.push(epoch.number);
+        state.holds.push(Hold { epoch: Some(epoch.clone()), since_ms: self.ledger.wall(now) });
+        if epoch.cause() == Cause::Recover {
+            make_current(state, epoch)?;
+        }
+        self.note(format!(
+            "OM service {} has begun epoch {}; block deletions are on hold until `ozone admin recovery release`",
+            epoch.service, epoch.number
+        ));
+        Ok(())
+    }
+
+    pub(super) fn activate_epoch(
+        &mut self,
+        state: &mut State,
+        epoch: &Epoch,
+        now: Millis,
+    ) -> Result<(), ScmError> {
+        let current = current(state, &epoch.service);
+        if current == epoch.number {
+            return Ok(());
+        }
+        if standing(state, epoch) == Standing::Superseded {
+            return Err(superseded(epoch));
+        }
+        let heard = |number| self.announcements.0.get(&(epoch.service.clone(), number));
+        let began = heard(epoch.number).map_or(0, |(first, _)| *first);
+        if heard(current).is_some_and(|(_, last)| *last > began && now < last + RUNNING_MS) {
+            return Err(rejected(format!(
+                "the Ozone Managers that this one would replace in {} are still running. Stop them, wait {} s and retry. \
+                 If this one is a trial, stop it and release the hold through the others",
+                epoch.service,
+                RUNNING_MS / 1_000
+            )));
+        }
+        make_current(state, epoch)
+    }
+
+    /// Only the current epoch of a service may have blocks deleted.
+    ///
+    /// # Errors
+    /// It is another one.
+    pub fn check_sender(&self, epoch: &Epoch, now: Millis) -> Result<(), ScmError> {
+        let is_current = current(&self.ledger.recovery(now), &epoch.service) == epoch.number;
+        if is_current { Ok(()) } else { Err(superseded(epoch)) }
+    }
+}

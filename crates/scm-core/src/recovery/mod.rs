@@ -1,0 +1,127 @@
+//! What keeps restores and recoveries from losing data.
+//!
+//! | file | job |
+//! |---|---|
+//! | `epochs` | which history of an OM service may delete blocks, and the hold after a new one has begun |
+//! | `protection` | the blocks that backups need |
+//! | `adoption` | containers that SCM's own tables lack |
+//!
+//! The state is stored among the settings of services, which Java Ozone and earlier releases replicate without reading them.
+
+mod adoption;
+mod epochs;
+mod protection;
+#[cfg(test)]
+mod tests;
+
+use hdds_proto::block::Status;
+use hdds_proto::recovery::{Command, Hold, Response, Service, State};
+use prost::Message;
+
+pub(crate) use adoption::Adoption;
+pub(crate) use epochs::Announcements;
+pub(crate) use protection::is_protected;
+
+use crate::{Call, Core, Ledger, Millis, ScmError};
+
+/// Key of the [`State`].
+const STATE: &str = "OzonideRecovery";
+/// Key of SCM's own [`Hold`]. It is apart from the state because commands, which are serialized, are not its only writers.
+const OWN_HOLD: &str = "OzonideLostHistory";
+/// Services, and protections, that the state has at most.
+const RECORDS_MAX: usize = 1_000;
+
+/// What a command changes.
+#[derive(Default, Debug)]
+#[non_exhaustive]
+pub struct RecoveryPlan {
+    /// To be replicated in this order, before the next command is planned.
+    pub calls: Vec<Call>,
+    /// The protection that they add.
+    pub protection: Option<u64>,
+}
+
+fn rejected(message: impl Into<String>) -> ScmError {
+    ScmError::new(Status::IoException, message)
+}
+
+fn service_mut<'a>(state: &'a mut State, id: &str) -> Result<&'a mut Service, ScmError> {
+    let at = state.services.iter().position(|service| service.id == id);
+    if at.is_none() {
+        if state.services.len() >= RECORDS_MAX {
+            return Err(rejected(format!("there are {RECORDS_MAX} OM services already")));
+        }
+        state.services.push(Service { id: id.to_owned(), ..Service::default() });
+    }
+    let at = at.unwrap_or(state.services.len() - 1);
+    Ok(&mut state.services[at])
+}
+
+impl Ledger {
+    /// The stored state without expired protections. One that does not decode counts as a hold.
+    pub fn recovery(&self, now: Millis) -> State {
+        let stored = self.setting(STATE).map_or(&[][..], |bytes| bytes);
+        let on_hold = |_| State { holds: vec![Hold::default()], ..State::default() };
+        let mut state = State::decode(stored).unwrap_or_else(on_hold);
+        let own = self.setting(OWN_HOLD);
+        state.holds.extend(own.map(|bytes| Hold::decode(&**bytes).unwrap_or_default()));
+        state.protections.retain(|protection| self.wall(now) < protection.until_ms);
+        state
+    }
+}
+
+impl Core {
+    /// # Errors
+    /// The state does not allow the command.
+    pub fn plan_recovery(
+        &mut self,
+        command: &Command,
+        now: Millis,
+    ) -> Result<RecoveryPlan, ScmError> {
+        let before = self.ledger.recovery(now);
+        let (mut state, mut plan) = (before.clone(), RecoveryPlan::default());
+        match command {
+            Command::Announce(epoch) => self.announce_epoch(&mut state, epoch, now)?,
+            Command::Activate(epoch) => self.activate_epoch(&mut state, epoch, now)?,
+            Command::Cancel(cancel) => plan.calls = self.plan_cancellation(&cancel.transactions),
+            Command::Release(epoch) => epochs::release(&mut state, epoch)?,
+            Command::Describe(describe) => plan.calls = self.plan_adoption(describe, now),
+            Command::BeginBackup(begin) => {
+                plan.protection = self.begin_backup(&mut state, begin, now)?;
+            }
+            Command::EndBackup(end) => self.end_backup(&mut state, end)?,
+            Command::Unprotect(drop) => protection::unprotect(&mut state, drop.protection)?,
+        }
+        if state != before {
+            let keeps_own_hold = state.holds.iter().any(|hold| hold.epoch.is_none());
+            state.holds.retain(|hold| hold.epoch.is_some());
+            let value = state.encode_to_vec().into();
+            plan.calls.push(Call::SaveConfiguration { service: STATE.to_owned(), value });
+            if !keeps_own_hold && self.ledger.setting(OWN_HOLD).is_some() {
+                plan.calls.push(Call::DeleteConfiguration { service: OWN_HOLD.to_owned() });
+            }
+        }
+        Ok(plan)
+    }
+
+    /// The response to a request, once its plan is applied.
+    pub fn recovery_response(&self, command: Option<&Command>, now: Millis) -> Response {
+        let (state, now_ms) = (self.ledger.recovery(now), self.ledger.wall(now));
+        let mut response = Response { state, now_ms, ..Response::default() };
+        match command {
+            Some(Command::Announce(epoch)) => {
+                response.set_standing(epochs::standing(&response.state, epoch));
+                response.undescribed_containers = self.undescribed_containers(Some(&epoch.service));
+            }
+            Some(Command::Activate(_)) => {
+                response.undescribed_containers = self.undescribed_containers(None);
+            }
+            Some(_) => {}
+            None => {
+                (response.protected_blocks, response.protected_bytes) =
+                    self.protected_space(&response.state);
+            }
+        }
+        response
+    }
+}

@@ -1,0 +1,363 @@
+use hdds_proto::hdds::container_replica_proto::State as Wire;
+use hdds_proto::hdds::scm_command_proto::Type;
+use hdds_proto::hdds::{ContainerReplicaProto, DeletedBlocksTransaction};
+use hdds_proto::recovery::{
+    Backup, BeginBackup, Cancel, Cause, Describe, Description, EndBackup, Epoch, KeptBlocks,
+    Standing, Unprotect,
+};
+use hdds_types::{ContainerId, ContainerState};
+use ozone_db::{Batch, Durability, Store};
+
+use super::*;
+use crate::UnknownContainer;
+use crate::block::DeletedKeyBlock;
+use crate::ledger::sequence;
+use crate::test_world::{World, kinds, replica};
+
+const DAY_MS: u64 = 86_400_000;
+
+fn epoch(number: u64, cause: Cause) -> Epoch {
+    Epoch { service: "om".to_owned(), number, cause: cause.into() }
+}
+
+fn original() -> Epoch {
+    epoch(0, Cause::Creation)
+}
+
+impl World {
+    fn try_command(&mut self, command: Command) -> Result<Response, ScmError> {
+        let plan = self.core.plan_recovery(&command, self.now)?;
+        plan.calls.into_iter().for_each(|call| self.apply(call));
+        self.settle();
+        let response = self.core.recovery_response(Some(&command), self.now);
+        Ok(Response { protection: plan.protection, ..response })
+    }
+
+    fn command(&mut self, command: Command) -> Response {
+        self.try_command(command).unwrap()
+    }
+
+    fn standing(&mut self, epoch: &Epoch) -> Standing {
+        self.command(Command::Announce(epoch.clone())).standing()
+    }
+
+    fn release(&mut self, epoch: &Epoch) {
+        self.command(Command::Activate(epoch.clone()));
+        self.command(Command::Release(epoch.clone()));
+    }
+
+    fn back_up(&mut self, protect_ms: u64) -> Option<u64> {
+        let (service, taken_ms) = ("om".to_owned(), self.now);
+        let begin = BeginBackup { service: service.clone(), protect_ms, ..BeginBackup::default() };
+        let protection = self.command(Command::BeginBackup(begin)).protection;
+        let backup = Some(Backup { taken_ms, om_index: 9, ..Backup::default() });
+        self.command(Command::EndBackup(EndBackup { service, protection, backup }));
+        protection
+    }
+
+    fn describe(&mut self, id: ContainerId, replication: &str, adopts_unreferenced: bool) {
+        let containers = vec![Description { container: id.0, replication: replication.to_owned() }];
+        let describe = Describe { owner: "om".to_owned(), containers, adopts_unreferenced };
+        self.command(Command::Describe(describe));
+    }
+
+    fn replication_of(&self, id: ContainerId) -> Option<String> {
+        Some(self.core.ledger.container(id)?.replication.to_string())
+    }
+}
+
+/// A cluster with a closed container on three datanodes.
+struct Deleting {
+    world: World,
+    container: ContainerId,
+}
+
+impl Deleting {
+    fn new() -> Self {
+        let mut world = World::ready(3);
+        let container = world.container();
+        world.core.close_container(container, world.now);
+        world.settle();
+        (1..=3)
+            .for_each(|node| drop(world.report(node, replica(container.0, Wire::Closed, 7, 100))));
+        world.core.rules.wait_after_safe_mode_ms = 0;
+        Self { world, container }
+    }
+
+    fn allocate(&mut self) -> i64 {
+        loop {
+            match self.world.core.next_id(sequence::LOCAL_ID) {
+                Some(id) => return id,
+                None => self.world.settle(),
+            }
+        }
+    }
+
+    fn delete(&mut self, local_ids: &[i64]) {
+        let (container, sizes) = (self.container, Some((10, 30, 10)));
+        let block = |local: &i64| DeletedKeyBlock { container, local: *local, sizes };
+        let blocks: Vec<_> = local_ids.iter().map(block).collect();
+        loop {
+            match self.world.core.plan_deletion(&blocks, self.world.now) {
+                Some(call) => return self.world.apply(call),
+                None => self.world.settle(),
+            }
+        }
+    }
+
+    /// The blocks that the next round has a datanode delete.
+    fn sent(&mut self) -> Vec<i64> {
+        self.world.core.delete_blocks(self.world.now);
+        (2..=3).for_each(|node| drop(self.world.beat_plain(node)));
+        let commands = self.world.beat_plain(1).into_iter();
+        let deletions = commands.filter_map(|it| it.delete_blocks_command_proto);
+        deletions.flat_map(|it| it.deleted_blocks_transactions).flat_map(|it| it.local_id).collect()
+    }
+
+    fn queue(&self) -> Vec<DeletedBlocksTransaction> {
+        self.world.core.ledger.deleted.after(0).cloned().collect()
+    }
+}
+
+#[test]
+fn queued_deletions_wait_after_a_restore_and_cancelled_ones_never_run() {
+    let (mut it, restored) = (Deleting::new(), epoch(500, Cause::Restore));
+    it.delete(&[1, 2, 3]);
+    it.delete(&[4]);
+    assert_eq!(it.world.standing(&restored), Standing::OnHold);
+    assert_eq!(it.sent(), [] as [i64; 0]);
+
+    let kept = it.queue().into_iter().zip([vec![1, 3], vec![4]]);
+    let kept = kept.map(|(queued, local_ids)| KeptBlocks { transaction: queued.tx_id, local_ids });
+    it.world.command(Command::Cancel(Cancel { transactions: kept.collect() }));
+    it.world.release(&restored);
+    assert_eq!(it.world.standing(&restored), Standing::Current);
+    assert_eq!(it.sent(), [2]);
+    let summary = *it.world.core.ledger.deleted.summary();
+    assert_eq!((summary.total_block_count, summary.total_block_size), (Some(1), Some(10)));
+}
+
+#[test]
+fn a_trial_restore_cannot_delete_blocks_or_replace_the_running_service() {
+    let (mut world, trial) = (World::ready(3), epoch(500, Cause::Restore));
+    assert_eq!(world.standing(&original()), Standing::Current);
+    assert_eq!(world.standing(&trial), Standing::OnHold);
+    world.core.check_sender(&trial, world.now).unwrap_err();
+    world.now += 5_000;
+    assert_eq!(world.standing(&original()), Standing::OnHold);
+    let error = world.try_command(Command::Activate(trial.clone())).unwrap_err();
+    assert!(error.message.contains("still running"), "{error}");
+
+    world.release(&original());
+    assert_eq!(world.standing(&trial), Standing::Superseded);
+    assert_eq!(world.standing(&original()), Standing::Current);
+}
+
+#[test]
+fn former_members_are_fenced_once_a_survivor_is_recovered_also_after_a_restart() {
+    let (mut world, recovered) = (World::ready(3), epoch(500, Cause::Recover));
+    assert_eq!(world.standing(&recovered), Standing::OnHold);
+    let mut world = world.restart();
+    assert_eq!(world.standing(&original()), Standing::Superseded);
+    world.core.check_sender(&original(), world.now).unwrap_err();
+    world.try_command(Command::Release(original())).unwrap_err();
+    world.core.check_sender(&recovered, world.now).unwrap();
+}
+
+#[test]
+fn another_service_keeps_its_standing() {
+    let mut world = World::ready(3);
+    world.standing(&epoch(500, Cause::Recover));
+    let other = Epoch { service: "other".to_owned(), ..original() };
+    assert_eq!(world.standing(&other), Standing::Current);
+    world.release(&other);
+    assert_eq!(world.core.ledger.recovery(world.now).holds.len(), 1);
+}
+
+#[test]
+fn a_protection_keeps_the_blocks_of_its_backup_and_no_others_until_it_expires() {
+    let mut it = Deleting::new();
+    let (gone, saved) = (it.allocate(), it.allocate());
+    it.delete(&[gone]);
+    it.world.back_up(1_000);
+    let later = it.allocate();
+    it.delete(&[saved, later]);
+    assert_eq!(it.sent(), [gone, later]);
+    let response = it.world.core.recovery_response(None, it.world.now);
+    assert_eq!((response.protected_blocks, response.protected_bytes), (1, 30));
+
+    it.world.back_up(DAY_MS);
+    it.world.now += 1_000;
+    assert_eq!(it.sent(), [saved]);
+}
+
+#[test]
+fn a_protection_can_be_dropped() {
+    let mut it = Deleting::new();
+    let saved = it.allocate();
+    let protection = it.world.back_up(DAY_MS);
+    it.delete(&[saved]);
+    it.world.try_command(Command::Unprotect(Unprotect { protection: Some(77) })).unwrap_err();
+    assert_eq!(it.sent(), [] as [i64; 0]);
+    it.world.command(Command::Unprotect(Unprotect { protection }));
+    assert_eq!(it.sent(), [saved]);
+}
+
+#[test]
+fn a_backup_during_a_hold_protects_blocks_that_are_queued_already() {
+    let (mut it, restored) = (Deleting::new(), epoch(500, Cause::Restore));
+    let saved = it.allocate();
+    it.delete(&[saved]);
+    it.world.standing(&restored);
+    it.world.back_up(DAY_MS);
+    it.world.release(&restored);
+    assert_eq!(it.sent(), [] as [i64; 0]);
+}
+
+#[test]
+fn a_failed_backup_leaves_no_trace() {
+    let (mut world, service) = (World::ready(3), "om".to_owned());
+    let begin = BeginBackup { service: service.clone(), protect_ms: DAY_MS, ..Default::default() };
+    let protection = world.command(Command::BeginBackup(begin)).protection;
+    let state =
+        world.command(Command::EndBackup(EndBackup { service, protection, backup: None })).state;
+    assert_eq!((state.protections.len(), &state.services[0].newest_backup), (0, &None));
+}
+
+fn restored(datanodes: u8) -> (World, ContainerId) {
+    let mut world = World::ready(datanodes);
+    world.core.ledger.skip_lost_history(world.now, &mut Batch::default()).unwrap();
+    world.core.rules.unknown_container = UnknownContainer::Delete;
+    (world, ContainerId(500))
+}
+
+fn coded(id: ContainerId, index: i32) -> ContainerReplicaProto {
+    ContainerReplicaProto { replica_index: Some(index), ..replica(id.0, Wire::Closed, 0, 10) }
+}
+
+#[test]
+fn restored_tables_have_a_hold_and_neither_pipelines_nor_open_containers() {
+    let mut world = World::ready(3);
+    let known = world.container();
+    world.core.ledger.skip_lost_history(world.now, &mut Batch::default()).unwrap();
+    let ledger = &world.core.ledger;
+    assert_eq!(ledger.container(known).unwrap().state, ContainerState::Closing);
+    assert_eq!(ledger.pipelines().count(), 0);
+    assert!(ledger.last_id(sequence::CONTAINER_ID) > 6_000);
+    assert_eq!(world.standing(&original()), Standing::OnHold);
+    world.release(&original());
+    assert_eq!(world.standing(&original()), Standing::Current);
+}
+
+#[test]
+fn a_newer_container_is_adopted_whatever_its_id_and_never_deleted_as_unknown() {
+    for id in [500, 1 << 40] {
+        let (mut world, _) = restored(3);
+        let newer = || replica(id, Wire::Closed, 7, 10);
+        let mut commands = world.report(1, newer());
+        commands.extend(world.beat_plain(1));
+        assert!(kinds(&commands).contains(&Type::ReregisterCommand));
+        assert!(!kinds(&commands).contains(&Type::DeleteContainerCommand));
+
+        world.report(1, newer());
+        let adopted = world.core.ledger.container(ContainerId(id)).unwrap();
+        assert_eq!((adopted.state, adopted.sequence), (ContainerState::Closed, 7));
+    }
+}
+
+#[test]
+fn an_adopted_container_gets_the_factor_and_the_owner_of_its_keys_and_closes() {
+    let (mut world, id) = restored(1);
+    let newer = || ContainerReplicaProto {
+        origin_node_id: Some(crate::test_world::node_id(1).to_string()),
+        ..replica(id.0, Wire::QuasiClosed, 7, 10)
+    };
+    world.report(1, newer());
+    world.report(1, newer());
+    assert_eq!(world.command(Command::Announce(original())).undescribed_containers, [id.0]);
+    world.describe(id, "RATIS/ONE", false);
+    assert_eq!(world.replication_of(id).unwrap(), "RATIS/ONE");
+    assert_eq!(&*world.core.ledger.container(id).unwrap().owner, "om");
+    assert!(world.command(Command::Announce(original())).undescribed_containers.is_empty());
+    let explained = world.core.explain_container(id, world.now).unwrap().join(" ");
+    assert!(!explained.contains("STUCK"), "{explained}");
+}
+
+#[test]
+fn an_erasure_coded_container_waits_for_a_config_that_fits_its_replicas() {
+    let (mut world, id) = restored(3);
+    assert!(!kinds(&world.report(1, coded(id, 7))).contains(&Type::DeleteContainerCommand));
+    assert_eq!((world.replication_of(id), world.core.unknown_containers()), (None, (1, 0)));
+    world.describe(id, "EC/rs-3-2-1024k", false);
+    assert_eq!(world.replication_of(id), None);
+    world.describe(id, "EC/rs-6-3-512k", false);
+    assert_eq!(world.replication_of(id).unwrap(), "EC/rs-6-3-512k");
+    assert_eq!(world.core.unknown_containers(), (0, 0));
+}
+
+#[test]
+fn a_config_from_the_setting_is_corrected_by_the_keys() {
+    let (mut world, id) = restored(3);
+    world.core.rules.adopted_ec = match hdds_types::ReplicationConfig::parse("EC", "rs-3-2-512k") {
+        Ok(hdds_types::ReplicationConfig::Ec(ec)) => Some(ec),
+        other => panic!("{other:?}"),
+    };
+    world.report(1, coded(id, 1));
+    assert_eq!(world.replication_of(id), None);
+    world.report(2, coded(id, 4));
+    assert_eq!(world.replication_of(id).unwrap(), "EC/rs-3-2-512k");
+    world.describe(id, "EC/rs-3-2-1024k", false);
+    assert_eq!(world.replication_of(id).unwrap(), "EC/rs-3-2-1024k");
+}
+
+#[test]
+fn a_container_without_keys_is_adopted_only_by_the_release() {
+    let (mut world, id) = restored(3);
+    world.report(1, coded(id, 7));
+    world.describe(id, "", false);
+    assert_eq!(world.core.unknown_containers(), (0, 1));
+    assert!(world.command(Command::Announce(original())).undescribed_containers.is_empty());
+    assert_eq!(world.command(Command::Activate(original())).undescribed_containers, [id.0]);
+    world.describe(id, "", true);
+    assert_eq!(world.replication_of(id).unwrap(), "EC/rs-6-3-1024k");
+}
+
+#[test]
+fn an_empty_scm_learns_from_the_keys_that_it_has_lost_its_history() {
+    let (mut world, id) = (World::ready(3), ContainerId(7));
+    world.report(1, replica(id.0, Wire::Closed, 7, 10));
+    assert_eq!((world.replication_of(id), world.core.unknown_containers()), (None, (1, 0)));
+    world.describe(id, "RATIS/THREE", false);
+    assert_eq!(world.replication_of(id).unwrap(), "RATIS/THREE");
+    assert_eq!(world.standing(&original()), Standing::OnHold);
+    assert!(world.container().0 > 1_000_000, "the id of a container that is yet to be reported");
+    world.report(2, replica(3, Wire::Closed, 7, 10));
+    assert!(world.replication_of(ContainerId(3)).is_some());
+}
+
+#[test]
+fn the_keys_never_change_a_container_that_scm_created() {
+    let mut world = World::ready(3);
+    let known = world.container();
+    world.core.ledger.skip_lost_history(world.now, &mut Batch::default()).unwrap();
+    world.describe(known, "RATIS/ONE", true);
+    assert_eq!(world.replication_of(known).unwrap(), "RATIS/THREE");
+}
+
+#[test]
+fn the_release_hides_a_container_that_the_lost_history_deleted_and_ends_safe_mode() {
+    let Deleting { mut world, container } = Deleting::new();
+    let mut batch = Batch::default();
+    world.core.ledger.skip_lost_history(world.now, &mut batch).unwrap();
+    world.store.write(batch, Durability::Memory).unwrap();
+    let mut world = world.restart();
+    (1..=3).for_each(|node| world.register(node));
+    world.open_pipelines();
+    assert!(world.core.safe_mode.is_active());
+
+    assert_eq!(world.command(Command::Activate(original())).undescribed_containers, [container.0]);
+    let owner = world.core.ledger.container(container).unwrap().owner.to_string();
+    let containers = vec![Description { container: container.0, replication: String::new() }];
+    world.command(Command::Describe(Describe { owner, containers, adopts_unreferenced: true }));
+    assert!(!world.core.safe_mode.is_active());
+}

@@ -1,0 +1,168 @@
+"""One OM, one SCM and some datanodes that delete within seconds, and the steps of their backups and restores."""
+
+import contextlib
+import json
+import pathlib
+import random
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import cluster
+from machines import BUCKET, Machines, Options
+from operated import COMMAND_SECONDS_MAX, require
+
+SETTINGS = {
+    "ozone.block.deleting.service.interval": "1s",
+    "ozone.directory.deleting.service.interval": "1s",
+    "hdds.scm.block.deleting.service.interval": "1s",
+    "hdds.datanode.block.deleting.service.interval": "1s",
+    "hdds.container.report.interval": "3s",
+    "hdds.pipeline.report.interval": "3s",
+    "ozonide.om.conversion.grace.period": "1s",
+    "ozonide.s3.lifecycle.day": "2s",
+    # The age from which fsck reclaims a block.
+    "ozone.om.open.key.expire.threshold": "15s",
+    "ozone.scm.container.size": "256MB",
+    "ozone.scm.block.size": "16MB",
+    "ozone.scm.ec.pipeline.minimum": "1",
+}
+# Several rounds of each service on the way from a deleted key to its datanodes.
+DELETION_SECONDS = 6
+THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")
+
+
+class Restorable(Machines):
+    def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
+        super().__init__(options, datanodes, SETTINGS | settings)
+        self.random = random.Random(options.seed)
+
+    def put(self, name: str, size: int, replication: tuple[str, str] = THREE) -> bytes:
+        data, source = self.random.randbytes(size), self.root / "source"
+        source.write_bytes(data)
+        words = ("sh", "key", "put", "--type", replication[0], "--replication", replication[1], f"{BUCKET}/{name}", source)
+        self.until(f"{name} is written", lambda: self.admin.run(*words) is not None)
+        return data
+
+    def delete(self, *names: str) -> None:
+        if names:
+            self.admin.run("fs", "-rm", "-skipTrash", *(f"{BUCKET}/{name}" for name in names))
+
+    def names(self) -> set[str]:
+        return {key["name"] for key in json.loads(self.admin.run("sh", "key", "list", BUCKET))}
+
+    def read(self, name: str, om: str = "") -> bytes | None:
+        target = self.root / "target"
+        target.unlink(missing_ok=True)
+        done = self.admin.attempt("sh", "key", "get", f"{om and 'o3://' + om}{BUCKET}/{name}", target, seconds=20)
+        return None if done.returncode else target.read_bytes()
+
+    def verify(self, keys: dict[str, bytes], om: str = "") -> None:
+        """A key that cannot be read yet is retried, one with wrong bytes is not."""
+        for name, data in keys.items():
+            found = self.until(f"{name} is readable", lambda name=name: self.read(name, om), self.status)
+            require(found == data, f"{name} has wrong bytes")
+
+    def status(self) -> dict[str, Any]:
+        return json.loads(self.admin.attempt("admin", "status", "--json").stdout)
+
+    def fsck(self, *options: str) -> dict[str, Any]:
+        return json.loads(self.admin.attempt("admin", "fsck", "--json", *options).stdout)
+
+    def let_deletions_run(self) -> None:
+        """Whatever is queued and not held back is deleted."""
+        self.close_containers()
+        time.sleep(DELETION_SECONDS)
+
+    def close_containers(self) -> None:
+        def are_closed() -> bool:
+            self.admin.close_containers()
+            states = self.admin.containers().items()
+            # One that was never written, or was deleted in a lost history, has no replica to close.
+            return not any(state in ("OPEN", "CLOSING", "QUASI_CLOSED") and self.admin.replicas(id) for id, state in states)
+
+        self.until("all containers are closed", are_closed, self.replica_states)
+
+    def back_up(self, name: str, *options: str) -> pathlib.Path:
+        self.admin.run("admin", "backup", self.root / name, *options)
+        return self.root / name
+
+    def offline(self, name: str, *words: object) -> str:
+        """Runs a command with the configuration of a daemon."""
+        command = [self.binary, *self.config(name), *map(str, words)]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX, check=False)
+        if done.returncode:
+            raise RuntimeError(f"{' '.join(map(str, command))} failed: {done.stderr}")
+        return done.stdout
+
+    def repair(self, name: str, *words: object) -> None:
+        """Kills a daemon, repairs it, and starts it."""
+        self.processes.pop(name).kill()
+        self.offline(name, "repair", *words, f"--{name[:-1]}")
+        self.up(name)
+        self.await_hold()
+
+    def lose_scm(self) -> None:
+        """Replaces SCM by an empty one."""
+        version = (self.root / "data/om1/om/current/VERSION").read_text().splitlines()
+        self.processes.pop("scm1").kill()
+        shutil.rmtree(self.root / "data/scm1")
+        self.offline("scm1", "scm", "--init", "--clusterid", next(line[10:] for line in version if line.startswith("clusterID=")))
+        self.up("scm1")
+
+    def await_hold(self) -> None:
+        def is_held() -> bool:
+            report = self.status()
+            is_up = all(member["role"] == "LEADER" for member in report["ozoneManagers"] + report["scms"])
+            return is_up and any("recovery release" in it["advice"] and it["subject"] == "deletions" for it in report["problems"])
+
+        self.until("status shows the hold", is_held, self.status)
+        self.await_registration(*self.datanodes)
+
+    def release(self) -> str:
+        return self.admin.run("admin", "recovery", "release")
+
+    def await_clean_status(self) -> None:
+        self.until("status is OK", lambda: self.status()["status"] == "OK", lambda: self.status()["problems"])
+
+    def stored_files(self) -> list[pathlib.Path]:
+        return [path for name in self.datanodes for path in (self.root / "data" / name).glob("hdds/hdds/*/current/*/*/chunks/*")]
+
+    def require_no_space_left_over(self) -> None:
+        """Deletes everything, by the manual."""
+        self.release()
+        self.admin.run("admin", "recovery", "unprotect", "--all")
+        self.delete(*self.names())
+
+        def is_empty() -> bool:
+            self.close_containers()
+            self.fsck("--reclaim")
+            return not self.stored_files()
+
+        self.until("all space is freed", is_empty, lambda: (self.stored_files()[:3], self.fsck()["summary"], self.replica_states()))
+        self.await_clean_status()
+
+    def spare_om(self) -> str:
+        """Configures the OM `om2` as the only one of the same service, and returns its address."""
+        first = cluster.free_ports(4)
+        own = {"ozone.om.address": f"{cluster.HOST}:{first}", "ozone.om.http-address": f"{cluster.HOST}:{first + 1}"}
+        own |= {"ozone.om.grpc.port": first + 2, "ozone.om.ratis.port": first + 3, "ozone.metadata.dirs": self.root / "data/om2"}
+        cluster.write_site(self.root / "conf/om2", cluster.read_site(self.root / "conf/om1") | own)
+        return own["ozone.om.address"]
+
+
+@contextlib.contextmanager
+def restorable(options: Options, datanodes: int = 3, settings: dict[str, object] | None = None) -> Iterator[Restorable]:
+    it = Restorable(options, datanodes, settings or {})
+    try:
+        it.start_new(datanodes)
+        it.until("SCM leaves safe mode", it.is_out_of_safe_mode)
+        it.admin.run("sh", "volume", "create", BUCKET.rsplit("/", 1)[0])
+        it.admin.run("sh", "bucket", "create", BUCKET)
+        it.await_registration(*it.datanodes)
+        yield it
+        it.check_alive()
+    finally:
+        it.kill()
