@@ -1,13 +1,19 @@
 //! The envelope for requests that Ozone's protocol does not have.
 //!
-//! `OMRequest` cannot gain fields, because released programs build it with struct literals. The envelope is therefore encoded in
-//! the field `agreed` of a `SetKeyProperties` without a body, which an Ozone Manager that does not know it rejects.
+//! It has its own RPC method, [`METHOD`]. The call's `OMRequest` has no type; it identifies the caller, and has the envelope in its
+//! field `agreed`, because released programs build `OMRequest` with struct literals and it cannot gain fields. Within the client
+//! and the OM, and in the log, the request has the type [`CARRIER`] without that type's body.
 
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
 use crate::snapshot::Restore;
 use crate::{OmRequest, Type};
+
+/// The method of `OzoneManagerProtocol`.
+pub const METHOD: &str = "submitExtended";
+/// See the [module](self).
+pub const CARRIER: Type = Type::SetKeyProperties;
 
 /// A request in the envelope. Its field numbers follow the others that log entries have in `agreed`.
 #[derive(Clone, PartialEq, Eq, Oneof)]
@@ -91,14 +97,14 @@ impl Extended {
 
     /// The request that carries it.
     pub fn into_request(self) -> OmRequest {
-        let (cmd_type, agreed) = (Type::SetKeyProperties.into(), Some(self.encoded()));
+        let (cmd_type, agreed) = (CARRIER.into(), Some(self.encoded()));
         OmRequest { cmd_type, agreed, ..OmRequest::default() }
     }
 
     /// `None` for any other request.
     pub fn from_request(request: &OmRequest) -> Option<Self> {
-        let has_no_body = request.cmd_type == i32::from(Type::SetKeyProperties)
-            && request.set_key_properties_request.is_none();
+        let has_no_body =
+            request.cmd_type == i32::from(CARRIER) && request.set_key_properties_request.is_none();
         Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.request
     }
 

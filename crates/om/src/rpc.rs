@@ -17,6 +17,7 @@ use om_core::command::{self, Answer, Unlocated};
 use om_core::request_type::{self, Route};
 use om_core::snapshots::View;
 use om_core::{Namespace, OmError, TableCache};
+use om_proto::extended::{self, Extended};
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
     ReadConsistencyProto, RefetchSecretKeyResponse, SafeMode, SetSafeModeResponse, Status, Type,
@@ -92,11 +93,15 @@ impl OzoneManagerProtocol {
 #[async_trait]
 impl Protocol for OzoneManagerProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["submitRequest", GET_CLUSTER_ID]
+        &["submitRequest", extended::METHOD, GET_CLUSTER_ID]
     }
 
-    fn placement(&self, _method: &str, request: &Bytes) -> Placement {
-        if takes_long(request) { Placement::Task } else { Placement::Connection }
+    fn placement(&self, method: &str, request: &Bytes) -> Placement {
+        if method == extended::METHOD || takes_long(request) {
+            Placement::Task
+        } else {
+            Placement::Connection
+        }
     }
 
     async fn call(
@@ -109,6 +114,15 @@ impl Protocol for OzoneManagerProtocol {
             return Ok(self.0.cluster_id.clone().into());
         }
         let mut request = parse(request)?;
+        if method == extended::METHOD {
+            request.set_cmd_type(extended::CARRIER);
+            if Extended::from_request(&request).is_none() {
+                let message = "This Ozone Manager does not support the requested operation";
+                return Ok(refusal(&request, OmError::new(Status::NotSupportedOperation, message)));
+            }
+        } else if Extended::from_request(&request).is_some() {
+            request.agreed = None;
+        }
         if self.checks_gateway_groups(&context, &request) {
             self.0.access.resolve_groups(&context.user).await;
         }

@@ -243,7 +243,11 @@ impl Configuration {
     /// # Errors
     /// Not a number, or out of range.
     pub fn integer<T: TryFrom<i128>>(&self, key: &str, default: T) -> Result<T, ConfigError> {
-        let accepted = format!("a whole number that fits {}", std::any::type_name::<T>());
+        // The bounds of the integer types, the widest first.
+        let mut highest = (7..=64).rev().map(|bits| (1_i128 << bits) - 1);
+        let highest = highest.find(|it| T::try_from(*it).is_ok()).unwrap_or(0);
+        let lowest = [-highest - 1, 0].into_iter().find(|it| T::try_from(*it).is_ok()).unwrap_or(1);
+        let accepted = format!("a whole number from {lowest} to {highest}");
         self.typed(key, default, &accepted, value::integer)
     }
 

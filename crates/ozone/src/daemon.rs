@@ -84,13 +84,14 @@ pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
                     "nothing to do: ozone.scm.primordial.node.id names the SCM that runs --init; all others run --bootstrap"
                 ),
                 Some(initialized) if args.init && initialized.first_scm == initialized.scm_id => {
-                    tracing::info!(?initialized, "SCM is initialized");
+                    let (cluster, scm) = (initialized.cluster_id, initialized.scm_id);
+                    tracing::info!(%cluster, %scm, "SCM is initialized");
                 }
                 Some(initialized) => {
                     tracing::info!(
-                        ?initialized,
-                        "SCM is bootstrapped; start it to join the HA service"
-                    );
+                    cluster = %initialized.cluster_id, scm = %initialized.scm_id,
+                                            "SCM is bootstrapped; start it to join the HA service"
+                                        );
                 }
             }
             return Ok(None);
@@ -125,7 +126,8 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
         entrypoint::wait().await?;
         if args.init {
             let initialized = om::init(&conf).await?;
-            tracing::info!(?initialized, "Ozone Manager is initialized");
+            let (cluster, om) = (initialized.cluster_id, initialized.om_id);
+            tracing::info!(%cluster, %om, "Ozone Manager is initialized");
             return Ok(None);
         }
         entrypoint::ensure_om(&conf).await?;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcClient};
 use hdds_client::addresses::om_services;
+use om_proto::extended::{self, Extended};
 use om_proto::{
     OmRequest, OmResponse, ReadConsistencyHint, ReadConsistencyProto, S3Authentication, Status,
     Type,
@@ -39,6 +40,8 @@ const SUBMIT: Method = Method {
     protocol: "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol",
     name: "submitRequest",
 };
+
+const SUBMIT_EXTENDED: Method = Method { name: extended::METHOD, ..SUBMIT };
 
 impl Method {
     /// What administrators ask a member.
@@ -318,8 +321,24 @@ impl OmClient {
             read_consistency: Some(consistency.into()),
             local_lease_context: None,
         }));
+        if Extended::from_request(&request).is_some() {
+            request.set_cmd_type(Type::UnknownCommand);
+            return Box::pin(self.ask_extended(request.encode_to_vec().into()));
+        }
         let body = Bytes::from(request.encode_to_vec());
         Box::pin(self.ask_leader(body, anywhere))
+    }
+
+    async fn ask_extended(&self, body: Bytes) -> Result<Bytes, ClientError> {
+        match self.ask_leader_as(SUBMIT_EXTENDED, body).await {
+            Err(ClientError::Rpc(_, Some(CallError::Remote { class, .. })))
+                if class.ends_with("RpcNoSuchMethodException") =>
+            {
+                let message = "The Ozone Manager is Java Ozone or an earlier release, which lacks this operation";
+                Err(refusal(Status::NotSupportedOperation.into(), Some(message.to_owned())))
+            }
+            answer => answer,
+        }
     }
 
     async fn ask_leader(&self, body: Bytes, anywhere: bool) -> Result<Bytes, ClientError> {

@@ -166,6 +166,7 @@ impl CertificateProtocol {
             }
             Ok(Type::GetCertificate) => {
                 let asked = missing(request.get_certificate_request)?;
+                self.flush().await?;
                 self.stored(&asked.cert_serial_id)
             }
             Ok(Type::GetCaCertificate) => Ok(signers.keys().own.chain().to_vec()),
