@@ -24,6 +24,7 @@ import org.apache.hadoop.fs.contract.AbstractFSContract;
 /**
  * Hadoop's contract tests for file systems, bound to the one of the system properties {@code contract.uri} and
  * {@code contract.directory}. Left out are those that the client of Ozone fails by design: of the root directory, and of etags.
+ * System properties {@code fs.contract.*} override the promises.
  */
 public final class Contracts {
   private static final URI URI_OF_FS = URI.create(System.getProperty("contract.uri"));
@@ -68,6 +69,8 @@ public final class Contracts {
       super(conf);
       PROMISES.forEach((key, value) -> getConf().set("fs.contract." + key, value));
       BY_SCHEME.getOrDefault(getScheme(), Map.of()).forEach((key, value) -> getConf().set("fs.contract." + key, value));
+      System.getProperties().stringPropertyNames().stream().filter(key -> key.startsWith("fs.contract."))
+          .forEach(key -> getConf().set(key, System.getProperty(key)));
     }
 
     @Override public void init() { }

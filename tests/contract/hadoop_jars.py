@@ -11,15 +11,15 @@ HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-contract"
 
 
-def class_path() -> str | None:
+def class_path(pom: pathlib.Path = HERE / "pom.xml") -> str | None:
     """The jars, resolved once; nothing if they cannot be had."""
     CACHE.mkdir(parents=True, exist_ok=True)
-    known = CACHE / f"classpath-{hashlib.sha256((HERE / 'pom.xml').read_bytes()).hexdigest()[:16]}"
+    known = CACHE / f"classpath-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
     for wait in (5, 10, 0):
         if known.exists():
             return known.read_text().strip()
         done = subprocess.run(
-            ["mvn", "-q", "-B", "-f", str(HERE / "pom.xml"), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
+            ["mvn", "-q", "-B", "-f", str(pom), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

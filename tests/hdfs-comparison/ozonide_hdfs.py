@@ -1,0 +1,43 @@
+"""A cluster of Ozonide that stands in for one of HDFS: a process for each daemon, and gateways whose root is one bucket."""
+
+import pathlib
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
+
+import cluster  # noqa: E402
+
+VOLUME, BUCKET = "/hdfs", "/hdfs/prod"
+
+
+class Ozonide(cluster.Separate):
+    """`address` and `web` are where `gateways`, of `hdfs` and `httpfs`, listen."""
+
+    def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str]) -> None:
+        port = cluster.free_ports(3)
+        self.gateways, self.address, self.web = gateways, f"{cluster.HOST}:{port}", f"{cluster.HOST}:{port + 1}"
+        own = {
+            "ozone.fs.hsync.enabled": "true",
+            "ozone.hbase.enhancements.allowed": "true",
+            "ozonide.hdfs.root": BUCKET,
+            "ozonide.hdfs.address": self.address,
+            "ozonide.hdfs.data-address": f"{cluster.HOST}:{port + 2}",
+            "ozonide.hdfs.http.enabled": "false",
+            "ozonide.httpfs.http-address": self.web,
+        }
+        super().__init__(binary, root, own | settings)
+
+    def ozone(self, *words: str) -> str:
+        command = [self.binary, *self.config("client"), *words]
+        return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def start(self) -> None:
+        super().start()
+        self.ozone("admin", "safemode", "wait", "-t", str(cluster.START_SECONDS_MAX))
+        self.wait_for("a pipeline", lambda: "THREE" in self.ozone("admin", "pipeline", "list", "--state", "OPEN"), interval=0.5)
+        self.ozone("sh", "volume", "create", VOLUME)
+        self.ozone("sh", "bucket", "create", BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED", "--type", "RATIS", "--replication", "THREE")
+        for name in self.gateways:
+            address = self.address if name == "hdfs" else self.web
+            self.wait_for(name, lambda address=address: cluster.listens(address), self.spawn(name, *self.config("client"), name))
