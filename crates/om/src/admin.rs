@@ -43,7 +43,10 @@ impl OmAdminProtocol {
         request: EpochRequest,
     ) -> Result<EpochResponse, RpcError> {
         let Context { raft, history, settings, .. } = &self.context;
-        if let Err(denied) = self.access.check_admin(call, "back up or recover the cluster") {
+        // A backup asks for the epoch, and needs an administrator only in a secure cluster.
+        if (request.releases || self.access.secured.is_some())
+            && let Err(denied) = self.access.check_admin(call, "back up or recover the cluster")
+        {
             let message = denied.message.unwrap_or_default();
             return Err(RpcError::new(hadoop_rpc::class::ACCESS_CONTROL, message));
         }
