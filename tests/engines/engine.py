@@ -1,0 +1,141 @@
+"""What the engines' scripts share: their jars, a cluster that stands in for HDFS, and the command line."""
+
+import argparse
+import hashlib
+import os
+import pathlib
+import random
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from xml.sax.saxutils import escape
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path[:0] = [str(HERE.parent / "interop"), str(HERE.parent / "contract")]
+
+import cluster  # noqa: E402
+import hadoop_jars  # noqa: E402
+
+UNAVAILABLE = 69
+SECONDS_MAX = 1200
+ROOT_VOLUME, ROOT_BUCKET = "/hdfs", "/hdfs/prod"
+OPENED_PACKAGES = "java.io java.lang java.lang.invoke java.lang.reflect java.net java.nio java.util java.util.concurrent"
+OPENED_PACKAGES += " java.util.concurrent.atomic java.util.regex jdk.internal.misc jdk.internal.ref sun.nio.ch sun.util.calendar"
+# The runs are too short for the optimizing compiler to pay off.
+JAVA = ["java", "-Xmx2g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Djava.net.preferIPv4Stack=true"]
+JAVA += [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED_PACKAGES.split()]
+LOG4J = """log4j.rootLogger=INFO,err
+log4j.appender.err=org.apache.log4j.ConsoleAppender
+log4j.appender.err.target=System.err
+log4j.appender.err.layout=org.apache.log4j.PatternLayout
+log4j.appender.err.layout.ConversionPattern=%d %p %c{1}: %m%n
+"""
+LOG4J2 = """rootLogger=INFO,err
+appender.err.type=Console
+appender.err.name=err
+appender.err.target=SYSTEM_ERR
+appender.err.layout.type=PatternLayout
+appender.err.layout.pattern=%d %p %c{1}: %m%n
+"""
+
+
+def class_path(profile: str) -> str | None:
+    """The jars of a profile of pom.xml, resolved once; None if they cannot be downloaded."""
+    pom = HERE / "pom.xml"
+    known = hadoop_jars.CACHE / f"{profile}-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
+    known.parent.mkdir(parents=True, exist_ok=True)
+    command = ["mvn", "-q", "-B", "-f", str(pom), f"-P{profile}", "dependency:build-classpath", f"-Dmdep.outputFile={known}"]
+    if not known.exists() and subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode:
+        return None
+    return known.read_text().strip()
+
+
+class Site(cluster.Local):
+    """`ozone local run` with one bucket as the root of hdfs://, and an engine's configuration that names it as the default file system."""
+
+    def __init__(self, binary: pathlib.Path, work: pathlib.Path, jars: str) -> None:
+        super().__init__(binary, work, {"ozonide.hdfs.root": ROOT_BUCKET, "ozonide.hdfs.block-size": "1MB"})
+        self.classes = work / "classes"
+        self.classes.mkdir()
+        self.class_path = f"{self.classes}:{jars}"
+        (self.classes / "log4j.properties").write_text(LOG4J)
+        (self.classes / "log4j2.properties").write_text(LOG4J2)
+
+    def start(self) -> None:
+        log = self.root / "local.log"
+        earlier = log.stat().st_size if log.exists() else 0
+        super().start()
+
+        def addresses() -> list[str]:
+            return re.findall(r"\bhdfs://[\d.]+:\d+", log.read_bytes()[earlier:].decode())
+
+        self.wait_for("the banner", addresses, self.processes["local"])
+        self.uri = addresses()[0]
+        self.write_xml("core-site.xml", {"fs.defaultFS": self.uri, "hadoop.tmp.dir": self.root / "tmp"})
+        if not earlier:
+            self.ozone("sh", "volume", "create", ROOT_VOLUME)
+            self.ozone("sh", "bucket", "create", ROOT_BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED")
+
+    def write_xml(self, name: str, settings: Mapping[str, object]) -> None:
+        """Puts a site file on the engine's class path."""
+        rows = "".join(f"<property><name>{key}</name><value>{escape(str(value))}</value></property>\n" for key, value in settings.items())
+        (self.classes / name).write_text(f"<configuration>\n{rows}</configuration>\n")
+
+    def run(self, name: str, *command: str) -> str:
+        """Returns the standard output, and appends the rest to NAME.log."""
+        with (self.root / f"{name}.log").open("ab") as log:
+            done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, cwd=self.root, timeout=SECONDS_MAX)
+        if done.returncode:
+            raise RuntimeError(f"{name} failed with {done.returncode}:\n{(self.root / f'{name}.log').read_text(errors='replace')[-3000:]}")
+        return done.stdout.decode()
+
+    def ozone(self, *words: str) -> str:
+        return self.run("ozone", self.binary, "--config", str(self.conf), *words)
+
+    def ofs(self, path: str) -> str:
+        """The URI over ofs:// of a path of hdfs://."""
+        return f"ofs://{self.om}{ROOT_BUCKET}{path}"
+
+    def compile(self, name: str) -> None:
+        self.run("javac", "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", str(self.classes), "-cp", self.class_path, str(HERE / name))
+
+    def java(self, *words: str) -> list[str]:
+        return [*JAVA, f"-Djava.io.tmpdir={self.root}", "-cp", self.class_path, *words]
+
+
+def main(profile: str, description: str | None, test: Callable[[Site, random.Random], None]) -> int:
+    epilog = "Needs a JDK 17 and Maven. Exit code: 0 passed, 1 failed, 69 the engine could not be downloaded."
+    parser = argparse.ArgumentParser(description=description, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--ozone", type=pathlib.Path, help="the binary under test (default: the release build)")
+    parser.add_argument("--seed", type=int, default=random.randrange(2**32), help="of the rows (default: random)")
+    parser.add_argument("--download", action="store_true", help="only download the engine")
+    parser.add_argument("--keep", action="store_true", help="keep data and logs after a pass too")
+    options = parser.parse_args()
+    if (jars := class_path(profile)) is None:
+        print(f"SKIPPED: failed to download {profile}")
+        return UNAVAILABLE
+    if options.download:
+        return 0
+    print(f"seed {options.seed}", flush=True)
+    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parents[1] / "target"))
+    work, began = pathlib.Path(tempfile.mkdtemp(prefix=f"ozonide-{profile}-")), time.monotonic()
+    site = Site((options.ozone or target / "release" / "ozone").resolve(), work, jars)
+    cluster.end_on_sigterm()
+    try:
+        site.start()
+        test(site, random.Random(options.seed))
+    except (RuntimeError, subprocess.TimeoutExpired) as error:
+        print(f"FAILED: {str(error)[-4000:]}\ndata and logs: {work}")
+        return 1
+    finally:
+        site.kill()
+    print(f"passed in {time.monotonic() - began:.0f} s")
+    if options.keep:
+        print(f"data and logs: {work}")
+    else:
+        shutil.rmtree(work)
+    return 0
