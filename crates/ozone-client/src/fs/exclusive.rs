@@ -3,7 +3,7 @@
 use om_proto::Status;
 
 use super::{FsError, OzoneFileSystem, Place};
-use crate::key::{KeyWriter, NewKey};
+use crate::key::{ABSENT, KeyWriter, NewKey};
 
 /// How [`OzoneFileSystem::create_file`] treats what is there and what is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,8 +49,14 @@ impl OzoneFileSystem {
             false => self.bucket(&volume, &bucket).await?,
         };
         let replication = super::write::replication(&found, self.settings.replication, 0);
-        let new = NewKey { replication: Some(replication), ..NewKey::default() };
-        Ok(self.client.create_exclusive((&volume, &bucket, &key), new, options).await?)
+        let CreateOptions { overwrite, parents } = options;
+        let new = NewKey {
+            replication: Some(replication),
+            // The Ozone Manager checks this again at the first hsync or the commit.
+            expected_generation: (!overwrite).then_some(ABSENT),
+            ..NewKey::default()
+        };
+        Ok(self.client.create_file(&volume, &bucket, &key, new, parents, overwrite).await?)
     }
 
     /// Opens a file for writing at its end, and returns its length too. See [`crate::OzoneClient::append_file`].

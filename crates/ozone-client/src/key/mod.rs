@@ -42,6 +42,7 @@ use parts::parts;
 pub use reader::KeyReader;
 pub(crate) use small::BlocksAhead;
 pub use small::SMALL_BYTES_MAX;
+pub(crate) use writer::ABSENT;
 pub use writer::{Condition, KeyWriter, NewKey};
 
 use crate::volume::metadata;

@@ -31,7 +31,7 @@ pub struct NewKey {
     pub replication: Option<ReplicationConfig>,
     /// Free properties.
     pub metadata: BTreeMap<String, String>,
-    /// Replace the key only if it is of this generation.
+    /// Replace the key only if it is of this generation. With 0, write it only if it does not exist.
     pub expected_generation: Option<u64>,
 }
 
@@ -50,7 +50,7 @@ pub enum Condition {
 }
 
 /// The generation of a key that does not exist (`EXPECTED_GEN_CREATE_IF_NOT_EXISTS`).
-const ABSENT: u64 = 0;
+pub(crate) const ABSENT: u64 = 0;
 
 impl Condition {
     pub(super) fn put_into(self, args: &mut KeyArgs) {
@@ -193,31 +193,10 @@ impl OzoneClient {
         overwrite: bool,
     ) -> Result<KeyWriter, ClientError> {
         let (args, create) = self.opening(volume, bucket, path, &new)?;
-
         let create = CreateFileRequest {
             key_args: KeyArgs { latest_version_location: Some(true), ..create },
             is_recursive: recursive,
             is_overwrite: overwrite,
-            client_id: None,
-        };
-        Ok(Box::pin(self.open_file(args, create, new.metadata)).await?.into())
-    }
-
-    /// As [`Self::create_file`]. Without `overwrite`, the first hsync or the commit fails if the file exists by then.
-    pub(crate) async fn create_exclusive(
-        &self,
-        (volume, bucket, path): (&str, &str, &str),
-        new: NewKey,
-        options: crate::fs::CreateOptions,
-    ) -> Result<KeyWriter, ClientError> {
-        let (args, mut create) = self.opening(volume, bucket, path, &new)?;
-        if !options.overwrite {
-            Condition::Absent.put_into(&mut create);
-        }
-        let create = CreateFileRequest {
-            key_args: KeyArgs { latest_version_location: Some(true), ..create },
-            is_recursive: options.parents,
-            is_overwrite: options.overwrite,
             client_id: None,
         };
         Ok(Box::pin(self.open_file(args, create, new.metadata)).await?.into())
@@ -246,7 +225,7 @@ impl OzoneClient {
     ) -> Result<(KeyArgs, KeyArgs), ClientError> {
         names::check_volume(volume)?;
         names::check_bucket(bucket)?;
-        if new.expected_generation.is_none() {
+        if new.expected_generation.is_none_or(|generation| generation == ABSENT) {
             names::check_new_key(key)?;
         }
         let mut args = KeyArgs {
