@@ -240,11 +240,8 @@ impl Namespace {
 
     /// The trash is inside each bucket, because a rename cannot leave it.
     pub fn trash_root(&self, path: &str) -> Result<String> {
-        let user = self.user();
-        Ok(match self.fs.place(path)? {
-            Place::Key { prefix, .. } => format!("{prefix}/.Trash/{user}"),
-            _ => format!("/user/{user}/.Trash"),
-        })
+        let root = self.fs.trash().root(path)?;
+        Ok(root.unwrap_or_else(|| format!("/user/{}/.Trash", self.user())))
     }
 
     /// The roots of the user's buckets.

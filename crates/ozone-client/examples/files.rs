@@ -1,4 +1,5 @@
-//! Writes a file, appends to it, and reads it in two ways: `files CONF_DIR /VOLUME/BUCKET/PATH`.
+//! Writes a file, appends to it, reads it in two ways, lists its directory with a glob and removes the file:
+//! `files CONF_DIR /VOLUME/BUCKET/PATH`.
 
 use ozone_client::OmAddress;
 use ozone_client::fs::{CreateOptions, FileWriter, OzoneFileSystem};
@@ -27,5 +28,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     reader.seek(std::io::SeekFrom::End(-6)).await?;
     reader.read_to_string(&mut rest).await?;
     println!("{rest}");
+
+    let (parent, _) = path.rsplit_once('/').unwrap_or_default();
+    for found in fs.glob(&format!("{parent}/*")).await? {
+        println!("{} has {} bytes", found.path, found.length);
+    }
+    match fs.trash().put(path).await? {
+        Some(target) => println!("moved to {target}"),
+        None => println!("deleted: {}", fs.delete(path, false).await?),
+    }
     Ok(())
 }

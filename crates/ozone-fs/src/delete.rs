@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 
 use ozone_cli::output::{tell, tell_part};
+use ozone_client::fs::Expunged;
 
 use super::options::{Format, MANY};
 use super::path::FsPath;
-use super::shell::{Item, Shell};
-use super::trash;
+use super::shell::{Item, Shell, log};
 use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
@@ -88,9 +88,12 @@ impl Command for Remove {
             return Err(Trouble::is_directory(&item.text));
         }
         if !self.skip_trash {
-            match trash::take(item) {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
+            match item.system.move_to_trash(&item.path).map_err(Trouble::from) {
+                Ok(Some(target)) => {
+                    log("INFO", &format!("Moved: '{}' to trash at: {target}", item.path));
+                    return Ok(());
+                }
+                Ok(None) => {}
                 Err(Trouble::Message(text) | Trouble::AlreadyExists(text)) => {
                     return Err(Trouble::Message(format!(
                         "{text}. Consider using -skipTrash option"
@@ -174,12 +177,15 @@ impl Command for Expunge {
             None => shell.conf.string("fs.defaultFS", "file:///")?,
         };
         let system = shell.system(&FsPath::parse(&uri))?;
-        if self.immediately {
-            trash::checkpoint(&system)?;
-            return trash::delete_checkpoints(&system, true);
-        }
-        trash::delete_checkpoints(&system, false)?;
-        trash::checkpoint(&system)
+        let uri = system.uri();
+        Ok(system.expunge(self.immediately, |outcome, path| match outcome {
+            Expunged::Created => log("INFO", &format!("Created trash checkpoint: {path}")),
+            Expunged::Deleted => log("INFO", &format!("Deleted trash checkpoint: {path}")),
+            Expunged::NotDeleted => {
+                log("WARN", &format!("Couldn't delete checkpoint: {uri}{path} Ignoring."))
+            }
+            _ => log("WARN", &format!("Unexpected item in trash: {uri}{path}. Ignoring.")),
+        })?)
     }
 
     fn path(&mut self, _shell: &mut Shell, _item: &Item) -> Outcome {

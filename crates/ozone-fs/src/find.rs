@@ -1,7 +1,8 @@
 //! `-find`.
 
+use ozone_client::fs::glob::Pattern;
+
 use super::options::{Format, MANY};
-use super::pattern::Pattern;
 use super::shell::{Item, Shell};
 use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
@@ -40,7 +41,8 @@ impl Find {
                         Trouble::Fatal(format!("Not enough arguments for {word}"))
                     })?;
                     let text = if any_case { text.to_lowercase() } else { text };
-                    let pattern = Pattern::new(&text).map_err(Trouble::Fatal)?;
+                    let pattern =
+                        Pattern::new(&text).map_err(|error| Trouble::Fatal(error.to_string()))?;
                     expressions.push(Expression::Name { pattern, any_case });
                 }
                 _ => return Err(Trouble::Message(format!("Unexpected argument: {word}"))),

@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ozone_client::fs::glob::Tree;
 use ozone_client::fs::{FileStatus, FsError, Summary};
 use ozone_client::user;
 use parking_lot::Mutex;
@@ -15,6 +16,19 @@ use super::trouble::Trouble;
 
 /// What Hadoop shows as the block size of local files (`fs.local.block.size`).
 const BLOCK_BYTES: u64 = 32 << 20;
+
+/// The local files, for globs.
+pub struct LocalTree;
+
+impl Tree for LocalTree {
+    async fn status(&self, path: &str) -> Result<FileStatus, FsError> {
+        status(path)
+    }
+
+    async fn list(&self, path: &str) -> Result<Vec<FileStatus>, FsError> {
+        list(path)
+    }
+}
 
 /// An error of the system in the words of a file system.
 pub fn told(path: &str, error: &io::Error) -> FsError {

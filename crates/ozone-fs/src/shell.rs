@@ -7,12 +7,13 @@ use std::sync::Arc;
 use chrono::Local;
 use ozone_cli::output::tell;
 use ozone_client::OzoneClient;
+use ozone_client::fs::glob::{self, Glob};
 use ozone_client::fs::{FileStatus, FsError};
 use ozone_config::Configuration;
 use tokio::runtime::Runtime;
 
+use super::local::LocalTree;
 use super::path::{self, FsPath};
-use super::pattern::{self, Pattern};
 use super::system::{SharedSystem, System};
 use super::trouble::Trouble;
 
@@ -299,8 +300,8 @@ impl Shell {
     pub fn glob(&mut self, text: &str) -> Result<Vec<Item>, Trouble> {
         let parsed = given(text)?;
         let system = self.system(&parsed)?;
-        let Some(found) = glob(&system, &parsed.path)? else {
-            let text = pattern::unescape(text);
+        let Some(found) = self.matching(&system, &parsed.path)? else {
+            let text = glob::unescape(text);
             let path = qualified(&system, &text);
             return Ok(vec![Item { text, system, path, status: None }]);
         };
@@ -320,6 +321,23 @@ impl Shell {
         items.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(items)
     }
+
+    /// What matches a pattern; `None` if it has no wildcard and nothing is there.
+    fn matching(&self, system: &System, text: &str) -> Result<Option<Vec<FileStatus>>, Trouble> {
+        let flat = glob::expand(text)?;
+        let (mut found, mut has_wildcard) = (Vec::new(), flat.len() > 1);
+        for one in &flat {
+            let whole = qualified(system, one).path;
+            whole.split('/').try_for_each(path::check_colon).map_err(Trouble::Illegal)?;
+            let glob = Glob::new(&whole)?;
+            has_wildcard |= glob.has_wildcard();
+            found.extend(match system.ozone() {
+                Some(fs) => self.runtime.block_on(glob.find(fs))?,
+                None => self.runtime.block_on(glob.find(&LocalTree))?,
+            });
+        }
+        Ok((has_wildcard || !found.is_empty()).then_some(found))
+    }
 }
 
 /// A path of the command line.
@@ -337,72 +355,6 @@ fn qualified(system: &System, text: &str) -> FsPath {
         return system.root.with_path(&parsed.path);
     }
     system.root.with_path(&path::resolve(&system.working_directory, &parsed.path))
-}
-
-/// What matches a pattern; `None` if it has no wildcard and nothing is there (`Globber`).
-fn glob(system: &System, text: &str) -> Result<Option<Vec<FileStatus>>, Trouble> {
-    let flat = pattern::expand(text).map_err(Trouble::Message)?;
-    let (mut found, mut wild) = (Vec::new(), flat.len() > 1);
-    for one in &flat {
-        let whole = qualified(system, one).path;
-        let parts: Vec<&str> = whole.split('/').filter(|part| !part.is_empty()).collect();
-        found.extend(matching(system, &parts, &mut wild)?);
-    }
-    Ok(if !wild && found.is_empty() { None } else { Some(found) })
-}
-
-fn matching(system: &System, parts: &[&str], wild: &mut bool) -> Result<Vec<FileStatus>, Trouble> {
-    // What a listing told of needs not to be asked for.
-    let mut candidates: Vec<(FsPath, Option<FileStatus>)> = vec![(system.root.clone(), None)];
-    // Names without wildcards since the last listing. Appending each by itself would copy a long path once per level.
-    let mut literal: Vec<String> = Vec::new();
-    for (index, part) in parts.iter().enumerate() {
-        let last = index + 1 == parts.len();
-        path::check_colon(part).map_err(Trouble::Illegal)?;
-        let pattern = Pattern::new(part).map_err(Trouble::Message)?;
-        if !pattern.has_wildcard() {
-            // Whether it exists is seen when something is looked for in it, or at the end.
-            literal.push(pattern::unescape(part));
-            continue;
-        }
-        descend(&mut candidates, &std::mem::take(&mut literal));
-        *wild = true;
-        let mut next = Vec::new();
-        for (candidate, _) in candidates {
-            let children = match system.list(&candidate) {
-                Err(FsError::NotFound(_)) => continue,
-                other => other?,
-            };
-            // A file lists itself.
-            if children.len() == 1 && children[0].path == candidate.path {
-                continue;
-            }
-            for child in children {
-                let path = system.root.with_path(&child.path);
-                if pattern.matches(path.name()) && (last || child.is_directory) {
-                    next.push((path, Some(child)));
-                }
-            }
-        }
-        candidates = next;
-    }
-    descend(&mut candidates, &literal);
-    let mut found = Vec::with_capacity(candidates.len());
-    for (path, known) in candidates {
-        found.extend(if known.is_some() { known } else { status(system, &path)? });
-    }
-    Ok(found)
-}
-
-/// Appends names to each candidate, whose status is then unknown.
-fn descend(candidates: &mut [(FsPath, Option<FileStatus>)], names: &[String]) {
-    if names.is_empty() {
-        return;
-    }
-    let below = names.join("/");
-    for (path, status) in candidates {
-        (*path, *status) = (path.child(&below), None);
-    }
 }
 
 /// Says on standard error, once for each reason, that a call has to wait.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use hdds_types::ReplicationFactor;
 use ozone_cli::outfile::{Existing, OutFile};
-use ozone_client::fs::{FileStatus, FsError, OzoneFileSystem, Page, Summary};
+use ozone_client::fs::{Expunged, FileStatus, FsError, OzoneFileSystem, Page, Summary};
 use ozone_client::key::FileChecksum;
 use ozone_client::key::{KeyReader, KeyWriter};
 use ozone_client::{ClientError, OmAddress};
@@ -262,17 +262,6 @@ impl System {
         }
     }
 
-    /// Whether its bucket keeps a version of each file that is deleted.
-    ///
-    /// # Errors
-    /// See [`FsError`].
-    pub fn keeps_versions(&self, path: &FsPath) -> Result<bool, FsError> {
-        match &self.kind {
-            Kind::Local => Ok(false),
-            Kind::Ozone { fs, runtime } => runtime.block_on(fs.keeps_versions(&path.path)),
-        }
-    }
-
     /// Files, directories and bytes.
     ///
     /// # Errors
@@ -340,15 +329,27 @@ impl System {
         }
     }
 
-    /// The user's trash directories.
+    /// Moves a file or directory to the trash, and returns where it is now; see [`ozone_client::fs::Trash::put`].
     ///
     /// # Errors
     /// See [`FsError`].
-    pub fn trash_roots(&self) -> Result<Vec<FileStatus>, FsError> {
-        match &self.kind {
-            Kind::Local => Ok(Vec::new()),
-            Kind::Ozone { fs, runtime } => runtime.block_on(fs.trash_roots()),
-        }
+    pub fn move_to_trash(&self, path: &FsPath) -> Result<Option<FsPath>, FsError> {
+        let Kind::Ozone { fs, runtime } = &self.kind else { return Ok(None) };
+        let target = runtime.block_on(fs.trash().with_uri(&self.uri()).put(&path.path))?;
+        Ok(target.map(|target| path.with_path(&target)))
+    }
+
+    /// See [`ozone_client::fs::Trash::expunge`].
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub fn expunge(
+        &self,
+        immediately: bool,
+        report: impl FnMut(Expunged, &str),
+    ) -> Result<(), FsError> {
+        let Kind::Ozone { fs, runtime } = &self.kind else { return Ok(()) };
+        runtime.block_on(fs.trash().with_uri(&self.uri()).expunge(immediately, report))
     }
 
     /// Reads a file from `offset`, at most `length` bytes.

@@ -3,6 +3,7 @@
 use std::io;
 
 use ozone_client::fs::FsError;
+use ozone_client::fs::glob::PatternError;
 use ozone_config::ConfigError;
 
 /// Why a command, or its work on one path, did not succeed.
@@ -89,6 +90,12 @@ impl From<FsError> for Trouble {
             FsError::Unsupported(_) => Self::Fatal(text),
             _ => Self::Message(text),
         }
+    }
+}
+
+impl From<PatternError> for Trouble {
+    fn from(error: PatternError) -> Self {
+        Self::Message(error.to_string())
     }
 }
 

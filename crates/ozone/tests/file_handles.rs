@@ -1,18 +1,29 @@
-//! Append, atomic rename and the file handles of the client, against a whole cluster in one process.
+//! Append, atomic rename, globs, trash and the file handles of the client, against a whole cluster in one process.
 
 #![cfg(feature = "daemons")]
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, SeekFrom};
+use std::path::Path;
 use std::process::Command;
 
 use ozone_client::OmAddress;
-use ozone_client::fs::{CreateOptions, FileWriter, OzoneFileSystem};
+use ozone_client::fs::{CreateOptions, Expunged, FileWriter, FsError, OzoneFileSystem};
 use ozone_config::{Configuration, Sources};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use test_support::Daemon;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
+
+fn start(home: &Path) -> (Daemon, Configuration) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
+    command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(home);
+    let cluster = Daemon::start_cluster(&mut command);
+    let conf =
+        Configuration::load(&Sources { directory: Some(home.join("conf")), ..Sources::default() })
+            .unwrap();
+    (cluster, conf)
+}
 
 async fn expect(fs: &OzoneFileSystem, path: &str, data: &[u8], offset: usize) {
     let file = fs.open_file(path).await.unwrap();
@@ -28,16 +39,7 @@ async fn files_keep_their_bytes_through_appends_recoveries_moves_and_snapshots()
     let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("SEED={seed}");
     let (mut random, home) = (StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command
-        .args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"])
-        .arg(home.path());
-    let _cluster = Daemon::start_cluster(&mut command);
-    let conf = Configuration::load(&Sources {
-        directory: Some(home.path().join("conf")),
-        ..Sources::default()
-    })
-    .unwrap();
+    let (_cluster, conf) = start(home.path());
     let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
 
     let (mut live, mut frozen) = (BTreeMap::<String, Vec<u8>>::new(), BTreeMap::new());
@@ -90,4 +92,71 @@ async fn files_keep_their_bytes_through_appends_recoveries_moves_and_snapshots()
     for (name, data) in live.iter().chain(&frozen) {
         expect(&fs, &format!("/vol/buck/{name}"), data, data.len() / 2).await;
     }
+}
+
+async fn touch(fs: &OzoneFileSystem, path: &str) {
+    fs.create_file(path, CreateOptions::new(false, true)).await.unwrap().close().await.unwrap();
+}
+
+async fn matches(fs: &OzoneFileSystem, pattern: &str) -> Vec<String> {
+    let found = fs.glob(&format!("/vol/buck/{pattern}")).await.unwrap();
+    found.into_iter().map(|status| status.path.replace("/vol/buck/", "")).collect()
+}
+
+#[tokio::test]
+async fn globs_find_files_before_and_after_they_are_moved_to_the_trash() {
+    let home = tempfile::tempdir().unwrap();
+    let (_cluster, mut conf) = start(home.path());
+    let without_trash = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    conf.set("fs.trash.interval", "60");
+    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    for name in ["a/1.csv", "a/2.json", "b/1.csv", "b/*", "c"] {
+        touch(&fs, &format!("/vol/buck/{name}")).await;
+    }
+    assert_eq!(matches(&fs, "*/1.csv").await, ["a/1.csv", "b/1.csv"]);
+    assert_eq!(matches(&fs, "{c,a/?.{csv,json},[!ab]}").await, ["a/1.csv", "a/2.json", "c"]);
+    assert_eq!(matches(&fs, "b/\\*").await, ["b/*"]);
+    for nothing in ["c/*", "missing", "missing/*"] {
+        assert_eq!(matches(&fs, nothing).await, [""; 0]);
+    }
+    assert_eq!(fs.glob("/v*/*/c").await.unwrap()[0].path, "/vol/buck/c");
+    for invalid in ["/vol/[", "vol/*"] {
+        assert_eq!(fs.glob(invalid).await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    }
+
+    let trash = fs.trash();
+    assert_eq!(without_trash.trash().put("/vol/buck/c").await.unwrap(), None);
+    assert!(trash.put("/vol/buck").await.is_err() && trash.put("/vol/buck/missing").await.is_err());
+    let first = trash.put("/vol/buck/c").await.unwrap().unwrap();
+    assert_eq!(first, format!("/vol/buck/.Trash/{}/Current/c", fs.client().user()));
+    assert_eq!(trash.put(&first).await.unwrap(), None);
+    // The name is taken, first for a file and then for a directory.
+    for again in ["/vol/buck/c", "/vol/buck/c/d"] {
+        touch(&fs, again).await;
+        let target = trash.put(again).await.unwrap().unwrap();
+        assert!(
+            target != first
+                && fs.exists(&target).await.unwrap()
+                && !fs.exists(again).await.unwrap()
+        );
+    }
+    for (immediately, expected, left) in
+        [(false, Expunged::Created, 3), (true, Expunged::Deleted, 0)]
+    {
+        let mut reported = Vec::new();
+        trash.expunge(immediately, |outcome, _| reported.push(outcome)).await.unwrap();
+        assert_eq!(reported, [expected]);
+        assert_eq!(matches(&fs, ".Trash/*/[0-9]*/c*").await.len(), left);
+    }
+}
+
+#[tokio::test]
+async fn of_two_writers_that_create_a_file_without_overwrite_only_the_first_to_close_succeeds() {
+    let home = tempfile::tempdir().unwrap();
+    let (_cluster, conf) = start(home.path());
+    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let create = || fs.create_file("/vol/buck/lock", CreateOptions::new(false, true));
+    let (first, second) = (create().await.unwrap(), create().await.unwrap());
+    second.close().await.unwrap();
+    assert_eq!(FsError::from(first.close().await.unwrap_err()).kind(), ErrorKind::AlreadyExists);
 }

@@ -2,6 +2,7 @@
 
 use om_proto::{BucketLayoutProto, ListStatusRequest, OmRequest, Status, Type};
 
+use super::trash::TRASH;
 use super::{FileStatus, FsError, OzoneFileSystem, Place, directory_of};
 use crate::key::key_args;
 use crate::paging;
@@ -240,12 +241,12 @@ impl OzoneFileSystem {
             roots.extend(found.ok().filter(|status| status.is_directory));
         };
         if !self.is_rooted() {
-            add(self.status(&format!("/.Trash/{user}")).await);
+            add(self.status(&format!("/{TRASH}/{user}")).await);
             return Ok(roots);
         }
         for volume in self.list("/").await? {
             for bucket in self.list(&volume.path).await? {
-                add(self.status(&format!("{}/.Trash/{user}", bucket.path)).await);
+                add(self.status(&format!("{}/{TRASH}/{user}", bucket.path)).await);
             }
         }
         Ok(roots)

@@ -5,17 +5,20 @@
 //!             │                                            ├─ status, list, mkdirs, create, open
 //!             └ `ofs` begins at the volumes,               ├─ rename, delete: of a tree in one request,
 //!               `o3fs` in one bucket                       │    or key by key (layout LEGACY)
-//!                                                          └─ summary, checksum, trash roots
+//!                                                          └─ summary, checksum, glob, trash
 //! ```
 //! Semantics, texts of errors included, are those of `BasicRootedOzoneFileSystem` and
 //! `BasicOzoneFileSystem`. Paths are absolute within the file system and have no trailing slash.
 
 mod error;
 mod exclusive;
+pub mod glob;
 mod handle;
 mod listing;
+mod pattern;
 mod place;
 mod settings;
+mod trash;
 mod trees;
 mod write;
 
@@ -36,6 +39,7 @@ pub use handle::{FileHandle, FileReader, FileWriter};
 pub use listing::{Page, Summary};
 pub use place::Place;
 pub use settings::FsSettings;
+pub use trash::{Expunged, Trash};
 
 use crate::key::{KeyReader, key_args};
 use crate::{Bucket, ClientError, OmAddress, OzoneClient, user};

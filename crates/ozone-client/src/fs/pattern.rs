@@ -1,12 +1,26 @@
-//! Patterns of names: `*`, `?`, `[a-z]`, `[!a]`, `{one,two}`, `\` before a character that is meant
-//! itself (`GlobPattern`, `GlobExpander`).
+//! Glob patterns for names (`GlobPattern`, `GlobExpander`).
 
 use std::ops::RangeInclusive;
+
+use thiserror::Error;
+
+use super::FsError;
 
 /// Alternatives that the braces of one pattern may make.
 const ALTERNATIVES_MAX: usize = 10_000;
 
-/// A pattern for one name.
+/// Why a pattern is invalid.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error("Illegal file pattern: {0}")]
+pub struct PatternError(String);
+
+impl From<PatternError> for FsError {
+    fn from(error: PatternError) -> Self {
+        Self::Illegal(error.to_string())
+    }
+}
+
+/// A pattern for one name: `*`, `?`, `[a-z]`, `[!a]` and `{one,two}`. A backslash escapes the next character.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     alternatives: Vec<Vec<Token>>,
@@ -26,7 +40,7 @@ impl Pattern {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn new(text: &str) -> Result<Self, String> {
+    pub fn new(text: &str) -> Result<Self, PatternError> {
         let (mut alternatives, mut has_wildcard) = (Vec::new(), false);
         let flat = flatten(text, false)?;
         has_wildcard |= flat.len() > 1 || flat.first().is_some_and(|first| first != text);
@@ -85,7 +99,7 @@ fn one(token: &Token, char: char) -> bool {
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<Token>, String> {
+fn tokens(text: &str) -> Result<Vec<Token>, PatternError> {
     let chars: Vec<char> = text.chars().collect();
     let mut tokens = Vec::new();
     let mut at = 0;
@@ -140,34 +154,34 @@ fn set(chars: &[char], begin: usize) -> Option<(Token, usize)> {
 }
 
 /// As the genuine client words it, position included.
-fn wrong(what: &str, text: &str, at: usize) -> String {
-    format!("Illegal file pattern: error parsing regexp: {what} at pos {at}: `{text}`")
+fn wrong(what: &str, text: &str, at: usize) -> PatternError {
+    PatternError(format!("error parsing regexp: {what} at pos {at}: `{text}`"))
 }
 
 /// The patterns that a path stands for when a brace holds parts of several names: `/{a/b,c}/d`.
 ///
 /// # Errors
 /// There are too many, or a backslash at the end protects nothing.
-pub fn expand(path: &str) -> Result<Vec<String>, String> {
+pub fn expand(path: &str) -> Result<Vec<String>, PatternError> {
     let at_end = path.chars().rev().take_while(|char| *char == '\\').count();
     if at_end % 2 == 1 {
-        return Err(format!(
-            "Illegal file pattern: An escaped character does not present for glob {path} at {}",
+        return Err(PatternError(format!(
+            "An escaped character does not present for glob {path} at {}",
             path.encode_utf16().count()
-        ));
+        )));
     }
     flatten(path, true)
 }
 
 /// All ways to choose between the alternatives of braces; only of those with a slash if asked.
-fn flatten(text: &str, only_slashes: bool) -> Result<Vec<String>, String> {
+fn flatten(text: &str, only_slashes: bool) -> Result<Vec<String>, PatternError> {
     let mut done = Vec::new();
     let mut open = vec![(text.to_owned(), 0)];
     while let Some((text, from)) = open.pop() {
         let Some((begin, end)) = brace(&text, from, only_slashes)? else {
             done.push(text);
             if done.len() > ALTERNATIVES_MAX {
-                return Err("Illegal file pattern: too many alternatives".to_owned());
+                return Err(PatternError("too many alternatives".to_owned()));
             }
             continue;
         };
@@ -181,7 +195,11 @@ fn flatten(text: &str, only_slashes: bool) -> Result<Vec<String>, String> {
 }
 
 /// The first outer brace at or after `from`, as byte positions of `{` and `}`.
-fn brace(text: &str, from: usize, only_slashes: bool) -> Result<Option<(usize, usize)>, String> {
+fn brace(
+    text: &str,
+    from: usize,
+    only_slashes: bool,
+) -> Result<Option<(usize, usize)>, PatternError> {
     let (mut depth, mut begin, mut slash, mut escaped) = (0_usize, 0, false, false);
     for (at, char) in text.char_indices().filter(|(at, _)| *at >= from) {
         if std::mem::take(&mut escaped) {
@@ -287,7 +305,10 @@ mod tests {
         assert_eq!(expand("/{a/{x,y},b}/{c,d}").unwrap(), ["/a/{x,y}/{c,d}", "/b/{c,d}"]);
         assert_eq!(unescape("a\\*b"), "a*b");
         let told = "An escaped character does not present for glob /é\\ at 3";
-        assert_eq!(expand("/é\\").unwrap_err(), format!("Illegal file pattern: {told}"));
+        assert_eq!(
+            expand("/é\\").unwrap_err().to_string(),
+            format!("Illegal file pattern: {told}")
+        );
     }
 
     #[test]
