@@ -95,6 +95,23 @@ public class Kerberos {
     assertThat(replyToRead(block)).isEqualTo("ERROR_ACCESS_TOKEN");
   }
 
+  @Test public void aClientThatRequiresSaslOnTheDataPortIsToldWhyItFails() throws Exception {
+    Configuration conf = new Configuration(CONF);
+    conf.set("dfs.data.transfer.protection", "privacy");
+    conf.setInt("dfs.client.block.write.retries", 0);
+    java.io.StringWriter log = new java.io.StringWriter();
+    org.apache.log4j.Logger logger = org.apache.log4j.Logger.getLogger("org.apache.hadoop.hdfs");
+    logger.setLevel(org.apache.log4j.Level.INFO);
+    logger.addAppender(new org.apache.log4j.WriterAppender(new org.apache.log4j.SimpleLayout(), log));
+    assertThrows(IOException.class, () -> as(alice, "hdfs", fs -> {
+      try (FSDataOutputStream out = FileSystem.newInstance(fs.getUri(), conf).create(FILE.suffix(".private"))) {
+        out.write(1);
+      }
+      return null;
+    }));
+    assertThat(log.toString()).contains("unset dfs.data.transfer.protection");
+  }
+
   private static String replyToRead(LocatedBlock block) throws IOException {
     try (java.net.Socket socket = new java.net.Socket(block.getLocations()[0].getIpAddr(), block.getLocations()[0].getXferPort())) {
       new Sender(new java.io.DataOutputStream(socket.getOutputStream()))

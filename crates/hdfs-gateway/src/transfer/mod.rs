@@ -17,7 +17,7 @@ use self::wire::Operation;
 pub use self::wire::decode_anything;
 use crate::exception::{Class, Exception};
 use crate::gateway::Shared;
-use crate::proto::OperationReply;
+use crate::proto::{OperationReply, SaslReply};
 
 /// After a failed `accept`, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -25,6 +25,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a peer may stall inside an operation (`dfs.datanode.socket.write.timeout`). Idle writers send heartbeats.
 const STALL_TIMEOUT: Duration = Duration::from_mins(8);
+const SASL_ERROR: i32 = 2;
+const NO_SASL: &str = "The Ozonide HDFS gateway does not support SASL on its data port; unset dfs.data.transfer.protection on the client";
 
 type Socket = BufReader<TcpStream>;
 
@@ -94,6 +96,11 @@ async fn serve(shared: &Shared, stream: TcpStream, stop: &CancellationToken) -> 
             Operation::Read(request) => Box::pin(read::block(shared, &mut socket, request)).await?,
             Operation::Checksum(request) => {
                 Box::pin(read::checksum(shared, &mut socket, request)).await?
+            }
+            Operation::Sasl => {
+                let reply = SaslReply { status: SASL_ERROR, message: NO_SASL.to_owned() };
+                wire::send(&mut socket, &reply).await?;
+                return Err(io::Error::other(NO_SASL));
             }
             Operation::Write(request) => {
                 return Box::pin(write::block(shared, &mut socket, request)).await;

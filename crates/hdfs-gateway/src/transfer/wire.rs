@@ -14,7 +14,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::checksum;
-use crate::proto::{Checksum, ChecksumBlock, PacketHeader, ReadBlock, WriteBlock};
+use crate::proto::{Checksum, ChecksumBlock, Empty, PacketHeader, ReadBlock, WriteBlock};
 
 pub const SUCCESS: i32 = 0;
 pub const ERROR: i32 = 1;
@@ -66,16 +66,16 @@ pub enum Operation {
     Write(WriteBlock),
     Read(ReadBlock),
     Checksum(ChecksumBlock),
+    /// The first message of a SASL handshake.
+    Sasl,
 }
 
 impl Operation {
     pub async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
         match from.read_u16().await? {
             VERSION => {}
-            0xdead => {
-                return Err(invalid(
-                    "the client requires SASL; unset dfs.data.transfer.protection for it",
-                ));
+            0xdead if from.read_u16().await? == 0xbeef => {
+                return receive::<Empty>(from).await.map(|_| Self::Sasl);
             }
             other => {
                 return Err(invalid(format!(
