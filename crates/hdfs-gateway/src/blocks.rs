@@ -14,6 +14,7 @@ use crate::exception::{Class, Result};
 use crate::proto::{
     Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token, datanode,
 };
+use crate::settings::Hdfs;
 use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose, now_ms};
 use crate::users::Users;
 
@@ -29,6 +30,7 @@ pub struct Blocks {
     data_address: SocketAddr,
     advertised_host: Option<String>,
     is_colocated: bool,
+    uses_hostnames: bool,
     /// By user and content id.
     opened: Cache<(String, Bytes), FileHandle, ByBlocks>,
 }
@@ -98,15 +100,17 @@ impl Blocks {
         grant.ok_or_else(|| Class::InvalidToken.with("The block token is invalid or expired"))
     }
 
-    pub fn new(
-        users: Arc<Users>,
-        data_address: SocketAddr,
-        advertised_host: Option<String>,
-        is_colocated: bool,
-    ) -> Self {
+    pub fn new(users: Arc<Users>, data_address: SocketAddr, settings: &Hdfs) -> Self {
         let opened =
             Cache::with_weighter(LOCATIONS_CACHED_MAX as usize / 2, LOCATIONS_CACHED_MAX, ByBlocks);
-        Self { users, data_address, advertised_host, is_colocated, opened }
+        Self {
+            users,
+            data_address,
+            advertised_host: settings.advertised_host.clone(),
+            is_colocated: settings.is_colocated,
+            uses_hostnames: settings.uses_hostnames,
+            opened,
+        }
     }
 
     fn datanode(&self, ip: &str, host: &str) -> Datanode {
@@ -154,17 +158,20 @@ impl Blocks {
                 end += location.length;
                 position < end
             });
-        let nodes = stored
-            .and_then(|location| location.pipeline.as_deref())
-            .into_iter()
-            .flat_map(|it| &it.nodes);
+        let pipeline = stored.and_then(|location| location.pipeline.as_deref());
+        let mut nodes: Vec<_> = pipeline.into_iter().flat_map(|it| &it.nodes).collect();
+        let client = client.ip().to_canonical().to_string();
+        // Even if it is reached by name, the client's host is recognized by the address that SCM has seen.
+        nodes.sort_by_key(|node| node.ip != client);
+        let beside = nodes.into_iter().map(|node| {
+            self.datanode(if self.uses_hostnames { &node.host } else { &node.ip }, &node.host)
+        });
         let mut datanodes: Vec<Datanode> = Vec::new();
-        for node in nodes.map(|node| self.datanode(&node.ip, &node.host)).chain([own.clone()]) {
+        for node in beside.chain([own.clone()]) {
             if datanodes.iter().all(|known| known.id.ip != node.id.ip) {
                 datanodes.push(node);
             }
         }
-        let client = client.ip().to_canonical().to_string();
         datanodes.sort_by_key(|node| node.id.ip != client);
         datanodes
     }

@@ -59,12 +59,7 @@ impl HdfsGateway {
             data.with_context(|| cannot_listen(&settings.data_address, settings::DATA_ADDRESS))?;
         let users = Arc::new(Users::new(conf, view, security.as_ref())?);
         let shared = Arc::new(Shared {
-            blocks: Blocks::new(
-                Arc::clone(&users),
-                data.local_addr()?,
-                settings.advertised_host,
-                settings.is_colocated,
-            ),
+            blocks: Blocks::new(Arc::clone(&users), data.local_addr()?, &settings),
             users,
             leases: Leases::default(),
             bytes_read: Counter::default(),

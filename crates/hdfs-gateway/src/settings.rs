@@ -54,6 +54,8 @@ pub struct Hdfs {
     pub advertised_host: Option<String>,
     /// A gateway runs beside every datanode, with the same data port.
     pub is_colocated: bool,
+    /// Datanodes, and so the gateways beside them, are reached by host name.
+    pub uses_hostnames: bool,
     pub lease_hard_limit: Duration,
     pub connections_max: usize,
     pub http: HttpSettings,
@@ -87,6 +89,7 @@ impl Hdfs {
                 .get("ozonide.hdfs.advertised-host")?
                 .filter(|host| !host.is_empty()),
             is_colocated: conf.boolean("ozonide.hdfs.colocated", false)?,
+            uses_hostnames: conf.boolean("hdds.datanode.use.datanode.hostname", false)?,
             lease_hard_limit: conf.duration(
                 "ozonide.hdfs.lease.hard-limit",
                 Duration::from_mins(20),
