@@ -204,7 +204,7 @@ impl Namespace {
     }
 
     pub async fn delete(&self, path: &str, is_recursive: bool) -> Result<bool> {
-        Ok(Box::pin(self.fs.delete(path, is_recursive)).await?)
+        Ok(Box::pin(self.fs.remove(path, is_recursive)).await?)
     }
 
     pub async fn set_times(&self, path: &str, modification: i64, access: i64) -> Result<()> {

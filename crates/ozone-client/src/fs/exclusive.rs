@@ -1,6 +1,6 @@
 //! Operations with the guarantees of HDFS that `ofs://` lacks: exclusive creation, append and an atomic rename.
 
-use om_proto::Status;
+use om_proto::{BucketLayoutProto, Status};
 
 use super::{FsError, OzoneFileSystem, Place};
 use crate::key::{ABSENT, KeyWriter, NewKey};
@@ -67,6 +67,30 @@ impl OzoneFileSystem {
         let (volume, bucket, key) = self.inside_bucket(path)?;
         self.bucket(&volume, &bucket).await?;
         Ok(self.client.append_file(&volume, &bucket, &key).await?)
+    }
+
+    /// As [`Self::delete`], but with a single request in a FILE_SYSTEM_OPTIMIZED bucket, and with [`FsError::NotEmpty`] for the
+    /// root too.
+    ///
+    /// # Errors
+    /// See [`FsError::kind`].
+    pub async fn remove(&self, path: &str, recursive: bool) -> Result<bool, FsError> {
+        if path == "/" && !recursive && !self.list_page(path, None).await?.entries.is_empty() {
+            return Err(FsError::NotEmpty(path.to_owned()));
+        }
+        if let Ok((volume, bucket, key)) = self.inside_bucket(path)
+            && !key.starts_with(om_proto::snapshot::DIRECTORY)
+            && let Ok(found) = self.bucket(&volume, &bucket).await
+            && found.layout == BucketLayoutProto::FileSystemOptimized
+        {
+            match self.delete_key(path, &found, &key, recursive).await {
+                // The lookup of the general path tells a missing file from a denied one.
+                Err(error)
+                    if !matches!(error, FsError::NotEmpty(_)) && error.status().is_some() => {}
+                deleted => return deleted,
+            }
+        }
+        self.delete(path, recursive).await
     }
 
     /// Renames a file or directory within its bucket to exactly `to`, whose parent must exist. With `overwrite` it atomically

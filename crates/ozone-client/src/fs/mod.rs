@@ -100,6 +100,8 @@ pub struct OzoneFileSystem {
     client: OzoneClient,
     view: View,
     settings: FsSettings,
+    /// Consumed space includes all replicas. Only `o3fs` counts one.
+    counts_replicas: bool,
     /// Buckets that were looked up, and when.
     buckets: Mutex<HashMap<(String, String), (Bucket, Instant)>>,
 }
@@ -143,12 +145,13 @@ impl OzoneFileSystem {
             volume: volume.to_owned(),
             bucket: bucket.to_owned(),
         });
-        Self { client, view, settings, buckets: Mutex::default() }
+        Self { client, view, settings, counts_replicas: true, buckets: Mutex::default() }
     }
 
     fn new(conf: &Configuration, client: OzoneClient, view: View) -> Result<Self, FsError> {
         let settings = FsSettings::load(conf).map_err(ClientError::from)?;
-        Ok(Self { client, view, settings, buckets: Mutex::default() })
+        let counts_replicas = view == View::Cluster;
+        Ok(Self { client, view, settings, counts_replicas, buckets: Mutex::default() })
     }
 
     /// The client underneath.
@@ -324,8 +327,7 @@ impl OzoneFileSystem {
         let length = info.data_size.unwrap_or_default();
         let time = info.modification_time.unwrap_or_default().cast_signed();
         let user = self.client.user();
-        // `o3fs` tells of the bytes of one copy only.
-        let copies = replication.filter(|_| self.is_rooted());
+        let copies = replication.filter(|_| self.counts_replicas);
         FileStatus {
             path: String::new(),
             is_directory,

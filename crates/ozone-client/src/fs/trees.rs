@@ -186,7 +186,7 @@ impl OzoneFileSystem {
         Ok(true)
     }
 
-    async fn delete_key(
+    pub(super) async fn delete_key(
         &self,
         path: &str,
         bucket: &Bucket,
