@@ -48,8 +48,7 @@ impl Daemon {
 /// # Errors
 /// There is no backup, or a file is missing or corrupt.
 pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
-    let manifest = Manifest::read(directory)?
-        .with_context(|| format!("{} holds no complete backup", directory.display()))?;
+    let manifest = Manifest::read(directory)?.with_context(|| no_backup(directory))?;
     let mut files = std::collections::BTreeMap::new();
     for (place, file) in manifest.files(daemon) {
         let path = directory.join(&file.path);
@@ -62,6 +61,25 @@ pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
     }
     let Manifest { cluster_id, taken_millis: taken_ms, om_service, .. } = manifest;
     Ok(Backup { cluster_id, taken_ms, om_service, files })
+}
+
+/// Names the backups in subdirectories, as a schedule makes them.
+fn no_backup(directory: &Path) -> String {
+    let entries = match directory.read_dir() {
+        Ok(entries) => entries.flatten().map(|entry| entry.path()),
+        Err(error) => return format!("failed to read {}: {error}", directory.display()),
+    };
+    let below = entries.filter(|path| path.join(manifest::NAME).exists());
+    let mut below: Vec<String> = below.map(|path| path.display().to_string()).collect();
+    below.sort();
+    match below.is_empty() {
+        true => format!("{} holds no complete backup", directory.display()),
+        false => format!(
+            "{} holds no complete backup, but these do: {}",
+            directory.display(),
+            below.join(", ")
+        ),
+    }
 }
 
 fn now() -> Duration {

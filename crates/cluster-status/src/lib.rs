@@ -20,7 +20,7 @@ use serde::Serialize;
 
 pub use members::{Member, Members, Prober, Role};
 pub use problems::{Problem, Severity};
-pub use recovery::{Recovery, hold_cause};
+pub use recovery::{Recovery, hold_causes};
 pub use storage::{Datanode, Storage};
 
 /// What was observed, and what follows from it.

@@ -143,9 +143,10 @@ fn of_clusters(members: &Members) -> Vec<Problem> {
                 &member_subject(title, member),
                 &format!("belongs to the cluster {id}, not to {common}"),
                 "the other daemons do not work with it",
-                &format!(
-                    "check its address. If it was initialized by mistake: stop it, `ozone repair reset --{command}`, then `ozone {command} --bootstrap`"
-                ),
+                &match members.len() {
+                    1 => format!("check its address. If it was initialized by mistake: stop it, move the directories `{command}*` out of its metadata directory, and see docs/recovery.md"),
+                    _ => format!("check its address. If it was initialized by mistake: stop it, `ozone repair reset --{command}`, then `ozone {command} --bootstrap`"),
+                },
             ));
         }
     }
@@ -195,9 +196,10 @@ fn of_service(
         problems.extend(match (member.role, unready) {
             (Role::Down, _) => {
                 let action = if has_leader { "the other members serve" } else { "requests wait" };
+                let rebuild = if command == "scm" { ", or without a backup `ozone scm --init --clusterid CID`" } else { "" };
                 let advice = match members.len() {
-                    1 => format!("start `ozone {command}`. If its disk is lost: `ozone repair restore DIR --{command}`"),
-                    all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: `ozone repair restore DIR --{command}`"),
+                    1 => format!("start `ozone {command}`. If its disk is lost: `ozone repair restore DIR --{command}`{rebuild}"),
+                    all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: `ozone repair restore DIR --{command}`{rebuild}"),
                     _ => format!("start `ozone {command}`. If its disk is lost: `ozone {command} --bootstrap`. If another member was restored or recovered: `ozone repair reset --{command}` before that"),
                 };
                 let down = problem(severity, subject, &format!("down: {error}"), action, &advice);

@@ -1,6 +1,6 @@
 //! Holds and backups, as the leading SCM knows them.
 
-use hdds_proto::recovery::{Cause, Hold, Response};
+use hdds_proto::recovery::{Cause, Hold, Response, State};
 use serde::Serialize;
 
 /// Holds and backups.
@@ -21,14 +21,21 @@ pub struct Recovery {
     pub protected_bytes: u64,
 }
 
-/// What has caused a hold, for operators.
-pub fn hold_cause(hold: &Hold) -> String {
+/// What has caused each hold, and since when. An SCM that has lost its history takes every epoch for a new one, so its own hold
+/// stands for all.
+pub fn hold_causes(state: &State) -> Vec<(String, u64)> {
+    let own = state.holds.iter().find(|hold| hold.epoch.is_none());
+    let holds = own.map_or(&state.holds[..], std::slice::from_ref);
+    holds.iter().map(|hold| (cause(hold), hold.since_ms)).collect()
+}
+
+fn cause(hold: &Hold) -> String {
     match &hold.epoch {
         Some(epoch) if epoch.cause() == Cause::Recover => {
             format!("the OM service {} was recovered from a survivor", epoch.service)
         }
         Some(epoch) => format!("the OM service {} was restored from a backup", epoch.service),
-        None => "SCM was restored or recovered".to_owned(),
+        None => "SCM was restored, recovered or rebuilt".to_owned(),
     }
 }
 
@@ -38,7 +45,10 @@ impl From<Response> for Recovery {
         let backups = state.services.iter().filter_map(|it| it.newest_backup.as_ref());
         let complete = backups.filter(|backup| backup.taken_ms > 0);
         Self {
-            holds: state.holds.iter().map(|it| (hold_cause(it), seconds(it.since_ms))).collect(),
+            holds: hold_causes(&state)
+                .into_iter()
+                .map(|(it, since)| (it, seconds(since)))
+                .collect(),
             on_hold: !state.holds.is_empty(),
             newest_backup_age_seconds: complete.map(|backup| seconds(backup.taken_ms)).max(),
             protected_backups: state.protections.len(),

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hadoop_rpc::server::RpcServer;
 use hdds_security::certificate;
@@ -18,6 +19,8 @@ use crate::parts::Service;
 use crate::ring::checkpoint::Checkpoints;
 use crate::ring::feature_level;
 use crate::service_list::ServiceList;
+
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Serves the port until it is shut down.
 pub(crate) fn serve(
@@ -65,7 +68,14 @@ fn diagnosis(service: &Service) -> Router {
     diagnosis::routes(move || {
         let mut findings = metrics.conversions.findings();
         findings.extend(history.finding());
-        for (scm, error) in [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat() {
+        let mismatches = [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat();
+        if !mismatches.is_empty() {
+            // Only a call shows that the cause is gone, and an idle Ozone Manager makes none.
+            let (scm, scm_blocks) = (scm.clone(), scm_blocks.clone());
+            let calls = async move { tokio::join!(scm.get_scm_info(), scm_blocks.get_scm_info()) };
+            tokio::spawn(tokio::time::timeout(RECHECK_TIMEOUT, calls));
+        }
+        for (scm, error) in mismatches {
             findings.push(Finding::new(Kind::OtherCluster, scm.to_string()).because(error));
         }
         let tls = access.secured.as_ref().and_then(|secured| secured.security.tls());

@@ -21,6 +21,8 @@ use ozone_http::PageClient;
 use super::fsck::{Bar, Target, conclude, failure};
 use super::recovery;
 
+const PROTECTION_MAX: Duration = Duration::from_secs(36_500 * 86_400);
+
 /// `ozone admin backup`.
 #[derive(Args, Debug)]
 pub struct BackupArgs {
@@ -47,9 +49,9 @@ fn bandwidth(text: &str) -> Result<u64, &'static str> {
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
     let has_unit = text.trim_end().ends_with(char::is_alphabetic);
-    let duration =
-        ozone_config::parse_duration(text, Unit::Seconds).filter(|it| has_unit && !it.is_zero());
-    duration.ok_or("expected a duration with a unit, such as 36h or 7d")
+    let duration = ozone_config::parse_duration(text, Unit::Seconds)
+        .filter(|it| has_unit && !it.is_zero() && *it <= PROTECTION_MAX);
+    duration.ok_or("expected a duration of at most 36500d with the unit s, m, h or d, such as 36h")
 }
 
 pub(super) fn run(session: &Session, args: &BackupArgs) -> Result<(), Failure> {

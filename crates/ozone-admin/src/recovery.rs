@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use clap::{Args, Subcommand};
+use fsck::FsckError;
 use hdds_client::scm::ScmClient;
 use hdds_proto::recovery::{Command, METHOD, Request, Response, Unprotect};
 use indicatif::HumanBytes;
@@ -60,7 +61,7 @@ pub(super) async fn send(
     scm: &ScmClient,
     command: Option<Command>,
 ) -> Result<Option<Response>, Failure> {
-    Ok(scm.call_extension(METHOD, &Request { command }).await.map_err(anyhow::Error::from)?)
+    scm.call_extension(METHOD, &Request { command }).await.map_err(super::scm::failed)
 }
 
 pub(super) async fn require(
@@ -73,8 +74,12 @@ pub(super) async fn require(
 
 fn release(session: &Session, target: &Target) -> Result<(), Failure> {
     let (client, scm, _) = target.connect(session, None)?;
-    let released =
-        session.block_on_transfer(async { fsck::release(&client, &scm).await.map_err(failure) })?;
+    let released = session.block_on_transfer(async {
+        fsck::release(&client, &scm).await.map_err(|error| match error {
+            FsckError::Scm(error) => super::scm::failed(error),
+            error => failure(error),
+        })
+    })?;
     let hold = if released.was_on_hold { "Released the hold" } else { "There was no hold" };
     session.print(&match released.kept_blocks {
         Some(blocks) => format!("{hold}; cancelled the deletion of {blocks} blocks that keys refer to"),
@@ -92,9 +97,8 @@ pub(super) fn time(ms: u64) -> String {
 
 fn status(response: &Response) -> Vec<String> {
     let (state, mut lines) = (&response.state, Vec::new());
-    for hold in &state.holds {
-        let cause = cluster_status::hold_cause(hold);
-        lines.push(format!("Hold since {}: {cause}", time(hold.since_ms)));
+    for (cause, since_ms) in cluster_status::hold_causes(state) {
+        lines.push(format!("Hold since {}: {cause}", time(since_ms)));
     }
     lines.push(match state.holds.is_empty() {
         true => "No hold".to_owned(),

@@ -23,8 +23,6 @@ use crate::storage::{self, CLUSTER_ID, DB_DIRS, Initialized};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a majority of empty SCMs waits for the others, one of which may be the survivor of a cluster.
-const MINORITY_WAIT: Duration = Duration::from_secs(30);
 
 /// What the command line asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,11 +53,6 @@ impl Peers {
     fn unreachable(&self) -> Vec<String> {
         let silent = self.0.iter().filter(|(_, status)| *status == ScmStatus::Unreachable);
         silent.map(|(scm, _)| scm.to_string()).collect()
-    }
-
-    /// Whether they and this SCM have an empty majority, and none is known to have data.
-    fn are_mostly_empty(&self) -> bool {
-        !self.have_cluster() && 2 * self.unreachable().len() < self.0.len() + 1
     }
 }
 
@@ -95,11 +88,18 @@ pub fn prepare<'a>(
             if peers.have_cluster() {
                 bail!("{WITHOUT_LEADER}");
             }
-            if cluster_id.is_none() {
-                reject_existing_cluster(conf)?;
-            }
+            reject_existing_cluster(conf, cluster_id)?;
         }
-        storage::init_with(conf, cluster_id).map(Some)
+        let initialized = storage::init_with(conf, cluster_id)?;
+        if let Some(other) = cluster_id.filter(|id| !is_same_cluster(id, &initialized.cluster_id)) {
+            // No failure: start scripts repeat `--init`, some with a new id each time.
+            tracing::warn!(
+                "this SCM already belongs to the cluster {}, not to {other}. If that was a mistake, move the directories whose \
+                 names begin with `scm` out of its metadata directory, and repeat this command",
+                initialized.cluster_id
+            );
+        }
+        Ok(Some(initialized))
     })
 }
 
@@ -115,13 +115,12 @@ async fn await_peers<F>(probe: impl Fn() -> F) -> anyhow::Result<Peers>
 where
     F: Future<Output = anyhow::Result<Peers>>,
 {
-    let (mut empty_since, mut logged) = (None, None::<Instant>);
+    let mut logged = None::<Instant>;
     loop {
         let peers = probe().await?;
         let unreachable = peers.unreachable();
-        empty_since = peers.are_mostly_empty().then(|| empty_since.unwrap_or_else(Instant::now));
-        let is_new = empty_since
-            .is_some_and(|since| unreachable.is_empty() || since.elapsed() >= MINORITY_WAIT);
+        // Any unreachable one may be the survivor of a cluster.
+        let is_new = !peers.have_cluster() && unreachable.is_empty();
         if is_new || peers.have_leader() {
             return Ok(peers);
         }
@@ -205,8 +204,14 @@ impl Protocol for NotInitialized {
     }
 }
 
-/// Fails if an Ozone Manager or a datanode volume on this host belongs to a cluster: SCM's disk may be lost, or not mounted.
-fn reject_existing_cluster(conf: &Configuration) -> anyhow::Result<()> {
+fn is_same_cluster(one: &str, other: &str) -> bool {
+    let bare = |id: &str| id.trim_start_matches("CID-").to_ascii_lowercase();
+    bare(one) == bare(other)
+}
+
+/// Fails if an Ozone Manager or a datanode volume on this host belongs to another cluster than the `given` one: SCM's disk may be
+/// lost or not mounted, or the id mistyped.
+fn reject_existing_cluster(conf: &Configuration, given: Option<&str>) -> anyhow::Result<()> {
     const OM_VERSION: &str = "om/current/VERSION";
     let places = [
         (DB_DIRS, OM_VERSION),
@@ -222,9 +227,11 @@ fn reject_existing_cluster(conf: &Configuration) -> anyhow::Result<()> {
                 tracing::warn!(path = %version.display(), %error, "failed to check for an existing cluster");
                 None
             });
-            if let Some(cluster) = pairs.unwrap_or_default().get(CLUSTER_ID) {
+            if let Some(cluster) = pairs.unwrap_or_default().get(CLUSTER_ID)
+                && !given.is_some_and(|given| is_same_cluster(given, cluster))
+            {
                 bail!(
-                    "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To start with an empty scm.db anyway, add --clusterid {cluster}",
+                    "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To rebuild scm.db from the datanodes and the Ozone Manager, use --clusterid {cluster}",
                     version.display()
                 );
             }
@@ -247,13 +254,18 @@ mod tests {
             conf.set(DB_DIRS, format!("{root}/scm"));
             conf.set("ozone.om.db.dirs", format!("{root}/om"));
             conf.set("hdds.datanode.dir", format!("{root}/d1,[SSD]file://{root}/d2"));
-            reject_existing_cluster(&conf).unwrap();
+            reject_existing_cluster(&conf, None).unwrap();
 
             let pairs = [(CLUSTER_ID.to_owned(), CLUSTER.to_owned())].into();
             properties::write(&home.path().join(file), &pairs).unwrap();
-            let error =
-                prepare(&conf, Preparation::Init(None)).await.map(drop).unwrap_err().to_string();
-            assert!(error.contains(file) && error.contains(CLUSTER), "{error}");
+            for given in [None, Some("CID-11111111-2222-3333-4444-555555555556")] {
+                let error = prepare(&conf, Preparation::Init(given))
+                    .await
+                    .map(drop)
+                    .unwrap_err()
+                    .to_string();
+                assert!(error.contains(file) && error.contains(CLUSTER), "{error}");
+            }
             assert!(prepare(&conf, Preparation::Init(Some(CLUSTER))).await.unwrap().is_some());
         }
     }
@@ -265,7 +277,7 @@ mod tests {
             (vec![], Some(Duration::ZERO)),
             (vec![NotInitialized, NotInitialized], Some(Duration::ZERO)),
             (vec![Unreachable, Leader("CID-1".to_owned())], Some(Duration::ZERO)),
-            (vec![NotInitialized, Unreachable], Some(MINORITY_WAIT)),
+            (vec![NotInitialized, Unreachable], None),
             (vec![Unreachable], None),
             (vec![Unreachable, Unreachable], None),
             (vec![NotInitialized, WithoutLeader], None),
@@ -275,7 +287,7 @@ mod tests {
             let peers = || Peers(statuses.iter().map(|it| (scm.clone(), it.clone())).collect());
             let probe = || std::future::ready(Ok(peers()));
             let began = Instant::now();
-            let decided = tokio::time::timeout(10 * MINORITY_WAIT, await_peers(probe)).await;
+            let decided = tokio::time::timeout(10 * LOG_INTERVAL, await_peers(probe)).await;
             assert_eq!(decided.ok().map(|_| began.elapsed()), expected, "{statuses:?}");
         }
     }
