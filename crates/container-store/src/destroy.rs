@@ -11,6 +11,7 @@
 //! | replica | a crash interrupted one of these | its descriptor or its place says so |
 //! | block file | SCM deleted the block | the replica takes no writes |
 //! | block file | it is in a pack | read back from there |
+//! | block file | a reconstruction wrote only some of its cells | it has no row |
 //! | pack | it was rewritten | no row names it |
 //! | scratch | | it lies below the volume's `tmp` |
 
@@ -52,6 +53,8 @@ pub(crate) enum BlockFileRemoval<'a> {
     Deleted,
     /// The durable row of this block points into a pack.
     Packed(&'a Rows<'a>, i64),
+    /// A reconstruction has written some cells of this block, and cannot decode the others.
+    Undecodable(&'a Rows<'a>, i64),
 }
 
 impl ContainerStore {
@@ -250,6 +253,10 @@ pub(crate) fn block_file(
             let is_packed =
                 planted!(PackOffsetsTravel) || verify_record(container, rows, local_id)?;
             ensure(is_packed, id, &format!("block {local_id} is not in its pack"))?;
+        }
+        BlockFileRemoval::Undecodable(rows, local_id) => {
+            let is_committed = rows.has(tables::BLOCK_DATA, local_id)?;
+            ensure(!is_committed, id, &format!("block {local_id} is committed"))?;
         }
     }
     ignore_missing(container.host().remove_file(path)).map_err(|error| failed(path, &error))

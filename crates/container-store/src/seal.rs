@@ -146,6 +146,12 @@ impl ContainerStore {
     pub fn skip_commit(&self, container: &Container, index: u64) -> Result<(), StoreError> {
         self.begin_salvage(container)?;
         container.check_writable()?;
+        // A full disk may have left the state in memory only. After a restart, the replica would close without the block.
+        let (host, path) = (container.host(), container.descriptor_path());
+        let recorded = container.descriptor.lock().write(host, &path);
+        recorded.map_err(|error| {
+            StoreError::io(format!("failed to write {}", path.display()), &error)
+        })?;
         self.mark_in_doubt(container)?;
         container.put_counter(tables::BCSID, container.bcsid().max(index))?;
         container.counters.bcsid.fetch_max(index, Ordering::AcqRel);

@@ -5,8 +5,8 @@ mod common;
 use std::fs;
 
 use bytes::Bytes;
-use common::{BLOCKS, ID, Node, block_id, content, filled};
-use container_store::{Container, Lack, Missing, ReplicaState, Scanned};
+use common::{BLOCKS, ID, Node, block_id, content, filled, put};
+use container_store::{Container, Lack, Missing, NewContainer, ReplicaState, Scanned};
 use hdds_proto::hdds::DeletedBlocksTransaction;
 
 /// Turns one bit of a block file.
@@ -80,6 +80,18 @@ fn what_a_replica_lacks_is_taken_over_from_a_sound_one() {
 }
 
 #[test]
+fn a_replica_without_the_file_of_a_block_does_not_vouch_for_a_peer_that_lacks_it() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let container = filled(&store, ID);
+    let mut of_peer = store.tree(&container).unwrap();
+    of_peer.block_merkle_tree.retain(|block| block.block_id() != 9);
+    fs::remove_file(container.block_path(9)).unwrap();
+    store.scan_data(&container, &|_| true).unwrap();
+    assert!(Lack::is_unrepairable(&of_peer, &store.tree(&container).unwrap()));
+}
+
+#[test]
 fn removed_blocks_do_not_make_replicas_differ() {
     let node = Node::new();
     let store = node.start("dn-1");
@@ -135,4 +147,22 @@ fn a_descriptor_that_was_damaged_on_the_disk_is_written_anew() {
     fs::remove_dir_all(container.block_path(1).parent().unwrap()).unwrap();
     assert!(matches!(store.scan_metadata(&container).unwrap(), Scanned::Damaged(_)));
     assert_eq!(container.state(), ReplicaState::Unhealthy);
+}
+
+#[test]
+fn a_replica_passes_over_a_commit_only_once_it_is_unhealthy_on_the_disk() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let container = store.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap().0;
+    put(&store, &container, 1, &content(1));
+    let obstacle = container.dir().join(format!("metadata/{ID}.container.tmp"));
+    fs::create_dir(&obstacle).unwrap();
+    store.mark_unhealthy(&container, "a chunk is missing").unwrap_err();
+    store.skip_commit(&container, 5).unwrap_err();
+    assert_eq!(container.bcsid(), 1);
+
+    fs::remove_dir(&obstacle).unwrap();
+    store.skip_commit(&container, 5).unwrap();
+    drop((store, container));
+    assert_eq!(node.start("dn-1").get(ID).unwrap().state(), ReplicaState::Unhealthy);
 }

@@ -187,6 +187,7 @@ impl World {
         }
         if log_failure(imported).is_some() {
             self.missed.replica_is_imported(id, node);
+            self.oracle.replica_is_copied(id, source, node);
         }
     }
 

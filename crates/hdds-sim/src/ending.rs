@@ -185,7 +185,7 @@ impl World {
             for ((_, store, replica), has_all) in &mut replicas {
                 let has_it = block.is_readable((store, replica), key);
                 indexes.extend(has_it.then(|| replica.replica_index()));
-                *has_all &= has_it;
+                *has_all &= has_it || block.has_corrupt_tail;
             }
             if indexes.len() < block.replicas_needed() {
                 return Err(format!("block {key:?} is unreadable; {}", self.describe(container)));
@@ -209,8 +209,10 @@ impl World {
                 let indexes = (ec.data + ec.parity) as usize;
                 let closed: BTreeSet<_> = closed.map(|it| it.replica_index()).collect();
                 let whole: BTreeSet<_> = whole.map(|it| it.replica_index()).collect();
-                let (excused, kept): (Vec<_>, Vec<_>) =
-                    self.oracle.blocks_of(id).partition(|(_, block)| block.is_excused);
+                let (excused, kept): (Vec<_>, Vec<_>) = self
+                    .oracle
+                    .blocks_of(id)
+                    .partition(|(_, it)| it.is_excused || it.has_corrupt_tail);
                 // A block that is lost keeps the container unhealthy, but not the others from being rebuilt.
                 let can_improve = !kept.is_empty() && (excused.is_empty() || whole.len() < indexes);
                 (closed.len() == indexes, can_improve)

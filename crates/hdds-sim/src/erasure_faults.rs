@@ -65,7 +65,7 @@ impl World {
         let is_lost = |index: &u8| replicas.iter().flatten().all(|it| it.index != *index);
         let index = (1..=5).find(is_lost).map_or(1 + self.random.below(5) as u32, u32::from);
         tracing::info!(node, container = %id, index, "FAULT: an empty replica is left");
-        self.oracle.replica_is_corrupt(node, id);
+        self.oracle.replica_is_empty(node, id);
         self.missed.replica_is_imported(id, node);
         let created = store.create(id, &NewContainer::open("", index));
         // The disk may be full.

@@ -227,12 +227,16 @@ impl World {
         tracing::info!(node, path = %path.display(), "FAULT: a bit flips");
         self.nodes[node].machine.flip_bit(path, self.random.number() as usize);
         let block = path.file_stem().and_then(|name| name.to_str()?.parse().ok());
-        match block.filter(|_| replica.replica_index() > 0) {
+        let block = block.filter(|_| replica.replica_index() > 0);
+        match block {
             Some(local) => self.oracle.cell_is_corrupt(node, (replica.id(), local)),
             None => self.oracle.replica_is_corrupt(node, replica.id()),
         }
         self.process(node).changed.lock().insert(replica.id());
         self.audit(node);
+        block
+            .into_iter()
+            .for_each(|local| self.oracle.note_corrupt_tail(node, (replica.id(), local)));
     }
 
     fn decommission(&mut self, node: usize) {

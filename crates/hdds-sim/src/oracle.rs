@@ -60,6 +60,9 @@ pub struct Block {
     lost_holder_at: Option<Millis>,
     /// A fault has taken the last disk that had it.
     pub is_excused: bool,
+    /// A bit has flipped in a stripe that was committed but never acknowledged. No datanode can tell it from the others, so
+    /// with more faults it keeps the whole block from being rebuilt.
+    pub has_corrupt_tail: bool,
 }
 
 impl Block {
@@ -108,6 +111,8 @@ pub struct Oracle {
     blocks: BTreeMap<BlockKey, Block>,
     /// Replicas that may have lost data without knowing yet.
     corrupt: BTreeSet<(usize, ContainerId)>,
+    /// Those among them that were planted empty, and their copies.
+    emptied: BTreeSet<(usize, ContainerId)>,
     /// Datanodes that do not sync chunks, and on which a sync may fail.
     unreliable: BTreeSet<usize>,
     /// Containers that an operator has had closed without their lost origins.
@@ -138,6 +143,7 @@ impl Oracle {
             holders: BTreeMap::new(),
             lost_holder_at: None,
             is_excused: false,
+            has_corrupt_tail: false,
         };
         if self.blocks.insert(key, block).is_some() {
             self.object(format!("block {key:?} was allocated twice"));
@@ -225,6 +231,20 @@ impl Oracle {
         self.corrupt.insert((node, id));
     }
 
+    /// The copy of a replica that a fault has left without some blocks lacks them too.
+    pub fn replica_is_copied(&mut self, id: ContainerId, source: usize, target: usize) {
+        if self.emptied.contains(&(source, id)) {
+            self.emptied.insert((target, id));
+            self.corrupt.insert((target, id));
+        }
+    }
+
+    /// A fault has left an empty CLOSED replica.
+    pub fn replica_is_empty(&mut self, node: usize, id: ContainerId) {
+        self.replica_is_corrupt(node, id);
+        self.emptied.insert((node, id));
+    }
+
     /// A fault has changed one block of an erasure-coded replica. Its other blocks count as before.
     pub fn cell_is_corrupt(&mut self, node: usize, key: BlockKey) {
         self.has_lost_hardware = true;
@@ -234,6 +254,13 @@ impl Oracle {
         {
             block.is_excused |= block.is_lost();
             block.corrupt_indexes.extend(block.indexes.get(&node));
+        }
+    }
+
+    /// Follows [`Self::cell_is_corrupt`] and an audit.
+    pub fn note_corrupt_tail(&mut self, node: usize, key: BlockKey) {
+        if let Some(block) = self.blocks.get_mut(&key) {
+            block.has_corrupt_tail |= block.holders.contains_key(&node);
         }
     }
 

@@ -15,6 +15,7 @@ use ozone_db::{Batch, Durability};
 
 use crate::chunk::SyncPoint;
 use crate::descriptor::Descriptor;
+use crate::destroy::{self, BlockFileRemoval};
 use crate::{
     ChunkLayout, ChunkWrite, Code, Container, ContainerStore, ReplicaEvent, ReplicaState,
     StoreError, block, is_corruption, tables,
@@ -189,6 +190,22 @@ impl ContainerStore {
         Ok(())
     }
 
+    /// Removes the cells that were written for a block which cannot be completed, unless the block has a row. No deletion would
+    /// find them, and they would keep the replica from being deleted. Runs on the write lane of the container.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn discard_cells(&self, container: &Container, local_id: i64) -> Result<(), StoreError> {
+        let rows = container.rows()?;
+        if rows.has(tables::BLOCK_DATA, local_id)? {
+            return Ok(());
+        }
+        container.volume().open_blocks.close(container.id(), local_id);
+        let reason = BlockFileRemoval::Undecodable(&rows, local_id);
+        destroy::block_file(container, &container.block_path(local_id), reason)?;
+        container.sync_chunks_dir()
+    }
+
     /// Ends a repair, or a reconstruction that was not complete. With `undecodable` blocks the replica is UNHEALTHY, and records
     /// them. Without, an UNHEALTHY one is CLOSED again if all its cells were `verified`. Runs on the write lane of the container.
     ///
@@ -200,7 +217,9 @@ impl ContainerStore {
         undecodable: &[i64],
         verified: bool,
     ) -> Result<(), StoreError> {
-        if container.state() != ReplicaState::Recovering {
+        if container.state() == ReplicaState::Recovering {
+            undecodable.iter().try_for_each(|id| self.discard_cells(container, *id))?;
+        } else {
             check_repairable(container)?;
         }
         self.record_undecodable(container, undecodable)?;

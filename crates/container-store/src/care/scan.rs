@@ -117,7 +117,7 @@ impl ContainerStore {
                         break;
                     }
                     finds.faults.push(error.message);
-                    chunks.extend(self.as_it_is(container, local_id, info));
+                    chunks.push(self.as_it_is(container, local_id, info));
                 }
                 Err(error) => return Err(error),
             }
@@ -126,18 +126,14 @@ impl ContainerStore {
         Ok(true)
     }
 
-    /// A damaged chunk with the checksums of the bytes that are there; `None` where there are none.
-    fn as_it_is(
-        &self,
-        container: &Container,
-        local_id: i64,
-        info: &ChunkInfo,
-    ) -> Option<ChunkMerkleTree> {
-        let data = self.read_chunk(container, local_id, info.offset, info.len).ok()?;
+    /// A damaged chunk with the checksums of the bytes that are there. One without any stays in the tree too: a peer that
+    /// reconciles must see that it exists.
+    fn as_it_is(&self, container: &Container, local_id: i64, info: &ChunkInfo) -> ChunkMerkleTree {
+        let data = self.read_chunk(container, local_id, info.offset, info.len).unwrap_or_default();
         let stored = &info.checksum_data;
         let algorithm = Algorithm::from(stored.r#type());
         let actual = chunk_checksum::compute(algorithm, stored.bytes_per_checksum, &data);
-        Some(tree::chunk(info, Some(&actual)))
+        tree::chunk(info, Some(&actual))
     }
 
     fn conclude(&self, container: &Arc<Container>, finds: Finds) -> Result<Scanned, StoreError> {

@@ -197,14 +197,17 @@ impl Reconstruction {
         threads.write(self.container.0, move || step(&store, &moved)).wait().await
     }
 
+    pub(super) async fn state_of(&self, replica: &Replica) -> Result<Option<State>, BlockError> {
+        let envelope = self.envelope(Type::ReadContainer, replica);
+        let read = Request { read_container: Some(Box::default()), ..envelope };
+        let found = self.datanodes.send(&replica.node, read).await?.read_container;
+        Ok(found.and_then(|it| it.container_data).map(|it| it.state()))
+    }
+
     /// Deletes a replica unless it is finished: only the response to the close may have been lost.
     async fn discard(&self, target: &Replica) -> Result<(), BlockError> {
-        let envelope = self.envelope(Type::ReadContainer, target);
-        let read = Request { read_container: Some(Box::default()), ..envelope };
-        let found = self.datanodes.send(&target.node, read).await?.read_container;
-        let state = found.and_then(|it| it.container_data).map(|it| it.state());
         // SCM knows of an UNHEALTHY replica, and may have repaired others from it or be repairing it.
-        if state == Some(State::Recovering) {
+        if self.state_of(target).await? == Some(State::Recovering) {
             let delete = DeleteContainerRequestProto { force_delete: Some(true) };
             let envelope = self.envelope(Type::DeleteContainer, target);
             let request = Request { delete_container: Some(Box::new(delete)), ..envelope };

@@ -36,7 +36,7 @@ impl Reconstruction {
     pub(super) async fn repair(&self, own: &Replica, written: &mut u64) -> anyhow::Result<()> {
         let container = self.store.require(self.container)?;
         let state = container.state();
-        let was_unhealthy = state == ReplicaState::Unhealthy;
+        let mut was_unhealthy = state == ReplicaState::Unhealthy;
         ensure!(
             own.node.uuid == self.store.datanode() && own.index == container.replica_index(),
             "the command is for another replica"
@@ -59,6 +59,12 @@ impl Reconstruction {
             let holders = sources.locate(block).await;
             if is_listed.is_none() && holders.is_orphan_for(&[own.index]) {
                 continue;
+            }
+            if listed.is_empty() && !was_unhealthy {
+                // With its first block it would pass for a witness that the others do not exist.
+                let reason = "it lacks the blocks of its group";
+                self.write(&container, move |store, it| store.mark_unhealthy(it, reason)).await?;
+                was_unhealthy = true;
             }
             let outcome = repair.block(block, &holders).await;
             match outcome.with_context(|| format!("block {block}"))? {
@@ -130,7 +136,16 @@ impl Repair<'_> {
             {
                 Ok(Some(Some(cell))) => cell,
                 Ok(_) => continue,
-                Err(cause) if holders.own.is_none() => return Ok(Outcome::Undecodable(cause)),
+                Err(cause) if holders.own.is_none() => {
+                    if !chunks.is_empty() {
+                        let local_id = block.local.0.cast_signed();
+                        task.write(&self.container, move |store, it| {
+                            store.discard_cells(it, local_id)
+                        })
+                        .await?;
+                    }
+                    return Ok(Outcome::Undecodable(cause));
+                }
                 Err(cause) => {
                     failure.get_or_insert(cause);
                     continue;

@@ -17,6 +17,7 @@ use erasure_code::Layout;
 use futures_util::future::join_all;
 use hdds_client::block::group_length;
 use hdds_client::{BlockError, BlockLocation, Pipeline, inventory};
+use hdds_proto::datanode::container_data_proto::State;
 use hdds_proto::datanode::{
     BlockData, BlockMerkleTree, ContainerChecksumInfo, ContainerCommandRequestProto as Request,
     ContainerMerkleTree, GetContainerChecksumInfoRequestProto, Result as Code, Type,
@@ -134,7 +135,11 @@ impl<'a> Sources<'a> {
         let deleted = self.deleted_on(replica).await.unwrap_or_default();
         let has_had_blocks = start.is_some() || !deleted.is_empty();
         self.deleted.extend(deleted);
-        let is_witness = is_healthy && has_had_blocks && foreign.is_empty();
+        // SCM's view may be outdated. Asked after the listing, since a repair marks an empty replica before it writes to it.
+        let is_witness = is_healthy
+            && has_had_blocks
+            && foreign.is_empty()
+            && !matches!(task.state_of(replica).await?, Some(State::Unhealthy | State::Recovering));
         self.sources.push(Source { replica, is_witness, is_own, foreign });
         if is_own {
             self.own = Some(own);

@@ -152,10 +152,18 @@ impl Group {
 
     /// In place if the first target has a replica. UNHEALTHY replicas are the other sources.
     async fn rebuild(&self, targets: &[Holder], sources: &[Holder]) -> anyhow::Result<()> {
+        self.rebuild_as_scm_sees(targets, sources, |it| self.replica(it).state().is_closed()).await
+    }
+
+    async fn rebuild_as_scm_sees(
+        &self,
+        targets: &[Holder],
+        sources: &[Holder],
+        is_healthy: impl Fn(u32) -> bool,
+    ) -> anyhow::Result<()> {
         let store = self.on(targets[0].0).store.clone();
-        let listed = |is_closed: bool| {
-            let chosen =
-                sources.iter().filter(|it| self.replica(it.0).state().is_closed() == is_closed);
+        let listed = |healthy: bool| {
+            let chosen = sources.iter().filter(|it| is_healthy(it.0) == healthy);
             let wire = |(number, index): &Holder| DatanodeDetailsAndReplicaIndexProto {
                 datanode_details: details(*number),
                 replica_index: index.cast_signed(),
@@ -304,6 +312,7 @@ async fn an_undecodable_block_is_recorded_and_the_rest_is_rebuilt() {
     assert_eq!((replica.state(), replica.blocks()), (ReplicaState::Unhealthy, 3));
     assert_eq!(report.undecodable_blocks, Some(1));
     assert_eq!(replica.descriptor().metadata["undecodableBlocks"], "2");
+    assert_eq!(group.file(6, 2), None);
     assert_eq!(group.read(3, &[(6, 1), (3, 3), (5, 5)]).await, Some(content(3)));
 
     // A datanode returns.
@@ -319,4 +328,17 @@ async fn the_remains_of_a_reconstruction_are_not_closed_without_other_replicas()
     group.on(6).store.mark_unhealthy(&group.replica(6), "interrupted").unwrap();
     group.rebuild(&[(6, 1)], &[]).await.unwrap_err();
     assert_eq!(group.replica(6).state(), ReplicaState::Unhealthy);
+}
+
+#[tokio::test]
+async fn a_replica_that_scm_still_takes_for_healthy_does_not_make_orphans_of_the_blocks_it_lacks() {
+    let group = Group::written().await;
+    group.plant((6, 2), 2, &[]);
+    // Two sources decode only the block with a single cell.
+    group.rebuild(&[(6, 2)], &[(1, 1), (5, 5)]).await.unwrap();
+    assert_eq!((group.replica(6).state(), group.replica(6).blocks()), (ReplicaState::Unhealthy, 1));
+
+    group.rebuild_as_scm_sees(&[(7, 4)], &[(1, 1), (6, 2), (5, 5)], |_| true).await.unwrap();
+    let report = container_store::report::replica(&group.replica(7)).unwrap();
+    assert_eq!((report.state().as_str_name(), report.undecodable_blocks), ("UNHEALTHY", Some(3)));
 }
