@@ -107,7 +107,10 @@ class Swappable(cluster.Separate):
             report = self.client(["admin", "fsck", "--json"]).out
             (self.root / "fsck.json").write_text(report)
             found = json.loads(report)
-            is_closed = set(self.admin.containers().values()) <= {"CLOSED", "DELETING", "DELETED"}
+            # A container that was never written has no replica to close.
+            is_closed = not any(
+                state in ("OPEN", "CLOSING", "QUASI_CLOSED") and self.admin.replicas(id) for id, state in self.admin.containers().items()
+            )
             return is_closed and found["status"] == "HEALTHY" and found["summary"]["unreferencedChecked"]
 
         self.until("fsck finds nothing (see fsck.json)", is_clean)

@@ -7,6 +7,7 @@ import pathlib
 import subprocess
 import time
 
+import clients
 import hadoop_jars
 from hosts import Unavailable
 from machines import Options
@@ -66,7 +67,8 @@ def export(options: Options) -> str:
         ours = {pair: running.diff(*pair) for pair in pairs}
         time.sleep(SETTLE_SECONDS)
         running.processes["om1"].stop()
-        running.run(*running.config("om1"), "repair", "om", "snapshot", "export")
+        exported = clients.OwnClient(options.binary, running.root / "conf/om1", options.root)(["repair", "om", "snapshot", "export"])
+        require(exported.code == 0, f"export: {exported.err}")
 
         running.start_om("om1", java=True)
         keys = settle_and_verify(running, buckets)
@@ -105,7 +107,7 @@ def mixed_group(options: Options) -> str:
         lead("om2")
         for words in (["create", "s04"], ["delete", "s01"], ["restore", "s01"]):
             answer = running.client(["sh", "snapshot", words[0], buckets[0].path, words[1]])
-            require(answer.code and "NOT_SUPPORTED_OPERATION" in answer.err and "om1" in answer.err, f"{words} is not rejected by name: {answer}")
+            require(answer.code and "NOT_SUPPORTED_OPERATION" in answer.err and "Java Ozone" in answer.err, f"{words} is not rejected: {answer}")
         for bucket in buckets:
             bucket.change(CHANGES)
         keys = settle_and_verify(running, buckets)
