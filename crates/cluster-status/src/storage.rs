@@ -38,6 +38,8 @@ pub struct Datanode {
     pub id: String,
     /// Its host name.
     pub host: String,
+    /// Its network location, such as `/default-rack`.
+    pub rack: Option<String>,
     /// `HEALTHY`, `HEALTHY_READONLY`, `STALE` or `DEAD`.
     pub health: &'static str,
     /// `IN_SERVICE`, `DECOMMISSIONING`, …
@@ -52,8 +54,9 @@ pub struct Datanode {
     pub full_volumes: Vec<String>,
     /// Some of the under-replicated containers whose replica here is unhealthy.
     pub unhealthy_replicas: Vec<u64>,
+    /// Its HTTP port, or that of HTTPS if the cluster serves only that.
     #[serde(skip)]
-    pub(crate) http: Option<HostPort>,
+    pub http: Option<HostPort>,
     #[serde(skip)]
     pub(crate) findings: Findings,
 }
@@ -78,6 +81,7 @@ impl Datanode {
         Self {
             id: node.node_id.uuid.unwrap_or_default(),
             host: node.node_id.host_name,
+            rack: node.node_id.network_location,
             health: health.as_str_name(),
             operational_state: operational.unwrap_or(NodeOperationalState::InService).as_str_name(),
             seconds_since_heartbeat: silence.map(|silence| silence.as_secs()),
@@ -233,11 +237,14 @@ impl Storage {
             self.datanodes.iter_mut().partition(|node| node.is_running());
         let others = others.into_iter().filter(|node| !node.is_out_of_service());
         let all = running.into_iter().chain(others).chain(&mut self.unregistered);
-        let findings = stream::iter(all).for_each_concurrent(CONNECTIONS_MAX, |node| async move {
+        let findings = all.map(|node| async move {
             if let Some(address) = node.http.as_ref().map(HostPort::to_string) {
                 node.findings = Findings::fetch(http, &address, DETAILS_TIMEOUT).await;
             }
         });
+        // Collected, because a closure that lives across an await keeps the compiler from proving the future `Send`.
+        let findings: Vec<_> = findings.collect();
+        let findings = stream::iter(findings).buffer_unordered(CONNECTIONS_MAX).count();
         let samples = self.container_samples.get("UNDER_REPLICATED").into_iter().flatten();
         let replicas = samples
             .take(CONTAINERS_EXAMINED_MAX)

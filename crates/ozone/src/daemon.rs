@@ -1,4 +1,4 @@
-//! `ozone scm|om|datanode|s3g|nbd|hdfs|httpfs`: prepare a directory, or run one daemon until it is told to stop.
+//! `ozone scm|om|datanode|s3g|nbd|hdfs|httpfs|recon`: prepare a directory, or run one daemon until it is told to stop.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use ozone_cli::GlobalArgs;
 use ozone_config::{ConfigError, Configuration, Daemon};
 use ozone_daemon::stop::Stop;
 use ozone_daemon::{limits, logging};
+use recon::{Console, Sampling};
 use s3_gateway::Gateway;
 use scm::{Preparation, Scm, Uninitialized};
 
@@ -56,7 +57,7 @@ pub struct OmArgs {
 #[derive(Args, Debug)]
 pub struct S3gArgs {}
 
-/// Options of `ozone nbd`, `hdfs` and `httpfs`.
+/// Options of `ozone nbd`, `hdfs`, `httpfs` and `recon`.
 #[derive(Args, Debug)]
 pub struct GatewayArgs {}
 
@@ -255,6 +256,25 @@ pub fn httpfs(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
     run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
         stop.requested().await;
         gateway.shutdown().await;
+        Ok(())
+    })
+}
+
+/// `ozone recon`.
+///
+/// # Errors
+/// The console could not be started.
+pub fn recon(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
+    let start = async |conf| {
+        let console = Console::start(&conf, Sampling::FromStart).await;
+        let console = console.context("failed to start the console")?;
+        tracing::info!(url = %console.url().unwrap_or_default(), "console is running");
+        Ok(Some(console))
+    };
+    let check = Configuration::refuse_unguarded_gateway;
+    run(global, few_workers(), check, start, async |console, stop| {
+        stop.requested().await;
+        console.shutdown().await;
         Ok(())
     })
 }

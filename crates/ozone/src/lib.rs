@@ -112,6 +112,8 @@ fn execute(cli: Cli) -> ExitCode {
         #[cfg(feature = "daemons")]
         Command::Httpfs(_) => served(daemon::httpfs(&global)),
         #[cfg(feature = "daemons")]
+        Command::Recon(_) => served(daemon::recon(&global)),
+        #[cfg(feature = "daemons")]
         Command::Local(args) => served(local::run(&global, args)),
     }
 }

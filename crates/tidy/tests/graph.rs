@@ -268,6 +268,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-http",
         ],
     ),
+    (
+        "recon",
+        &[
+            "cluster-status",
+            "hadoop-auth",
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "ozone-client",
+            "ozone-config",
+            "ozone-daemon",
+            "ozone-http",
+        ],
+    ),
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     ("test-support", &[]),
@@ -421,6 +435,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "block-volume",
             "hdfs-gateway",
             "nbd",
+            "recon",
             "ozone-admin",
             "ozone-cli",
             "ozone-debug",

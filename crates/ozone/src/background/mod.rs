@@ -82,8 +82,9 @@ impl Daemon {
             cli::Command::Nbd(_) => "nbd",
             cli::Command::Hdfs(_) => "hdfs",
             cli::Command::Httpfs(_) => "httpfs",
+            cli::Command::Recon(_) => "recon",
             _ => bail!(
-                "ERROR: --daemon applies only to om, scm, datanode, s3g, nbd, hdfs and httpfs."
+                "ERROR: --daemon applies only to om, scm, datanode, s3g, nbd, hdfs, httpfs and recon."
             ),
         };
         let environment = Environment::load(cli.global.config.clone())?;

@@ -15,7 +15,7 @@ const MISSING: &[(&str, &str, &str)] = &[
         "Use `ozone admin backup`, or copy the directory of a stopped daemon",
     ),
     ("debug om", "generate-compaction-dag gcd", "Ozonide keeps no compaction log"),
-    ("", "recon csi ratis insight vapor dtutil iceberg", "Use that of Apache Ozone 2.2.0"),
+    ("", "csi ratis insight vapor dtutil iceberg", "Use that of Apache Ozone 2.2.0"),
     (
         "",
         "classpath envvars --jvmargs --buildpaths --validate",

@@ -110,6 +110,9 @@ pub enum Command {
     /// Start a gateway for WebHDFS clients
     #[cfg(feature = "daemons")]
     Httpfs(GatewayArgs),
+    /// Start the web console
+    #[cfg(feature = "daemons")]
+    Recon(GatewayArgs),
     /// Get or set the log levels of a running daemon
     Daemonlog(DaemonlogArgs),
     /// Write a template ozone-site.xml

@@ -12,6 +12,7 @@ use hdfs_gateway::{HdfsGateway, HttpFs};
 use nbd::NbdServer;
 use om::{Om, Start};
 use ozone_config::Configuration;
+use recon::{Console, Sampling};
 use s3_gateway::Gateway;
 use scm::Scm;
 use tokio::sync::Mutex;
@@ -34,6 +35,7 @@ pub struct LocalCluster {
     s3: Gateway,
     nbd: Option<NbdServer>,
     hdfs: Option<(HdfsGateway, HttpFs)>,
+    console: Option<Console>,
     client: Configuration,
 }
 
@@ -71,6 +73,13 @@ impl LocalCluster {
             )),
             None => None,
         };
+        let console = match &sites.console {
+            Some(conf) => {
+                let console = Console::start(conf, Sampling::FromFirstVisit).await;
+                Some(console.context("failed to start the console")?)
+            }
+            None => None,
+        };
         let scms = start_scms(sites.scms, plan.scms.before.into()).await?;
         let members =
             usize::from(if plan.oms.before == 0 { plan.oms.now } else { plan.oms.before });
@@ -101,7 +110,7 @@ impl LocalCluster {
             oms.push(Member { name, conf, addresses, running: Mutex::new(Some(om)) });
         }
         let (directory, client) = (plan.into_directory(), sites.client);
-        Ok(Self { directory, scms, oms, datanodes, s3, nbd, hdfs, client })
+        Ok(Self { directory, scms, oms, datanodes, s3, nbd, hdfs, console, client })
     }
 
     /// Waits until keys can be written.
@@ -208,6 +217,11 @@ impl LocalCluster {
         self.hdfs.as_ref()
     }
 
+    /// The address of the web console, unless the cluster uses Kerberos.
+    pub fn console_url(&self) -> Option<String> {
+        self.console.as_ref()?.url()
+    }
+
     /// The NBD server, with `--nbd`.
     pub fn nbd(&self) -> Option<&NbdServer> {
         self.nbd.as_ref()
@@ -243,6 +257,9 @@ impl LocalCluster {
     /// # Errors
     /// A daemon could not close its files properly.
     pub async fn shutdown(self) -> anyhow::Result<Directory> {
+        if let Some(console) = self.console {
+            console.shutdown().await;
+        }
         if let Some(nbd) = self.nbd {
             nbd.shutdown().await;
         }

@@ -26,6 +26,8 @@ pub struct Sites {
     pub nbd: Option<Configuration>,
     /// The gateways for HDFS clients, unless the cluster is secure: they cannot use key files.
     pub hdfs: Option<Configuration>,
+    /// The web console, unless the cluster uses Kerberos: it would need principals of its own.
+    pub console: Option<Configuration>,
     /// Clients.
     pub client: Configuration,
 }
@@ -130,7 +132,24 @@ pub fn prepare(
     let nbd = has_nbd.then(|| of_nbd(plan)).transpose()?.map(daemon);
     let is_secure = client.boolean("ozone.security.enabled", false)?;
     let hdfs = (!is_secure).then(|| of_hdfs(plan)).transpose()?.map(daemon);
-    Ok(Sites { scms, oms, datanodes, gateway, nbd, hdfs, client })
+    let has_kerberos = hadoop_auth::method(&client)? == hadoop_auth::Method::Kerberos;
+    let console = (!has_kerberos).then(|| of_console(plan, secure)).transpose()?.map(daemon);
+    Ok(Sites { scms, oms, datanodes, gateway, nbd, hdfs, console, client })
+}
+
+fn of_console(
+    plan: &mut Plan,
+    secure: Option<&Secure>,
+) -> anyhow::Result<Vec<(&'static str, String)>> {
+    let mut own = vec![
+        ("ozone.recon.http-address", plan.usual_address("recon.http", 9888)?),
+        ("ozone.recon.http-bind-host", plan.host.to_string()),
+        ("ozone.recon.https-address", plan.usual_address("recon.https", 9889)?),
+        ("ozone.recon.https-bind-host", plan.host.to_string()),
+    ];
+    // The user who runs the cluster is one of its administrators.
+    own.extend(secure.map(|_| (hadoop_auth::LOGIN_PRINCIPAL, ozone_client::user::current())));
+    Ok(own)
 }
 
 fn of_hdfs(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {

@@ -58,6 +58,9 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
         let pages = url(nbd.http_address());
         println!("  NBD            {scheme}://{}/VOLUME/BUCKET/DISK{pages}", nbd.address());
     }
+    if let Some(url) = cluster.console_url() {
+        println!("  console        {url}");
+    }
     let conf = directory.join("conf");
     println!("  configuration  {}/ozone-site.xml", conf.display());
     let host = oms.first().map(|om| om.1.ip()).filter(|host| !host.is_loopback());

@@ -1,0 +1,121 @@
+// Containers, their health and their replicas.
+
+import { html } from "./dom.js";
+import { bytes, counted, duration, label, number } from "./format.js";
+import { get } from "./server.js";
+import {
+  blockLayer,
+  card,
+  datanodeLink,
+  datanodesOf,
+  empty,
+  explanation,
+  heading,
+  here,
+  search,
+  state,
+  switcher,
+  table,
+  tile,
+  toneOf,
+} from "./widgets.js";
+
+const LIFE_CYCLE = ["OPEN", "CLOSING", "QUASI_CLOSED", "CLOSED", "DELETING", "DELETED"];
+const SAMPLES_SHOWN = 20;
+
+/** @param {string | number} id */
+function containerLink(id) {
+  return html("a", { href: `#/containers/${id}`, class: "container" }, `#${id}`);
+}
+
+/** @type {(cluster: Cluster, container: Container) => string} */
+function inState({ timeMs }, { stateSinceMs }) {
+  return stateSinceMs ? duration((timeMs - stateSinceMs) / 1000) : "–";
+}
+
+/** @param {BlockLayer} storage */
+function unhealthy({ containers, containerSamples }) {
+  const states = Object.keys(containers).filter((name) => ["warning", "critical"].includes(toneOf(name)));
+  if (states.length === 0) return empty("The replication manager reports no missing, unhealthy or wrongly replicated container.");
+  /** @type {Column<string>[]} */
+  const columns = [
+    { title: "Health", cell: state },
+    { title: "Containers", cell: (name) => number(containers[name] ?? 0), isNumber: true },
+    {
+      title: "Examples",
+      cell: (name) => html("div", { class: "links" }, containerSamples[name]?.slice(0, SAMPLES_SHOWN).map(containerLink)),
+    },
+  ];
+  return table("Unhealthy containers", columns, states);
+}
+
+/** @type {(visit: Visit) => Promise<Page>} */
+export async function containersPage({ cluster, query }) {
+  const storage = blockLayer(cluster);
+  const [wanted, start] = [query.get("state") ?? "", (query.get("start") ?? "").replace(/\D/g, "")];
+  /** @type {{containers: Container[], next: string | null}} */
+  const { containers, next } = await get(`containers?${new URLSearchParams({ state: wanted, start })}`);
+  const states = ["", ...LIFE_CYCLE.filter((name) => name === wanted || storage.containers[name])].map((name) => ({
+    text: name ? `${label(name)} ${number(storage.containers[name] ?? 0)}` : "All",
+    href: here({ state: name, start: "" }),
+    isCurrent: name === wanted,
+  }));
+  /** @type {Column<Container>[]} */
+  const columns = [
+    { title: "Container", cell: (row) => containerLink(row.id) },
+    { title: "State", cell: (row) => state(row.state) },
+    { title: "Replication", cell: (row) => row.replication },
+    { title: "Used", cell: (row) => bytes(row.usedBytes), isNumber: true },
+    { title: "Blocks", cell: (row) => number(row.blocks), isNumber: true },
+    { title: "In this state", cell: (row) => inState(cluster, row), isNumber: true },
+  ];
+  const none = wanted || start ? "No containers match." : "There are no containers yet. The first write creates one.";
+  const pager = [start && html("a", { href: here({ start: "" }) }, "First"), next && html("a", { href: here({ start: next }) }, "Next")];
+  const content = [
+    heading("Containers", search("start", "From container id", query)),
+    card("Health", null, unhealthy(storage)),
+    card(
+      "Containers by id",
+      switcher("State", states),
+      containers.length > 0 ? table("Containers", columns, containers) : empty(none),
+      (start || next) && html("p", { class: "pager" }, pager),
+    ),
+  ];
+  return { title: "Containers", content };
+}
+
+/** @type {(visit: Visit) => Promise<Page>} */
+export async function containerPage({ cluster, id }) {
+  /** @type {{container: Container, replicas: Replica[], explanation: string[]}} */
+  const view = await get(`containers/${encodeURIComponent(id)}`);
+  const { container, replicas } = view;
+  const node = datanodesOf(cluster);
+  replicas.sort((a, b) => (a.index ?? 0) - (b.index ?? 0) || a.datanode.localeCompare(b.datanode));
+  /** @type {Column<Replica>[]} */
+  const columns = [
+    { title: "Datanode", cell: (row) => datanodeLink(node(row.datanode)) },
+    { title: "State", cell: (row) => state(row.state) },
+    { title: "Used", cell: (row) => bytes(row.usedBytes), isNumber: true },
+    { title: "Blocks", cell: (row) => number(row.blocks), isNumber: true },
+    container.replication.startsWith("EC")
+      ? { title: "Replica index", cell: (row) => String(row.index ?? "–"), isNumber: true }
+      : { title: "BCSID", cell: (row) => row.sequenceId, isNumber: true },
+  ];
+  const content = [
+    heading(`Container ${container.id}`, state(container.state)),
+    html(
+      "div",
+      { class: "tiles" },
+      tile("Replicas", `${replicas.length} of ${container.expectedReplicas}`, container.replication),
+      tile("Used", bytes(container.usedBytes), `in ${counted(container.blocks, "block")}`),
+      tile("In this state", inState(cluster, container)),
+    ),
+    explanation("What SCM does with it", view.explanation),
+    card(
+      "Replicas by datanode",
+      null,
+      replicas.length > 0 ? table("Replicas", columns, replicas) : empty("No datanode has reported a replica."),
+    ),
+  ];
+  return { title: `Container ${container.id}`, content };
+}

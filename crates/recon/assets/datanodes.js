@@ -1,0 +1,194 @@
+// Datanodes, their racks and their disks.
+
+import { html, svg } from "./dom.js";
+import { bytes, counted, duration, label, number, percent } from "./format.js";
+import { pipelineColumns } from "./pipelines.js";
+import { get } from "./server.js";
+import {
+  badge,
+  blockLayer,
+  card,
+  datanodeLink,
+  datanodesOf,
+  empty,
+  explanation,
+  fullness,
+  heading,
+  list,
+  matches,
+  meter,
+  SPACE_COLUMNS,
+  search,
+  state,
+  table,
+  tile,
+  toneOf,
+} from "./widgets.js";
+
+/** With more datanodes, a rack shows narrow columns without names. */
+const NAMED_MAX = 12;
+
+/**
+ * The one thing to know about its state.
+ * @type {(node: Datanode) => {tone: Tone, text: string}}
+ */
+export function condition({ health, operationalState, isSilent, failedVolumes }) {
+  const named = (/** @type {string} */ name) => ({ tone: toneOf(name), text: label(name) });
+  if (["DECOMMISSIONED", "IN_MAINTENANCE"].includes(operationalState)) return named(operationalState);
+  if (!health.startsWith("HEALTHY")) return named(health);
+  if (isSilent) return { tone: "warning", text: "Missed a heartbeat" };
+  if (operationalState !== "IN_SERVICE") return named(operationalState);
+  return failedVolumes.length > 0 ? { tone: "warning", text: counted(failedVolumes.length, "failed volume") } : named(health);
+}
+
+/** @param {Datanode} node */
+function conditionBadge(node) {
+  const { tone, text } = condition(node);
+  return badge(tone, text);
+}
+
+/** @type {(a: Datanode, b: Datanode) => number} */
+function byName(a, b) {
+  return `${a.rack} ${a.host} ${a.id}`.localeCompare(`${b.rack} ${b.host} ${b.id}`, "en", { numeric: true });
+}
+
+/**
+ * One bar for each datanode, as long as the datanode is full.
+ * @type {(datanodes: Datanode[]) => Content}
+ */
+export function racks(datanodes) {
+  if (datanodes.length === 0) return empty("No datanode has registered. Start one with `ozone datanode`.");
+  /** @type {Map<string, Datanode[]>} */
+  const groups = new Map();
+  for (const node of [...datanodes].sort(byName)) {
+    const rack = node.rack ?? "unknown rack";
+    groups.set(rack, [...(groups.get(rack) ?? []), node]);
+  }
+  return [...groups].map(([rack, nodes]) => {
+    const used = nodes.reduce((sum, node) => sum + node.usedBytes, 0);
+    const title = html("h3", {}, rack, html("span", { class: "muted" }, ` · ${counted(nodes.length, "datanode")}, ${bytes(used)} used`));
+    const bars = datanodes.length <= NAMED_MAX ? html("ul", {}, nodes.map(namedBar)) : html("div", { class: "columns" }, nodes.map(column));
+    return html("div", { class: "rack" }, title, bars);
+  });
+}
+
+/** @param {Datanode} node */
+function namedBar(node) {
+  return html("li", {}, datanodeLink(node), conditionBadge(node), html("div", { class: "fullness" }, meter(node), percent(fullness(node))));
+}
+
+/**
+ * The table of datanodes offers the same links to the keyboard.
+ * @param {Datanode} node
+ */
+function column(node) {
+  const [{ tone, text }, full] = [condition(node), fullness(node)];
+  const title = `${node.host}: ${text}, ${percent(full)} full`;
+  const bar = svg("svg", { "aria-hidden": "true" }, svg("rect", { y: `${100 - full * 100}%`, width: "100%", height: "100%" }));
+  return html("a", { href: `#/datanodes/${encodeURIComponent(node.id)}`, class: tone, title, "aria-label": title, tabindex: -1 }, bar);
+}
+
+function legend() {
+  return html(
+    "p",
+    { class: "muted legend" },
+    "Used counts only containers. Full includes other files on the same disks, which are the pale part of a bar.",
+  );
+}
+
+/** @param {Datanode} node */
+function heartbeat({ secondsSinceHeartbeat }) {
+  return secondsSinceHeartbeat === null ? "–" : `${duration(secondsSinceHeartbeat)} ago`;
+}
+
+/** @type {(visit: Visit) => Promise<Page>} */
+export async function datanodesPage({ cluster, query }) {
+  const all = [...blockLayer(cluster).datanodes].sort(byName);
+  const rows = all.filter((node) => matches(query, node.host, node.id, node.rack, condition(node).text));
+  /** @type {Column<Datanode>[]} */
+  const columns = [
+    { title: "Datanode", cell: datanodeLink, order: (node) => node.host },
+    { title: "State", cell: conditionBadge, order: (node) => ["ok", "neutral", "warning", "critical"].indexOf(condition(node).tone) },
+    { title: "Rack", cell: (node) => node.rack, order: (node) => node.rack ?? "" },
+    ...SPACE_COLUMNS,
+    { title: "Containers", cell: (node) => number(node.containers ?? 0), order: (node) => node.containers ?? 0, isNumber: true },
+    { title: "Heartbeat", cell: heartbeat, isNumber: true },
+  ];
+  const content = [
+    heading("Datanodes", search("filter", "Host, id, rack or state", query)),
+    html("div", { class: "card" }, list("datanodes", columns, rows, query, "State"), legend()),
+  ];
+  return { title: "Datanodes", content };
+}
+
+/** @type {Column<Disk>[]} */
+const DISK_COLUMNS = [
+  { title: "Directory", cell: (disk) => html("span", { class: "path" }, disk.path), order: (disk) => disk.path },
+  { title: "State", cell: (disk) => state(disk.state), order: (disk) => disk.state },
+  ...SPACE_COLUMNS,
+];
+
+/**
+ * A volume that failed at the start has no metrics, so SCM's list of failed volumes is added.
+ * @type {(disks: Disk[], datanodes: Datanode[]) => Disk[]}
+ */
+function withFailed(disks, datanodes) {
+  const failed = datanodes.flatMap((node) =>
+    node.failedVolumes
+      .filter(
+        (path) => !disks.some((disk) => disk.datanode === node.id && disk.state === "FAILED" && `${path}/`.startsWith(`${disk.path}/`)),
+      )
+      .map((path) => ({ datanode: node.id, path, state: "FAILED", capacityBytes: 0, usedBytes: 0, remainingBytes: 0 })),
+  );
+  return [...disks, ...failed].sort((a, b) => a.path.localeCompare(b.path) || a.datanode.localeCompare(b.datanode));
+}
+
+/** @type {(visit: Visit) => Promise<Page>} */
+export async function datanodePage({ cluster, id }) {
+  /** @type {{datanode: Datanode, disks: Disk[] | null, disksError: string | null, pipelines: Pipeline[], explanation: string[]}} */
+  const view = await get(`datanodes/${encodeURIComponent(id)}`);
+  const node = view.datanode;
+  const disks = view.disks
+    ? table("Disks", DISK_COLUMNS, withFailed(view.disks, [node]))
+    : empty(`Failed to read the disks of this datanode: ${view.disksError}`);
+  const pipelines =
+    view.pipelines.length > 0 ? table("Pipelines", pipelineColumns(cluster), view.pipelines) : empty("It is in no pipeline.");
+  const content = [
+    heading(`Datanode ${node.host}`, conditionBadge(node)),
+    html(
+      "div",
+      { class: "tiles" },
+      tile("Storage", `${bytes(node.usedBytes)} used`, meter(node), `${bytes(node.remainingBytes)} free of ${bytes(node.capacityBytes)}`),
+      tile("Containers", number(node.containers ?? 0), `in ${counted(view.pipelines.length, "pipeline")}`),
+      tile("Last heartbeat", heartbeat(node), `${label(node.health)}, ${label(node.operationalState).toLowerCase()}`),
+      tile("Rack", node.rack ?? "Unknown", html("span", { class: "id" }, node.id)),
+    ),
+    node.operationalState !== "IN_SERVICE" && explanation("Progress", view.explanation),
+    card("Disks", null, disks),
+    card("Pipelines", null, pipelines),
+  ];
+  return { title: `Datanode ${node.host}`, content };
+}
+
+/** @type {(visit: Visit) => Promise<Page>} */
+export async function disksPage({ cluster, query }) {
+  /** @type {{disks: Disk[], unreachable: string[]}} */
+  const { disks, unreachable } = await get("disks");
+  const node = datanodesOf(cluster);
+  const rows = withFailed(disks, blockLayer(cluster).datanodes).filter((disk) =>
+    matches(query, node(disk.datanode).host, disk.datanode, disk.path, disk.state),
+  );
+  /** @type {Column<Disk>[]} */
+  const columns = [
+    { title: "Datanode", cell: (disk) => datanodeLink(node(disk.datanode)), order: (disk) => node(disk.datanode).host },
+    ...DISK_COLUMNS,
+  ];
+  const examples = unreachable.slice(0, 5).map((id) => [" ", datanodeLink(node(id))]);
+  const content = [
+    heading("Disks", search("filter", "Host, directory or state", query)),
+    unreachable.length > 0 &&
+      html("p", { class: "notice warning" }, `Failed to read the disks of ${counted(unreachable.length, "datanode")}:`, examples),
+    html("div", { class: "card" }, list("disks", columns, rows, query, "Full"), legend()),
+  ];
+  return { title: "Disks", content };
+}

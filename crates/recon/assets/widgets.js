@@ -1,0 +1,214 @@
+// The parts that pages are made of. Sorting, filters and paging are links, so the address holds the whole state of a page.
+
+import { html, svg } from "./dom.js";
+import { bytes, label, number, percent } from "./format.js";
+
+const ROWS_PER_PAGE = 50;
+const FULL_WARNING = 0.85;
+const FULL_CRITICAL = 0.95;
+
+/**
+ * The address of this page with other parameters; an empty value removes one.
+ * @param {Record<string, string>} changes
+ */
+export function here(changes) {
+  const [path, search] = location.hash.split("?");
+  const query = new URLSearchParams(search);
+  for (const [name, value] of Object.entries(changes)) {
+    if (value) query.set(name, value);
+    else query.delete(name);
+  }
+  return `${path || "#/"}${query.size ? "?" : ""}${query}`;
+}
+
+/**
+ * Text in which backticks enclose commands.
+ * @type {(text: string) => Content}
+ */
+export function prose(text) {
+  return text.split("`").map((part, index) => (index % 2 ? html("code", {}, part) : part));
+}
+
+/** @type {(tone: Tone, text: string) => Element} */
+export function badge(tone, text) {
+  return html("span", { class: `badge ${tone}` }, text);
+}
+
+/** @type {[Tone, RegExp][]} */
+const TONES = [
+  ["critical", /CRITICAL|DOWN|DEAD|FAILED|MISSING/],
+  ["warning", /WARNING|UNKNOWN|STALE|UNHEALTHY|STUCK|_REPLICATED|DECOMMISSIONING|ENTERING|WITHOUT/],
+  ["ok", /^(OK|LEADER|HEALTHY|OPEN|NORMAL)$/],
+];
+
+/** @param {string} name */
+export function toneOf(name) {
+  return TONES.find(([, pattern]) => pattern.test(name))?.[0] ?? "neutral";
+}
+
+/** @param {string} name */
+export function state(name) {
+  return badge(toneOf(name), label(name));
+}
+
+/** @type {(title: string, ...beside: Content[]) => Element} */
+export function heading(title, ...beside) {
+  return html("div", { class: "heading" }, html("h1", {}, title), beside);
+}
+
+/** @type {(title: string, beside: Content, ...content: Content[]) => Element} */
+export function card(title, beside, ...content) {
+  return html("section", { class: "card" }, html("div", { class: "heading" }, html("h2", {}, title), beside), content);
+}
+
+/** @type {(title: string, value: string, ...details: Content[]) => Element} */
+export function tile(title, value, ...details) {
+  const lines = details.map((detail) => detail && html("div", { class: "muted" }, detail));
+  return html("section", { class: "card tile" }, html("h2", {}, title), html("p", { class: "figure" }, value), lines);
+}
+
+/** @param {string} text */
+export function empty(text) {
+  return html("p", { class: "empty" }, prose(text));
+}
+
+/** @type {(title: string, lines: string[]) => Content} */
+export function explanation(title, lines) {
+  const paragraphs = lines.map((line) => html("p", { class: "line" }, prose(line)));
+  return lines.length > 0 && card(title, null, paragraphs);
+}
+
+/** @type {(name: string, choices: {text: string, href: string, isCurrent: boolean}[]) => Element} */
+export function switcher(name, choices) {
+  const links = choices.map(({ text, href, isCurrent }) => html("a", { href, "aria-current": isCurrent && "true" }, text));
+  return html("div", { class: "switcher", role: "group", "aria-label": name }, links);
+}
+
+/**
+ * A form that sets one parameter of the page.
+ * @type {(name: string, text: string, query: URLSearchParams) => Element}
+ */
+export function search(name, text, query) {
+  const input = html("input", { type: "search", name, "aria-label": text, placeholder: text, value: query.get(name) ?? "" });
+  return html("form", { role: "search" }, input, html("button", {}, "Find"));
+}
+
+/** @type {(query: URLSearchParams, ...texts: (string | null)[]) => boolean} */
+export function matches(query, ...texts) {
+  const wanted = (query.get("filter") ?? "").trim().toLowerCase();
+  return texts.some((text) => text?.toLowerCase().includes(wanted));
+}
+
+/**
+ * The share that is not free, whether Ozone or something else fills it.
+ * @param {Space} space
+ */
+export function fullness({ capacityBytes, remainingBytes }) {
+  return capacityBytes > 0 ? Math.min(Math.max(1 - remainingBytes / capacityBytes, 0), 1) : 0;
+}
+
+/** @param {Space} space */
+export function otherBytes({ capacityBytes, usedBytes, remainingBytes }) {
+  return Math.max(capacityBytes - usedBytes - remainingBytes, 0);
+}
+
+/** @param {Space} space */
+export function meter(space) {
+  const full = fullness(space);
+  const own = Math.min(space.usedBytes / Math.max(space.capacityBytes, 1), full);
+  const tone = full >= FULL_CRITICAL ? "critical" : full >= FULL_WARNING ? "warning" : "";
+  const text = `${bytes(space.usedBytes)} in containers, ${bytes(otherBytes(space))} in other files, ${bytes(space.remainingBytes)} free`;
+  return svg(
+    "svg",
+    { class: `meter ${tone}`, role: "img" },
+    svg("title", {}, text),
+    svg("rect", { class: "other", width: `${full * 100}%`, height: "100%" }),
+    svg("rect", { width: `${own * 100}%`, height: "100%" }),
+  );
+}
+
+/** @type {Column<Space>[]} */
+export const SPACE_COLUMNS = [
+  { title: "Full", cell: (row) => html("div", { class: "fullness" }, meter(row), percent(fullness(row))), order: fullness },
+  { title: "Used", cell: (row) => bytes(row.usedBytes), order: (row) => row.usedBytes, isNumber: true },
+  { title: "Free", cell: (row) => bytes(row.remainingBytes), order: (row) => row.remainingBytes, isNumber: true },
+  { title: "Capacity", cell: (row) => bytes(row.capacityBytes), order: (row) => row.capacityBytes, isNumber: true },
+];
+
+/**
+ * @template Row
+ * @param {string} name
+ * @param {Column<Row>[]} columns
+ * @param {Row[]} rows
+ * @param {Column<Row>} [sorted] With it, the headers are links that sort.
+ */
+export function table(name, columns, rows, sorted) {
+  const headers = columns.map((column) => {
+    const first = rows[0];
+    const direction = column === sorted && first && (typeof column.order?.(first) === "number" ? "descending" : "ascending");
+    const title = sorted && column.order ? html("a", { href: here({ sort: column.title, page: "" }) }, column.title) : column.title;
+    return html("th", { scope: "col", class: column.isNumber && "number", "aria-sort": direction || false }, title);
+  });
+  const cells = (/** @type {Row} */ row) => columns.map((column) => html("td", { class: column.isNumber && "number" }, column.cell(row)));
+  const body = rows.map((row) => html("tr", {}, cells(row)));
+  const element = html("table", {}, html("thead", {}, html("tr", {}, headers)), html("tbody", {}, body));
+  return html("div", { class: "scroll", tabindex: 0, role: "group", "aria-label": name }, element);
+}
+
+/**
+ * A table with sorting and paging.
+ * @template Row
+ * @param {string} name
+ * @param {Column<Row>[]} columns
+ * @param {Row[]} rows
+ * @param {URLSearchParams} query
+ * @param {string} usualSort
+ * @returns {Content}
+ */
+export function list(name, columns, rows, query, usualSort) {
+  if (rows.length === 0) return empty(query.has("filter") ? `No ${name} match the filter.` : `There are no ${name}.`);
+  const sorted = columns.find((column) => column.title === query.get("sort")) ?? columns.find((column) => column.title === usualSort);
+  const keyed = rows.map((row) => ({ row, key: sorted?.order?.(row) ?? 0 }));
+  const { compare } = new Intl.Collator("en", { numeric: true });
+  keyed.sort((a, b) => (typeof a.key === "number" ? Number(b.key) - a.key : compare(a.key, String(b.key))));
+  const pages = Math.ceil(rows.length / ROWS_PER_PAGE);
+  const page = Math.min(Math.max(Math.floor(Number(query.get("page"))) || 1, 1), pages);
+  const shown = keyed.slice((page - 1) * ROWS_PER_PAGE, page * ROWS_PER_PAGE).map(({ row }) => row);
+  const pager = html(
+    "p",
+    { class: "pager" },
+    page > 1 && html("a", { href: here({ page: String(page - 1) }) }, "Previous"),
+    html("span", { class: "muted" }, `Page ${page} of ${pages}, ${number(rows.length)} ${name}`),
+    page < pages && html("a", { href: here({ page: String(page + 1) }) }, "Next"),
+  );
+  return [table(name, columns, shown, sorted), pages > 1 && pager];
+}
+
+/**
+ * Several datanodes can share a host, so a name includes the start of the id.
+ * @param {{id: string, host: string}} node
+ */
+export function datanodeLink({ id, host }) {
+  return html(
+    "a",
+    { href: `#/datanodes/${encodeURIComponent(id)}`, class: "node" },
+    host,
+    " ",
+    html("span", { class: "id" }, id.slice(0, 8)),
+  );
+}
+
+/**
+ * Looks up datanodes by id, including those that SCM no longer lists.
+ * @type {(cluster: Cluster) => (id: string) => {id: string, host: string}}
+ */
+export function datanodesOf(cluster) {
+  const known = new Map(cluster.storage?.datanodes.map((node) => [node.id, node]));
+  return (id) => known.get(id) ?? { id, host: "unregistered" };
+}
+
+/** @param {Cluster} cluster */
+export function blockLayer({ storage, storageError }) {
+  if (!storage) throw new Error(storageError ?? "SCM does not respond");
+  return storage;
+}

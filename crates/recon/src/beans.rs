@@ -1,0 +1,100 @@
+//! What the console reads from the `/jmx` of OMs and datanodes.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use futures_util::future::try_join;
+use ozone_http::PageClient;
+use serde::Serialize;
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+async fn fetch(http: &PageClient, address: &str, pattern: &str) -> anyhow::Result<Vec<Value>> {
+    let path = format!("/jmx?qry={pattern}");
+    let body = tokio::time::timeout(TIMEOUT, http.get(address, &path, RESPONSE_BYTES_MAX));
+    let mut page: Value = serde_json::from_slice(&body.await.context("timed out")??)?;
+    let beans = page.get_mut("beans").context("the response has no beans")?;
+    Ok(serde_json::from_value(beans.take())?)
+}
+
+fn count(bean: &Value, name: &str) -> u64 {
+    bean[name].as_u64().unwrap_or_default()
+}
+
+/// The counters of an Ozone Manager since its start.
+#[derive(Clone, Debug, Default)]
+pub struct OmMetrics {
+    /// Whose they are.
+    pub om: String,
+    pub volumes: u64,
+    pub buckets: u64,
+    pub keys: u64,
+    /// Without requests for the service list, which include the console's own probes.
+    pub requests: u64,
+    pub failures: u64,
+    pub committed_bytes: u64,
+    /// Of the last minute.
+    pub p99_latency_ms: Option<f64>,
+}
+
+impl OmMetrics {
+    pub async fn fetch(http: &PageClient, om: &cluster_status::Member) -> anyhow::Result<Self> {
+        let operations = fetch(http, &om.http, "Hadoop:service=OzoneManager,name=OMMetrics");
+        let rpc = fetch(http, &om.http, "Hadoop:service=OzoneManager,name=RpcActivityForPort*");
+        let (operations, rpc) = try_join(operations, rpc).await?;
+        let (operations, rpc) = operations.first().zip(rpc.first()).context("beans are missing")?;
+        Ok(Self::of(&om.id, operations, rpc))
+    }
+
+    fn of(om: &str, operations: &Value, rpc: &Value) -> Self {
+        let attributes = operations.as_object().into_iter().flatten();
+        let failures = attributes.filter(|(name, _)| name.ends_with("Fails"));
+        let probes = count(operations, "NumGetServiceLists");
+        Self {
+            om: om.to_owned(),
+            volumes: count(operations, "NumVolumes"),
+            buckets: count(operations, "NumBuckets"),
+            keys: count(operations, "NumKeys"),
+            requests: count(rpc, "RpcProcessingTimeNumOps").saturating_sub(probes),
+            failures: failures.filter_map(|(_, value)| value.as_u64()).fold(0, u64::saturating_add),
+            committed_bytes: count(operations, "TotalDataCommitted"),
+            p99_latency_ms: rpc["RpcProcessingTime60s99thPercentileLatency"].as_f64(),
+        }
+    }
+}
+
+/// A data volume of a datanode.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Disk {
+    datanode: String,
+    path: String,
+    state: String,
+    capacity_bytes: u64,
+    used_bytes: u64,
+    remaining_bytes: u64,
+}
+
+impl Disk {
+    /// Those of one datanode.
+    pub async fn fetch(
+        http: &PageClient,
+        node: &cluster_status::Datanode,
+    ) -> anyhow::Result<Vec<Self>> {
+        let address = node.http.as_ref().context("it has no HTTP port")?.to_string();
+        let pattern = "Hadoop:service=HddsDatanode,name=VolumeInfoMetrics-*";
+        let text = |bean: &Value, name: &str| bean[name].as_str().unwrap_or_default().to_owned();
+        let beans = fetch(http, &address, pattern).await?;
+        let disks = beans.iter().map(|bean| Self {
+            datanode: node.id.clone(),
+            path: text(bean, "tag.StorageDirectory"),
+            state: text(bean, "tag.VolumeState"),
+            capacity_bytes: count(bean, "OzoneCapacity"),
+            used_bytes: count(bean, "OzoneUsed"),
+            remaining_bytes: count(bean, "OzoneAvailable"),
+        });
+        Ok(disks.collect())
+    }
+}

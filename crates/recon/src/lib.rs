@@ -1,0 +1,119 @@
+//! The web console, `ozone recon`. It is a client of the daemons and has no database.
+//!
+//! ```text
+//!  browser ─► assets (HTML, CSS, ES modules)
+//!          └► access ─► views (/console/…) ─┬─► cluster: a cached snapshot ─► cluster-status, inventory (SCM), beans (/jmx)
+//!  program ─► access ─► api (/api/v1/…) ────┘            └─► traffic: the history of the OM's counters
+//! ```
+//! The server returns only JSON and fixed files; the pages in `assets/` turn data into text nodes. The daemons are examined only while
+//! requests arrive, apart from one sample of the OM's counters a minute. Start reading at [`Console::start`].
+
+mod access;
+mod api;
+mod assets;
+mod beans;
+mod cache;
+mod cluster;
+mod inventory;
+mod reply;
+mod settings;
+mod traffic;
+mod views;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use ozone_config::Configuration;
+use ozone_http::axum::Router;
+use ozone_http::axum::middleware::{from_fn_with_state, map_response};
+use ozone_http::health::{self, Readiness};
+use ozone_http::{Bean, Daemon, HttpServer, Limits, Ports};
+use tokio::task::JoinSet;
+
+use crate::access::Access;
+use crate::cluster::Cluster;
+
+const LIMITS: Limits = Limits {
+    connections: 256,
+    idle: Duration::from_secs(30),
+    buffer: 64 << 10,
+    drain: Duration::from_secs(1),
+};
+
+/// When the console begins to sample the counters for its charts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Sampling {
+    /// The first visitor finds a history.
+    FromStart,
+    /// A console that nobody opens sends no request.
+    FromFirstVisit,
+}
+
+/// A running console.
+pub struct Console {
+    server: HttpServer,
+    /// Dropping it ends the sampling.
+    sampler: JoinSet<()>,
+}
+
+impl Console {
+    /// Opens port 9888. The cluster need not be running.
+    ///
+    /// # Errors
+    /// A setting is wrong, the port is taken, or the cluster is secure and the port would not authenticate.
+    pub async fn start(conf: &Configuration, sampling: Sampling) -> anyhow::Result<Self> {
+        let host = ozone_daemon::host_name();
+        let http = settings::http(conf)?;
+        let access = Arc::new(Access::new(conf, http.guard.clone(), &host)?);
+        let cluster = Arc::new(Cluster::new(settings::logged_in(conf, &host)?)?);
+        let router = Router::new()
+            .nest("/console", views::routes())
+            .nest("/api/v1", api::routes())
+            .with_state(Arc::clone(&cluster))
+            .route_layer(from_fn_with_state(Arc::clone(&access), access::check))
+            .merge(access::routes(access))
+            .merge(assets::routes())
+            .layer(map_response(reply::protect))
+            .fallback_service(daemon(conf, &host).router(&http, Router::new()));
+        let ports = Ports::open(&http).await.context("failed to open the port of the console")?;
+        let mut sampler = JoinSet::new();
+        sampler.spawn(async move { cluster.keep_sampling(sampling).await });
+        Ok(Self { server: HttpServer::serve_router(ports, router, LIMITS), sampler })
+    }
+
+    /// Where it listens for HTTP; `None` when that is switched off.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.server.address()
+    }
+
+    /// The address for a browser, with HTTPS if that is open.
+    pub fn url(&self) -> Option<String> {
+        let secure = self.server.secure_address().map(|address| format!("https://{address}/"));
+        secure.or_else(|| Some(format!("http://{}/", self.address()?)))
+    }
+
+    /// Closes the port and finishes the requests in progress.
+    pub async fn shutdown(mut self) {
+        self.sampler.abort_all();
+        self.server.shutdown().await;
+    }
+}
+
+/// The endpoints that every daemon has. The console is ready without the cluster, because it is needed most when that is down.
+fn daemon(conf: &Configuration, host: &str) -> Daemon {
+    let bean = Bean {
+        name: "Hadoop:service=Recon,name=ReconInfo,component=ServerRuntime".to_owned(),
+        modeler: "Recon",
+        attributes: [("Version".to_owned(), ozone_http::version().into())].into_iter().collect(),
+    };
+    Daemon {
+        title: "Console",
+        conf: Arc::new(conf.clone()),
+        registry: ozone_http::registry("Recon", host),
+        beans: Arc::new(move || vec![bean.clone()]),
+        readiness: health::probe(|| Readiness::from(Ok("serving".to_owned()))),
+    }
+}

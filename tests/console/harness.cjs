@@ -1,0 +1,125 @@
+// Local clusters, and a browser that records what must never happen.
+
+const assert = require("node:assert/strict");
+const { execFile, spawn } = require("node:child_process");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const os = require("node:os");
+const path = require("node:path");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { promisify } = require("node:util");
+const axe = require("axe-core");
+const { chromium } = require("playwright-core");
+
+const { OZONE, CHROMIUM, SCREENSHOTS } = process.env;
+const PATIENCE_MS = 120_000;
+const WIDE = { width: 1280, height: 800 };
+const NARROW = { width: 390, height: 800 };
+
+// The handlers of "exit" stop the daemons and remove their directories.
+process.on("SIGTERM", () => process.exit(143));
+
+/** Repeats `check` until it stops throwing. */
+async function eventually(check) {
+  const deadline = Date.now() + PATIENCE_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+      await sleep(300);
+    }
+  }
+}
+
+/** Starts `ozone WORDS`, and returns the first group of `ready` once the output matches it. */
+async function daemon(words, ready) {
+  const child = spawn(OZONE, words, { stdio: ["ignore", "pipe", "pipe"] });
+  const exited = once(child, "exit");
+  let output = "";
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on("data", (text) => {
+      output += text;
+    });
+  }
+  process.prependListener("exit", () => child.kill("SIGKILL"));
+  await eventually(() => assert(child.exitCode !== null || ready.test(output), output));
+  assert.equal(child.exitCode, null, output);
+  const stop = async () => {
+    child.kill("SIGTERM");
+    assert.deepEqual(await exited, [0, null], output);
+  };
+  return { url: output.match(ready)[1], stop };
+}
+
+/** A local cluster in a directory called `name`. */
+async function cluster(name, settings, options) {
+  const home = fs.mkdtempSync(path.join(os.tmpdir(), "console-"));
+  process.on("exit", () => fs.rmSync(home, { recursive: true, force: true, maxRetries: 5 }));
+  const data = path.join(home, name);
+  const conf = path.join(data, "conf");
+  const words = [
+    ...settings.flatMap((setting) => ["-D", setting]),
+    "local",
+    "run",
+    "--data-dir",
+    data,
+    "--om-port",
+    "0",
+    "--scm-port",
+    "0",
+  ];
+  const running = await daemon([...words, "--startup-timeout", "120", ...options], /^ {2}console +(\S+)$[\s\S]*Ctrl-C/m);
+  const env = { ...process.env, OZONE_CONF_DIR: conf };
+  const ozone = async (...words) => (await promisify(execFile)(OZONE, words, { env, timeout: PATIENCE_MS })).stdout;
+  return { ...running, home, data, conf, ozone };
+}
+
+function launch() {
+  return chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-quic"] });
+}
+
+/**
+ * Opens `url`, and fails the test at its end if the page logged an error, opened a dialog or contacted another origin.
+ * `expected` matches the errors that the test provokes.
+ */
+async function open(test, browser, url, expected) {
+  const page = await browser.newPage({ viewport: WIDE });
+  page.setDefaultTimeout(PATIENCE_MS);
+  const faults = [];
+  page.on("console", (message) => message.type() === "error" && !expected?.test(message.text()) && faults.push(message.text()));
+  page.on("pageerror", (error) => faults.push(error.stack));
+  page.on("dialog", (dialog) => faults.push(`dialog: ${dialog.message()}`) && dialog.dismiss());
+  page.on("request", (request) => new URL(request.url()).origin !== new URL(url).origin && faults.push(`request to ${request.url()}`));
+  test.after(async () => {
+    await page.close();
+    assert.deepEqual(faults, []);
+  });
+  await page.goto(url);
+  return page;
+}
+
+/** Checks the page as it is, wide and narrow, light and dark: axe-core finds nothing, and nothing sticks out sideways. */
+async function inspect(page, name) {
+  await page.evaluate(`if (!window.axe) { ${axe.source} }`);
+  for (const [size, viewport] of Object.entries({ narrow: NARROW, wide: WIDE })) {
+    await page.setViewportSize(viewport);
+    for (const colorScheme of ["dark", "light"]) {
+      await page.emulateMedia({ colorScheme });
+      const variant = `${name}-${size}-${colorScheme}`;
+      if (SCREENSHOTS) await page.screenshot({ path: path.join(SCREENSHOTS, `${variant}.png`), fullPage: true });
+      // Colors do not depend on the width, so two of the four variants cover both.
+      if ((size === "narrow") !== (colorScheme === "dark")) continue;
+      // A refresh may replace elements while axe-core examines them.
+      for (let attempt = 1; ; attempt++) {
+        const { violations } = await page.evaluate(() => window.axe.run({ resultTypes: ["violations"], preload: false }));
+        const found = violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`));
+        if (found.length === 0) break;
+        assert(attempt < 3, `${variant}: ${found.join("\n")}`);
+      }
+    }
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), viewport.width, `${name} is too wide`);
+  }
+}
+
+module.exports = { cluster, daemon, eventually, inspect, launch, open };

@@ -1,0 +1,214 @@
+// The console as an operator uses it. Start it with tests/console/run.
+
+const assert = require("node:assert/strict");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const http = require("node:http");
+const path = require("node:path");
+const { after, before, describe, test } = require("node:test");
+const { cluster, daemon, eventually, inspect, launch, open } = require("./harness.cjs");
+
+/** The name of the data directory, which appears in the paths of the disks. */
+const MARKUP = "<img src=x onerror=alert(1)>";
+const QUICK = [
+  "ozone.scm.heartbeat.thread.interval=1s",
+  "ozone.scm.stale.node.interval=8s",
+  "ozone.scm.dead.node.interval=16s",
+  "ozone.scm.close.container.wait.duration=1s",
+  "hdds.scm.replication.thread.interval=1s",
+  "hdds.container.report.interval=1s",
+  "hdds.node.report.interval=1s",
+];
+
+const title = (page, name) => page.getByRole("heading", { level: 1, name }).waitFor();
+const follow = (page, name) => page.getByRole("navigation").getByRole("link", { name }).click();
+const rows = (page, name, count) =>
+  eventually(async () => assert.equal(await page.getByRole("group", { name, exact: true }).locator("tbody tr").count(), count));
+
+describe("the console", () => {
+  let browser;
+  before(async () => {
+    browser = await launch();
+  });
+  after(() => browser.close());
+
+  describe("of an open cluster", () => {
+    let local;
+    const api = async (call) => (await fetch(`${local.url}api/v1/${call}`)).json();
+    const put = (key) => local.ozone("sh", "key", "put", `/vol/bucket/${key}`, __filename);
+
+    before(async () => {
+      local = await cluster(MARKUP, QUICK, []);
+      await local.ozone("fs", "-mkdir", "-p", "/vol/bucket");
+      await put("first");
+    });
+    after(() => local.stop());
+
+    test("the overview is small, and shows members, keys, traffic and the backup", async (t) => {
+      const page = await open(t, browser, local.url);
+      await title(page, "No problems");
+      const sizes = await page.evaluate(() => performance.getEntries().map((entry) => entry.transferSize ?? 0));
+      const total = sizes.reduce((sum, size) => sum + size);
+      t.diagnostic(`the first page has ${total} bytes`);
+      assert(total > 10_000 && total < 500_000);
+      await rows(page, "Ozone Managers and SCMs", 2);
+      await page.getByText("3 of 3").waitFor();
+      await page.getByText("Take one with").waitFor();
+
+      await page.locator(".chart.writtenBytes").getByText("0 B/s").first().waitFor({ state: "attached" });
+      await put("second");
+      await page.getByRole("img", { name: /^Data committed: at most [1-9]/ }).waitFor();
+      await page.locator(".tile", { hasText: "Keys" }).getByText("2", { exact: true }).waitFor();
+      await local.ozone("admin", "backup", path.join(local.home, "backup"));
+      await page.locator(".tile", { hasText: "Newest backup" }).getByText(/ ago$/).waitFor();
+      await inspect(page, "overview");
+    });
+
+    test("the cluster pages list datanodes, disks and pipelines, and names stay text", async (t) => {
+      const page = await open(t, browser, local.url);
+      await follow(page, "Datanodes");
+      await rows(page, "datanodes", 3);
+      await inspect(page, "datanodes");
+      const id = await page.locator("tbody .id").first().textContent();
+      await page.getByRole("searchbox").fill(id);
+      await page.keyboard.press("Enter");
+      await rows(page, "datanodes", 1);
+      await page.getByRole("link", { name: id }).click();
+      await rows(page, "Disks", 1);
+      await inspect(page, "datanode");
+
+      await follow(page, "Disks");
+      await rows(page, "disks", 3);
+      await page.getByText(`${MARKUP}/dn2/data`).waitFor();
+      assert.equal(await page.locator("main img").count(), 0);
+      await inspect(page, "disks");
+
+      await follow(page, "Pipelines");
+      await page
+        .getByRole("row", { name: /RATIS\/THREE.*Leader/ })
+        .first()
+        .waitFor();
+      await inspect(page, "pipelines");
+    });
+
+    test("Recon's calls agree with ozone admin", async () => {
+      await eventually(async () => {
+        const { storage } = JSON.parse(await local.ozone("admin", "status", "--json"));
+        const [state, nodes, pipelines] = await Promise.all(["clusterState", "datanodes", "pipelines"].map(api));
+        assert.deepEqual([state.totalDatanodes, state.healthyDatanodes, state.missingContainers], [3, 3, 0]);
+        assert.deepEqual([state.storageReport.capacity, state.openContainers], [storage.capacityBytes, storage.containers.OPEN]);
+        assert.equal(state.keys, JSON.parse(await local.ozone("sh", "key", "list", "/vol/bucket")).length);
+        assert.deepEqual(nodes.datanodes.map((node) => node.uuid).sort(), storage.datanodes.map((node) => node.id).sort());
+        const listed = JSON.parse(await local.ozone("admin", "pipeline", "list", "--json"));
+        assert.deepEqual(pipelines.pipelines.map((it) => it.pipelineId).sort(), listed.map((it) => it.id.id).sort());
+      });
+      for (const call of ["containers/unhealthy/NONSENSE", "containers/unhealthy?limit=-1"]) {
+        assert.equal((await fetch(`${local.url}api/v1/${call}`)).status, 400, call);
+      }
+    });
+
+    test("a request under a foreign host name is rejected", async () => {
+      for (const call of ["api/v1/datanodes", "console/cluster"]) {
+        const [response] = await once(http.get(local.url + call, { headers: { host: "foreign.example" } }), "response");
+        assert.equal(response.resume().statusCode, 403, call);
+      }
+    });
+
+    test("a stopped datanode appears with its consequences, and disappears again", async (t) => {
+      const { ozoneKeyLocations } = JSON.parse(await local.ozone("sh", "key", "info", "/vol/bucket/first"));
+      const container = ozoneKeyLocations[0].containerID;
+      const page = await open(t, browser, local.url);
+      await title(page, "No problems");
+
+      await local.ozone("local", "stop", "dn3");
+      const problem = page.locator(".problems li", { hasText: /datanode .*: (missed a heartbeat|STALE|DEAD)/ });
+      await problem.getByText("start ozone datanode there").waitFor();
+      await problem.getByText(/^for \d+ /).waitFor();
+      await problem.getByText("DEAD", { exact: false }).first().waitFor();
+      await page.locator(".problems li", { hasText: "UNDER_REPLICATED" }).waitFor();
+      await page.getByText("2 of 3").waitFor();
+      await inspect(page, "problems");
+
+      await eventually(async () => {
+        const { containers } = await api("containers/unhealthy/UNDER_REPLICATED");
+        const found = containers.find((it) => it.containerID === container);
+        assert.deepEqual([found.expectedReplicaCount, found.actualReplicaCount, found.replicas.length], [3, 2, 2]);
+        const all = await api("containers/unhealthy?limit=1");
+        assert(all.underReplicatedCount >= 1 && all.containers.length === 1);
+      });
+      await follow(page, "Containers");
+      const link = page.getByRole("group", { name: "Unhealthy containers" }).getByRole("link", { name: `#${container}`, exact: true });
+      await link.waitFor();
+      await inspect(page, "containers");
+      await link.click();
+      await rows(page, "Replicas", 2);
+      await page.getByRole("heading", { name: "What SCM does with it" }).waitFor();
+      await inspect(page, "container");
+
+      await follow(page, "Overview");
+      await title(page, /^\d+ problems?$/);
+      await local.ozone("local", "start", "dn3");
+      await title(page, "No problems");
+      await page.getByText("3 of 3").waitFor();
+    });
+
+    test("ozone recon runs on its own, outlives the SCM, and its page notices when it stops", async (t) => {
+      const settings = ["-D", "ozone.recon.http-address=127.0.0.1:0", "-D", "ozone.recon.http-bind-host=127.0.0.1"];
+      const recon = await daemon(["--config", local.conf, ...settings, "recon"], /console is running.*?(http:[\d./:]+\/)/);
+      t.after(recon.stop);
+      const page = await open(t, browser, recon.url, /ERR_CONNECTION|ERR_EMPTY_RESPONSE|status of 503/);
+      await title(page, "No problems");
+
+      await local.ozone("local", "stop", "scm1");
+      await page.locator(".problems li", { hasText: /Critical.*SCM.*down/ }).waitFor();
+      await inspect(page, "scm-down");
+      await follow(page, "Datanodes");
+      await page.getByText("no SCM leader responds; the overview").waitFor();
+      assert.equal((await fetch(`${recon.url}health/ready`)).status, 200);
+      await local.ozone("local", "start", "scm1");
+      await rows(page, "datanodes", 3);
+
+      await recon.stop();
+      await title(page, "The console does not respond");
+    });
+  });
+
+  test("of a secure cluster admits only administrators", async (t) => {
+    const local = await cluster("secure", [], ["--secure", "--datanodes", "1"]);
+    t.after(local.stop);
+    const clusterKeys = path.join(
+      local.data,
+      fs.readdirSync(local.data).find((name) => name.endsWith(".keys")),
+    );
+    const aliceKeys = path.join(local.home, "alice.keys");
+    await local.ozone("-D", `ozonide.security.key.file=${clusterKeys}`, "keys", "give", "alice", "-o", aliceKeys);
+    const alice = await local.ozone("-D", `ozonide.security.key.file=${aliceKeys}`, "keys", "header");
+    const admin = () => local.ozone("keys", "header");
+    const status = async (call, headers) => (await fetch(local.url + call, { headers })).status;
+    const header = (line) => Object.fromEntries([line.trim().split(": ")]);
+    for (const call of ["api/v1/clusterState", "console/cluster", "console/disks", "console/traffic"]) {
+      const visitors = [{}, { "X-Console-Session": "0".repeat(64) }, header(alice), header(await admin())];
+      assert.deepEqual(await Promise.all(visitors.map((headers) => status(call, headers))), [401, 401, 403, 200], call);
+    }
+    assert.equal(await status("conf", {}), 401);
+
+    const page = await open(t, browser, local.url, /status of 40[13]/);
+    const logIn = async (line) => {
+      await page.getByLabel("Authorization header").fill(line.trim());
+      await page.getByRole("button", { name: "Log in" }).click();
+    };
+    await logIn(alice);
+    await page.getByRole("alert").getByText("access denied for user alice").waitFor();
+    await inspect(page, "login");
+    await logIn(await admin());
+    await title(page, "No problems");
+    await follow(page, "Disks");
+    await rows(page, "disks", 1);
+
+    const session = { "X-Console-Session": await page.evaluate(() => localStorage.getItem("ozonide.session")) };
+    assert.equal(await status("console/cluster", session), 200);
+    await page.getByRole("button", { name: "Log out" }).click();
+    await title(page, "Log in");
+    assert.equal(await status("console/cluster", session), 401);
+  });
+});
