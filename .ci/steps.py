@@ -72,7 +72,7 @@ SUITES = [
     Step("contract", "tests/contract/run", 240, 1.5, (*NAMESPACE, "tests/contract")),
     Step("hdfs", "tests/hdfs/run", 240, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
     Step("block-volumes", "tests/nbd/run", 240, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
-    Step("console", "tests/console/run", 150, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
+    Step("console", "tests/console/run", 180, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
     Step("our-client", "tests/interop/run --client ours", 180, 0.5, COMMANDS),
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 40, 1, (*NAMESPACE, *RAFT)),
     Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 50, 1, (*NAMESPACE, *RAFT)),

@@ -80,7 +80,7 @@ function launch() {
 }
 
 /**
- * Opens `url`, and fails the test at its end if the page logged an error, opened a dialog or contacted another origin.
+ * Opens `url`, and fails the test at its end if the page logged an error, opened an alert or contacted another origin.
  * `expected` matches the errors that the test provokes.
  */
 async function open(test, browser, url, expected) {
@@ -89,7 +89,10 @@ async function open(test, browser, url, expected) {
   const faults = [];
   page.on("console", (message) => message.type() === "error" && !expected?.test(message.text()) && faults.push(message.text()));
   page.on("pageerror", (error) => faults.push(error.stack));
-  page.on("dialog", (dialog) => faults.push(`dialog: ${dialog.message()}`) && dialog.dismiss());
+  page.on("dialog", (dialog) => {
+    if (dialog.type() !== "confirm") faults.push(`dialog: ${dialog.message()}`);
+    return dialog.accept();
+  });
   page.on("request", (request) => new URL(request.url()).origin !== new URL(url).origin && faults.push(`request to ${request.url()}`));
   test.after(async () => {
     await page.close();
@@ -122,4 +125,9 @@ async function inspect(page, name) {
   }
 }
 
-module.exports = { cluster, daemon, eventually, inspect, launch, open };
+const title = (page, name) => page.getByRole("heading", { level: 1, name }).waitFor();
+const follow = (page, name) => page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+const rows = (page, name, count) =>
+  eventually(async () => assert.equal(await page.getByRole("group", { name, exact: true }).locator("tbody tr").count(), count));
+
+module.exports = { cluster, daemon, eventually, follow, inspect, launch, open, rows, title };

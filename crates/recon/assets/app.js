@@ -1,12 +1,15 @@
 // Chooses the page by the address, and refreshes it while it is visible.
 
+import { submit } from "./changes.js";
 import { containerPage, containersPage } from "./containers.js";
+import { dataPage } from "./data.js";
 import { datanodePage, datanodesPage, disksPage } from "./datanodes.js";
 import { html, update } from "./dom.js";
-import { clock, counted } from "./format.js";
+import { clock, counted, messageOf } from "./format.js";
 import { loginPage, submitLogin } from "./login.js";
 import { overviewPage } from "./overview.js";
 import { pipelinesPage } from "./pipelines.js";
+import * as s3 from "./s3.js";
 import { get, hasSession, logOut, Rejection } from "./server.js";
 import { badge, here, toneOf } from "./widgets.js";
 
@@ -27,9 +30,11 @@ const main = element("main");
 /** Counts refreshes, so that a slow one cannot replace the result of a later one. */
 let turn = 0;
 let timer = 0;
+/** The page changes only when the visitor acts. */
+let isWaiting = false;
 let loginError = "";
 /** @type {string | undefined} */
-let shownPath;
+let shownPlace;
 
 /** @type {(title: string, message: string) => Page} */
 function failurePage(title, message) {
@@ -39,13 +44,10 @@ function failurePage(title, message) {
   };
 }
 
-/** @param {unknown} error */
-function messageOf(error) {
-  return error instanceof Error ? error.message : String(error);
-}
-
 /** @type {(section: string, id: string, query: URLSearchParams) => Promise<{page: Page, status: Content, cluster?: Cluster, waits?: boolean}>} */
 async function load(section, id, query) {
+  // The data pages are for all users, and load only on request.
+  if (section === "data") return { page: await dataPage(query), status: null, waits: true };
   /** @type {Cluster} */
   let cluster;
   try {
@@ -73,24 +75,26 @@ async function refresh() {
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = link.getAttribute("href") === `#/${section}` ? "page" : null;
   }
-  const isNewPage = path !== shownPath;
+  const place = section === "data" ? location.hash : path;
+  const isNewPage = place !== shownPlace;
   main.ariaBusy = String(isNewPage);
   const { page, status, cluster, waits } = await load(section, id, new URLSearchParams(search));
   if (own !== turn) return;
 
-  if (isNewPage) main.replaceChildren();
+  if (isNewPage || section === "data") main.replaceChildren();
   update(main, page.content);
   update(element("#status"), status && html("a", { href: "#/" }, status));
   update(element("footer"), cluster && `Ozonide ${cluster.version} · state of ${clock(cluster.timeMs)}`);
-  element("#logout").hidden = !hasSession();
+  element("#logout").hidden = !hasSession() && !s3.user();
   document.title = `${cluster?.problems.length ? `(${cluster.problems.length}) ` : ""}${page.title} · Ozonide`;
   main.ariaBusy = "false";
-  if (isNewPage && shownPath !== undefined) {
+  if (isNewPage && shownPlace !== undefined) {
     main.focus({ preventScroll: true });
     scrollTo(0, 0);
   }
-  shownPath = path;
-  if (!waits && !document.hidden) timer = setTimeout(refresh, REFRESH_MS);
+  shownPlace = place;
+  isWaiting = waits ?? false;
+  if (!isWaiting && !document.hidden) timer = setTimeout(refresh, REFRESH_MS);
 }
 
 main.addEventListener("submit", async (event) => {
@@ -101,11 +105,13 @@ main.addEventListener("submit", async (event) => {
     loginError = await submitLogin(values.header ?? "");
     form.reset();
     await refresh();
+  } else if (form.dataset.action) {
+    await submit(form, values, refresh);
   } else {
     location.hash = here({ ...values, page: "" });
   }
 });
-element("#logout").addEventListener("click", () => logOut().finally(refresh));
+element("#logout").addEventListener("click", () => Promise.allSettled([logOut(), s3.logOut()]).then(refresh));
 addEventListener("hashchange", refresh);
-document.addEventListener("visibilitychange", () => document.hidden || refresh());
+document.addEventListener("visibilitychange", () => document.hidden || isWaiting || refresh());
 await refresh();

@@ -44,3 +44,8 @@ export function clock(timeMs) {
 export function label(name) {
   return name.charAt(0) + name.slice(1).toLowerCase().replaceAll("_", " ");
 }
+
+/** @param {unknown} error */
+export function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -20,6 +20,7 @@ export function loginPage(wantsKerberos, error) {
     html("input", { id: "header", name: "header", type: "password", autocomplete: "off", required: "" }),
     html("p", { role: "alert", class: "error" }, error),
     html("button", { class: "primary" }, "Log in"),
+    html("p", { class: "muted" }, "Other users can ", html("a", { href: "#/data" }, "browse data"), " with an S3 access key."),
   );
   const content = html("div", { class: "card login" }, html("h1", {}, "Log in"), wantsKerberos ? html("p", {}, prose(kerberos)) : form);
   return { title: "Log in", content };

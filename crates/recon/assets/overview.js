@@ -95,10 +95,11 @@ function problem({ severity, subject, message, forSeconds, clusterAction, advice
 }
 
 /** @type {(cluster: Cluster) => Content} */
-function tiles({ storage, namespace }) {
-  const keys = namespace
-    ? tile("Keys", number(namespace.keys), `in ${counted(namespace.buckets, "bucket")} of ${counted(namespace.volumes, "volume")}`)
-    : tile("Keys", UNKNOWN, "No Ozone Manager leader reports its metrics.");
+function tiles({ storage, estimatedKeys }) {
+  const keys =
+    estimatedKeys === null
+      ? tile("Keys", UNKNOWN, "No Ozone Manager leader reports its metrics.")
+      : tile("Keys", `About ${number(estimatedKeys)}`, "an estimate of the OM's database");
   if (!storage) return [tile("Storage", UNKNOWN, "No SCM leader responds."), keys];
   const { datanodes, containers, pendingDeletionBytes } = storage;
   const healthy = datanodes.filter((node) => condition(node).tone === "ok").length;

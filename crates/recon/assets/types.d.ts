@@ -31,7 +31,7 @@ interface Cluster {
   notDiagnosed: number;
   ozoneManagers: Member[];
   scms: Member[];
-  namespace: { volumes: number; buckets: number; keys: number } | null;
+  estimatedKeys: number | null;
   storage: BlockLayer | null;
   storageError: string | null;
 }

@@ -1,12 +1,9 @@
-//! Who may read the cluster's state: everybody without security, and otherwise administrators.
+//! Who may read the cluster's state: any client without security, and otherwise administrators.
 //!
-//! A browser cannot compute the header of a key file, so an administrator exchanges one for a session. Its token travels in a header,
-//! not in a cookie: browsers send cookies to every port of a host, and with the requests of other sites.
+//! A browser cannot compute the header of a key file, so an administrator exchanges one for a session.
 
-use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ozone_config::Configuration;
 use ozone_http::axum::Router;
@@ -16,24 +13,18 @@ use ozone_http::axum::middleware::Next;
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::post;
 use ozone_http::{Administrators, Guard};
-use parking_lot::Mutex;
 use serde_json::json;
-use tokio::time::Instant;
 
 use crate::reply::{self, Failure};
+use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
 use crate::settings;
-
-const SESSION_HEADER: &str = "x-console-session";
-/// As long as Hadoop's authentication cookie.
-const SESSION_LIFETIME: Duration = Duration::from_hours(10);
-const SESSIONS_MAX: usize = 1024;
 
 pub struct Access {
     /// `None` in a cluster without security.
     guard: Option<Arc<Guard>>,
     administrators: Administrators,
     host_names: Vec<String>,
-    sessions: Mutex<Sessions>,
+    sessions: Sessions<()>,
 }
 
 impl Access {
@@ -45,7 +36,7 @@ impl Access {
         let mut host_names = settings::host_names(conf)?;
         host_names.push(host.to_ascii_lowercase());
         let administrators = settings::administrators(conf)?;
-        Ok(Self { guard, administrators, host_names, sessions: Mutex::default() })
+        Ok(Self { guard, administrators, host_names, sessions: Sessions::new(LOGIN_LIFETIME) })
     }
 
     /// Without authentication, a foreign site could read the console by pointing its own DNS name at this address. It cannot own an IP
@@ -79,53 +70,31 @@ impl Access {
     }
 }
 
-/// The token and the end of each session, the oldest first.
-#[derive(Default)]
-struct Sessions(VecDeque<(Token, Instant)>);
-
-type Token = [u8; 32];
-
-impl Sessions {
-    fn open(&mut self, token: Token) {
-        if self.0.len() == SESSIONS_MAX {
-            self.0.pop_front();
-        }
-        self.0.push_back((token, Instant::now() + SESSION_LIFETIME));
+/// The middleware in front of everything but the assets. A secure cluster needs none, because a foreign site has no credentials.
+pub async fn check_host(
+    State(access): State<Arc<Access>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    if access.guard.is_none() {
+        access.check_host(request.headers())?;
     }
-
-    fn is_open(&self, token: &Token) -> bool {
-        let now = Instant::now();
-        self.0.iter().any(|(known, end)| is_equal(known, token) && now < *end)
-    }
-
-    fn close(&mut self, token: &Token) {
-        self.0.retain(|(known, _)| !is_equal(known, token));
-    }
-}
-
-/// Takes the same time wherever they differ.
-fn is_equal(one: &Token, other: &Token) -> bool {
-    one.iter().zip(other).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
-}
-
-fn token_of(headers: &HeaderMap) -> Option<Token> {
-    hex::decode(headers.get(SESSION_HEADER)?.as_bytes()).ok()?.try_into().ok()
+    Ok(next.run(request).await)
 }
 
 /// The middleware in front of everything that returns the cluster's state.
-pub async fn check(State(access): State<Arc<Access>>, request: Request, next: Next) -> Response {
-    let headers = request.headers();
-    let has_session = token_of(headers).is_some_and(|token| access.sessions.lock().is_open(&token));
-    let admitted = match &access.guard {
-        None => match access.check_host(headers) {
-            Ok(()) => Ok(HeaderMap::new()),
-            Err(failure) => Err(Box::new(failure.into_response())),
-        },
-        Some(_) if has_session => Ok(HeaderMap::new()),
-        Some(guard) => access.authenticate(guard, headers).await.map(|(_, added)| added),
+pub async fn check_administrator(
+    State(access): State<Arc<Access>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let has_session = access.sessions.get(sessions::token(request.headers())).is_some();
+    let Some(guard) = access.guard.as_ref().filter(|_| !has_session) else {
+        return next.run(request).await;
     };
-    match admitted {
-        Ok(added) => (added, next.run(request).await).into_response(),
+    let authenticated = access.authenticate(guard, request.headers()).await;
+    match authenticated {
+        Ok((_, added)) => (added, next.run(request).await).into_response(),
         Err(rejection) => *rejection,
     }
 }
@@ -142,20 +111,12 @@ async fn log_in(State(access): State<Arc<Access>>, headers: HeaderMap) -> Respon
         Ok((user, _)) => user,
         Err(rejection) => return *rejection,
     };
-    let mut token = Token::default();
-    if let Err(error) = getrandom::fill(&mut token) {
-        return Failure::unavailable(format!("failed to create a session: {error}"))
-            .into_response();
-    }
-    access.sessions.lock().open(token);
     tracing::info!(%user, "user logged in to the console");
-    reply::json(&json!({ "user": user, "token": hex::encode(token) }))
+    access.sessions.open(()).map(|token| reply::json(&json!({ "token": token }))).into_response()
 }
 
 async fn log_out(State(access): State<Arc<Access>>, headers: HeaderMap) -> StatusCode {
-    if let Some(token) = token_of(&headers) {
-        access.sessions.lock().close(&token);
-    }
+    access.sessions.close(sessions::token(&headers));
     StatusCode::NO_CONTENT
 }
 
@@ -179,17 +140,5 @@ mod tests {
         for host in ["other.example:9888", "127.0.0.1.other.example", "other."] {
             assert!(!admits(host), "{host}");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_session_ends_by_logout_by_age_and_when_there_are_too_many() {
-        let mut sessions = Sessions::default();
-        [1, 2, 3].into_iter().for_each(|n| sessions.open([n; 32]));
-        sessions.close(&[2; 32]);
-        assert_eq!([1, 2, 3, 4].map(|n| sessions.is_open(&[n; 32])), [true, false, true, false]);
-        (1..SESSIONS_MAX).for_each(|_| sessions.open([9; 32]));
-        assert_eq!([1, 3].map(|n| sessions.is_open(&[n; 32])), [false, true]);
-        tokio::time::advance(SESSION_LIFETIME).await;
-        assert!(!sessions.is_open(&[3; 32]));
     }
 }

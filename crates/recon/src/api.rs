@@ -50,8 +50,6 @@ async fn cluster_state(State(cluster): State<Arc<Cluster>>) -> Reply {
         "missingContainers": count_unhealthy(storage, "MISSING"),
         "openContainers": count("OPEN"),
         "deletedContainers": count("DELETED"),
-        "volumes": om.map(|it| it.volumes),
-        "buckets": om.map(|it| it.buckets),
         "keys": om.map(|it| it.keys),
     })))
 }

@@ -14,8 +14,10 @@ macro_rules! embedded {
 
 const FILES: &[(&str, &str)] = embedded![
     "app.js",
+    "changes.js",
     "chart.js",
     "containers.js",
+    "data.js",
     "datanodes.js",
     "dom.js",
     "format.js",
@@ -24,6 +26,7 @@ const FILES: &[(&str, &str)] = embedded![
     "login.js",
     "overview.js",
     "pipelines.js",
+    "s3.js",
     "server.js",
     "style.css",
     "widgets.js",

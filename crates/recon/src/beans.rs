@@ -28,8 +28,7 @@ fn count(bean: &Value, name: &str) -> u64 {
 pub struct OmMetrics {
     /// Whose they are.
     pub om: String,
-    pub volumes: u64,
-    pub buckets: u64,
+    /// RocksDB's estimate. That of buckets is useless, because it counts every update of a bucket's usage until a compaction.
     pub keys: u64,
     /// Without requests for the service list, which include the console's own probes.
     pub requests: u64,
@@ -54,8 +53,6 @@ impl OmMetrics {
         let probes = count(operations, "NumGetServiceLists");
         Self {
             om: om.to_owned(),
-            volumes: count(operations, "NumVolumes"),
-            buckets: count(operations, "NumBuckets"),
             keys: count(operations, "NumKeys"),
             requests: count(rpc, "RpcProcessingTimeNumOps").saturating_sub(probes),
             failures: failures.filter_map(|(_, value)| value.as_u64()).fold(0, u64::saturating_add),

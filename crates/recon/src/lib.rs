@@ -4,8 +4,9 @@
 //!  browser ─► assets (HTML, CSS, ES modules)
 //!          └► access ─► views (/console/…) ─┬─► cluster: a cached snapshot ─► cluster-status, inventory (SCM), beans (/jmx)
 //!  program ─► access ─► api (/api/v1/…) ────┘            └─► traffic: the history of the OM's counters
+//!  browser ─► objects (/console/s3/…) ─► gateway: S3 requests under the visitor's access key
 //! ```
-//! The server returns only JSON and fixed files; the pages in `assets/` turn data into text nodes. The daemons are examined only while
+//! The server builds no markup; the pages in `assets/` turn data into text nodes. The daemons are examined only while
 //! requests arrive, apart from one sample of the OM's counters a minute. Start reading at [`Console::start`].
 
 mod access;
@@ -14,8 +15,11 @@ mod assets;
 mod beans;
 mod cache;
 mod cluster;
+mod gateway;
 mod inventory;
+mod objects;
 mod reply;
+mod sessions;
 mod settings;
 mod traffic;
 mod views;
@@ -34,6 +38,7 @@ use tokio::task::JoinSet;
 
 use crate::access::Access;
 use crate::cluster::Cluster;
+use crate::objects::Objects;
 
 const LIMITS: Limits = Limits {
     connections: 256,
@@ -48,7 +53,7 @@ const LIMITS: Limits = Limits {
 pub enum Sampling {
     /// The first visitor finds a history.
     FromStart,
-    /// A console that nobody opens sends no request.
+    /// The console sends no request until a page is opened.
     FromFirstVisit,
 }
 
@@ -73,8 +78,10 @@ impl Console {
             .nest("/console", views::routes())
             .nest("/api/v1", api::routes())
             .with_state(Arc::clone(&cluster))
-            .route_layer(from_fn_with_state(Arc::clone(&access), access::check))
-            .merge(access::routes(access))
+            .route_layer(from_fn_with_state(Arc::clone(&access), access::check_administrator))
+            .merge(access::routes(Arc::clone(&access)))
+            .nest("/console/s3", objects::routes(Arc::new(Objects::new(conf, &http, &host)?)))
+            .route_layer(from_fn_with_state(access, access::check_host))
             .merge(assets::routes())
             .layer(map_response(reply::protect))
             .fallback_service(daemon(conf, &host).router(&http, Router::new()));

@@ -34,9 +34,6 @@ pub fn routes() -> Router<Arc<Cluster>> {
 async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
     let snapshot = cluster.snapshot().await?;
     let report = &snapshot.report;
-    let namespace = snapshot.om_metrics.as_ref();
-    let namespace = namespace
-        .map(|it| json!({ "volumes": it.volumes, "buckets": it.buckets, "keys": it.keys }));
     let storage = snapshot.block_layer().map(|(storage, inventory)| of_storage(storage, inventory));
     Ok(reply::json(&json!({
         "timeMs": snapshot.time_ms,
@@ -46,7 +43,7 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
         "notDiagnosed": report.not_diagnosed.len(),
         "ozoneManagers": report.members.ozone_managers,
         "scms": report.members.scms,
-        "namespace": namespace,
+        "estimatedKeys": snapshot.om_metrics.as_ref().map(|it| it.keys),
         "storage": storage.as_ref().ok(),
         "storageError": storage.as_ref().err().map(|failure| &failure.1),
     })))

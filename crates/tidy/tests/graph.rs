@@ -280,6 +280,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
             "ozone-daemon",
             "ozone-http",
+            "s3-gateway",
+            "s3-signature",
         ],
     ),
     // build and test only

@@ -1,4 +1,4 @@
-// The console as an operator uses it. Start it with tests/console/run.
+// The cluster pages as an operator uses them. Start it with tests/console/run.
 
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
@@ -6,7 +6,7 @@ const fs = require("node:fs");
 const http = require("node:http");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
-const { cluster, daemon, eventually, inspect, launch, open } = require("./harness.cjs");
+const { cluster, daemon, eventually, follow, inspect, launch, open, rows, title } = require("./harness.cjs");
 
 /** The name of the data directory, which appears in the paths of the disks. */
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -19,11 +19,6 @@ const QUICK = [
   "hdds.container.report.interval=1s",
   "hdds.node.report.interval=1s",
 ];
-
-const title = (page, name) => page.getByRole("heading", { level: 1, name }).waitFor();
-const follow = (page, name) => page.getByRole("navigation").getByRole("link", { name }).click();
-const rows = (page, name, count) =>
-  eventually(async () => assert.equal(await page.getByRole("group", { name, exact: true }).locator("tbody tr").count(), count));
 
 describe("the console", () => {
   let browser;
@@ -58,7 +53,7 @@ describe("the console", () => {
       await page.locator(".chart.writtenBytes").getByText("0 B/s").first().waitFor({ state: "attached" });
       await put("second");
       await page.getByRole("img", { name: /^Data committed: at most [1-9]/ }).waitFor();
-      await page.locator(".tile", { hasText: "Keys" }).getByText("2", { exact: true }).waitFor();
+      await page.locator(".tile", { hasText: "Keys" }).getByText("About 2", { exact: true }).waitFor();
       await local.ozone("admin", "backup", path.join(local.home, "backup"));
       await page.locator(".tile", { hasText: "Newest backup" }).getByText(/ ago$/).waitFor();
       await inspect(page, "overview");
@@ -108,7 +103,7 @@ describe("the console", () => {
     });
 
     test("a request under a foreign host name is rejected", async () => {
-      for (const call of ["api/v1/datanodes", "console/cluster"]) {
+      for (const call of ["api/v1/datanodes", "console/cluster", "console/s3/request"]) {
         const [response] = await once(http.get(local.url + call, { headers: { host: "foreign.example" } }), "response");
         assert.equal(response.resume().statusCode, 403, call);
       }
@@ -210,5 +205,14 @@ describe("the console", () => {
     await page.getByRole("button", { name: "Log out" }).click();
     await title(page, "Log in");
     assert.equal(await status("console/cluster", session), 401);
+
+    // An access key opens the data pages, and only those.
+    const keys = await local.ozone("-D", `ozonide.security.key.file=${aliceKeys}`, "s3", "getsecret", "-e");
+    const [accessKey, secret] = [...keys.matchAll(/='?([^'\n]+)/g)].map((match) => match[1]);
+    const logInToS3 = (body) => fetch(`${local.url}console/s3/session`, { method: "PUT", body: JSON.stringify(body) });
+    assert.equal((await logInToS3({ accessKey, secret: "wrong" })).status, 403);
+    const s3 = { "X-Console-Session": (await (await logInToS3({ accessKey, secret })).json()).token };
+    assert.notEqual(await status("console/s3/request", s3), 401);
+    assert.equal(await status("console/cluster", s3), 401);
   });
 });

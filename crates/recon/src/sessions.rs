@@ -1,0 +1,85 @@
+//! Random tokens that stand for something for a while. They live in memory, so a restart ends them.
+//!
+//! A session's token travels in a header, not in a cookie: browsers send cookies to every port of a host, and with the requests of
+//! other sites.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use ozone_http::axum::http::HeaderMap;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::reply::Failure;
+
+const HEADER: &str = "x-console-session";
+/// As long as Hadoop's authentication cookie.
+pub const LOGIN_LIFETIME: Duration = Duration::from_hours(10);
+const SESSIONS_MAX: usize = 1024;
+
+pub struct Sessions<T> {
+    lifetime: Duration,
+    /// With their ends, the oldest first.
+    open: Mutex<VecDeque<(String, Instant, T)>>,
+}
+
+impl<T: Clone> Sessions<T> {
+    pub fn new(lifetime: Duration) -> Self {
+        Self { lifetime, open: Mutex::default() }
+    }
+
+    /// Returns the token. If there are too many, the oldest ends.
+    pub fn open(&self, value: T) -> Result<String, Failure> {
+        let mut token = [0; 32];
+        getrandom::fill(&mut token)
+            .map_err(|error| Failure::unavailable(format!("failed to create a token: {error}")))?;
+        let (token, now) = (hex::encode(token), Instant::now());
+        let mut open = self.open.lock();
+        open.retain(|(_, end, _)| now < *end);
+        if open.len() == SESSIONS_MAX {
+            open.pop_front();
+        }
+        open.push_back((token.clone(), now + self.lifetime, value));
+        Ok(token)
+    }
+
+    pub fn get(&self, token: &str) -> Option<T> {
+        let (now, open) = (Instant::now(), self.open.lock());
+        let found = open.iter().find(|(known, end, _)| is_equal(known, token) && now < *end);
+        found.map(|(.., value)| value.clone())
+    }
+
+    pub fn close(&self, token: &str) {
+        self.open.lock().retain(|(known, ..)| !is_equal(known, token));
+    }
+}
+
+/// Takes the same time wherever they differ.
+fn is_equal(one: &str, other: &str) -> bool {
+    let difference = one.bytes().zip(other.bytes()).fold(0, |found, (a, b)| found | (a ^ b));
+    one.len() == other.len() && difference == 0
+}
+
+/// The token of a request; empty if it has none.
+pub fn token(headers: &HeaderMap) -> &str {
+    headers.get(HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_ends_by_logout_by_age_and_when_there_are_too_many() {
+        let sessions = Sessions::new(LOGIN_LIFETIME);
+        let tokens = [1, 2, 3].map(|n| sessions.open(n).unwrap());
+        let found = || tokens.each_ref().map(|token| sessions.get(token));
+        sessions.close(&tokens[1]);
+        assert_eq!(found(), [Some(1), None, Some(3)]);
+        assert_eq!([sessions.get(""), sessions.get(&tokens[0][..8])], [None, None]);
+        (1..SESSIONS_MAX).for_each(|_| drop(sessions.open(9)));
+        assert_eq!(found(), [None, None, Some(3)]);
+        tokio::time::advance(LOGIN_LIFETIME).await;
+        assert_eq!(found(), [None; 3]);
+    }
+}

@@ -1,0 +1,209 @@
+// The data pages as two users of a cluster with S3 access control use them. Start it with tests/console/run.
+
+const assert = require("node:assert/strict");
+const fs = require("node:fs");
+const path = require("node:path");
+const { after, before, describe, test } = require("node:test");
+const { cluster, eventually, inspect, launch, open, rows, title } = require("./harness.cjs");
+
+const HOSTILE = "<img src=x onerror=alert(1)> a+b&c=%41#?é.html";
+const SCRIPT = "<script>alert(1)</script>";
+
+describe("the data pages", () => {
+  let browser;
+  let local;
+  const secrets = {};
+
+  before(async () => {
+    browser = await launch();
+    local = await cluster("data", ["ozonide.s3.access.control=true"], ["--datanodes", "1"]);
+    for (const user of ["alice", "bob"]) {
+      secrets[user] = (await local.ozone("admin", "user", "add", user, "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
+    }
+  });
+  after(() => Promise.all([browser.close(), local.stop()]));
+
+  const press = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
+  const reported = (page, text) => page.locator("#activity").getByText(text).waitFor();
+
+  async function logIn(page, user, secret = secrets[user]) {
+    await page.getByLabel("Access key").fill(user);
+    await page.getByLabel("Secret").fill(secret);
+    await press(page, "Log in");
+  }
+
+  /** Opens a data page as `user`. */
+  async function visit(t, user, query, expected) {
+    const page = await open(t, browser, `${local.url}#/data?${new URLSearchParams(query)}`, expected);
+    await logIn(page, user);
+    await page.getByRole("button", { name: "Log out" }).waitFor();
+    return page;
+  }
+
+  /** A function that sends S3 requests through the console as `user`. */
+  async function client(user) {
+    const body = JSON.stringify({ accessKey: user, secret: secrets[user] });
+    const { token } = await (await fetch(`${local.url}console/s3/session`, { method: "PUT", body })).json();
+    return (method, query, body, call = "request") =>
+      fetch(`${local.url}console/s3/${call}?${new URLSearchParams(query)}`, { method, body, headers: { "X-Console-Session": token } });
+  }
+
+  async function bucketOfAlice(bucket, objects) {
+    const alice = await client("alice");
+    assert.equal((await alice("PUT", { path: bucket })).status, 200);
+    for (const [key, text] of Object.entries(objects)) assert.equal((await alice("PUT", { path: `${bucket}/${key}` }, text)).status, 200);
+    return alice;
+  }
+
+  /** Uploads, and waits until the page has been reloaded. */
+  async function upload(page, files) {
+    const input = await page.getByLabel("Files to upload").elementHandle();
+    await input.setInputFiles(files);
+    await press(page, "Upload");
+    await input.waitForElementState("hidden");
+  }
+
+  async function download(page, scope = page) {
+    const [saved] = await Promise.all([page.waitForEvent("download"), press(scope, "Download")]);
+    return { name: saved.suggestedFilename(), bytes: fs.readFileSync(await saved.path()) };
+  }
+
+  test("a user logs in, creates a bucket, uploads, previews, downloads and shares; names and content stay text", async (t) => {
+    const page = await open(t, browser, `${local.url}#/data`, /status of 40[03]/);
+    await logIn(page, "alice", "wrong");
+    await reported(page, "the access key or the secret is wrong");
+    await inspect(page, "data-login");
+    await logIn(page, "alice");
+    await page.getByLabel("Name of a new bucket").fill("Not valid");
+    await press(page, "Create");
+    await reported(page, "InvalidBucketName");
+    await page.getByLabel("Name of a new bucket").fill("photos");
+    await press(page, "Create");
+    await title(page, "photos");
+
+    await upload(page, [
+      { name: HOSTILE, mimeType: "text/html", buffer: Buffer.from(SCRIPT) },
+      { name: "picture.png", mimeType: "image/png", buffer: await page.screenshot() },
+      { name: "empty", mimeType: "text/plain", buffer: Buffer.alloc(0) },
+    ]);
+    await rows(page, "Objects", 3);
+    await inspect(page, "data-folder");
+    await page.getByRole("link", { name: HOSTILE }).click();
+    await title(page, HOSTILE);
+    assert.equal(await page.locator("pre").textContent(), SCRIPT);
+    assert.equal(await page.locator("main img, main script").count(), 0);
+    assert.equal(String((await download(page)).bytes), SCRIPT);
+
+    await press(page, "Create link");
+    const url = await page.getByLabel("Presigned URL").inputValue();
+    assert.equal(await (await fetch(url)).text(), SCRIPT);
+    assert.equal((await fetch(url.replace("Expires=3600", "Expires=3601"))).status, 403);
+
+    await page.getByRole("link", { name: "photos" }).click();
+    await page.getByRole("link", { name: "picture.png" }).click();
+    await eventually(async () => assert.equal(await page.locator("img.preview").evaluate((image) => image.naturalWidth), 1280));
+    await page.getByRole("link", { name: "Buckets" }).click();
+    await page.getByRole("heading", { name: "Buckets of alice" }).waitFor();
+    await inspect(page, "data-buckets");
+  });
+
+  test("a large file goes up in parts and comes back unchanged", async (t) => {
+    const alice = await bucketOfAlice("large", {});
+    const file = path.join(local.home, "large é.bin");
+    const bytes = Buffer.alloc(2 ** 26 + 12_345, "a period of 23 letters.");
+    fs.writeFileSync(file, bytes);
+    const page = await visit(t, "alice", { bucket: "large", prefix: "a/b/" });
+    await upload(page, file);
+    assert.match((await alice("HEAD", { path: "large/a/b/large é.bin" })).headers.get("etag"), /-2"?$/);
+    await page.getByRole("link", { name: "large é.bin" }).click();
+    const saved = await download(page);
+    assert.equal(saved.name, "large é.bin");
+    assert(saved.bytes.equals(bytes));
+  });
+
+  test("a folder is paged and searched by prefix", async (t) => {
+    const keys = Array.from({ length: 103 }, (_, n) => [`logs/day ${String(n).padStart(3, "0")}`, ""]);
+    await bucketOfAlice("paged", Object.fromEntries(keys));
+    const page = await visit(t, "alice", { bucket: "paged" });
+    await page.getByRole("link", { name: "logs/" }).click();
+    for (const view of ["Current", "With deleted"]) {
+      await page.getByRole("link", { name: view }).click();
+      await rows(page, "Objects", 100);
+      await page.getByRole("link", { name: "Next" }).click();
+      await rows(page, "Objects", 3);
+    }
+    await page.getByRole("searchbox").fill("day 05");
+    await press(page, "Find");
+    await rows(page, "Objects", 10);
+  });
+
+  test("an overwritten and deleted object is restored", async (t) => {
+    const alice = await bucketOfAlice("versioned", {});
+    const enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    assert.equal((await alice("PUT", { path: "versioned", versioning: "" }, enabled)).status, 200);
+    const page = await visit(t, "alice", { bucket: "versioned" }, /status of 404/);
+    for (const text of ["old", "newer"]) await upload(page, { name: HOSTILE, mimeType: "text/plain", buffer: Buffer.from(text) });
+    assert.equal((await alice("DELETE", { path: `versioned/${HOSTILE}` })).status, 204);
+    await page.getByRole("link", { name: "With deleted" }).click();
+    await page.getByRole("row", { name: "Deleted" }).getByRole("link").click();
+    await rows(page, "Versions", 3);
+    const old = page.getByRole("row", { name: / 3 B / });
+    assert.equal(String((await download(page, old)).bytes), "old");
+    await press(old, "Restore");
+    await rows(page, "Versions", 4);
+    assert.match(await page.locator("tbody tr").first().textContent(), /Latest/);
+    assert.equal(await page.locator("pre").textContent(), "old");
+    await inspect(page, "data-object");
+  });
+
+  test("a user can do only what the bucket's policy allows, and reads why", async (t) => {
+    const alice = await bucketOfAlice("reports", { "shared/q1": "first quarter", "private/pay": "confidential" });
+    const page = await visit(t, "bob", { bucket: "reports" }, /status of 403|ERR_CONNECTION_RESET/);
+    await page.getByText("Failed to list the objects: AccessDenied").waitFor();
+    await page.getByLabel("Files to upload").setInputFiles({ name: "x", mimeType: "text/plain", buffer: Buffer.from("x") });
+    await press(page, "Upload");
+    await reported(page, "Upload failed: AccessDenied");
+    await inspect(page, "data-denied");
+
+    const statement = (Effect, keys) => ({
+      Effect,
+      Principal: { AWS: "bob" },
+      Action: "s3:GetObject",
+      Resource: `arn:aws:s3:::reports/${keys}`,
+    });
+    const policy = JSON.stringify({ Version: "2012-10-17", Statement: [statement("Allow", "*"), statement("Deny", "private/*")] });
+    assert((await alice("PUT", { path: "reports", policy: "" }, policy)).ok);
+    const bob = await client("bob");
+    await eventually(async () => assert.equal(await (await bob("GET", { path: "reports/shared/q1" })).text(), "first quarter"));
+    const denied = { path: "reports/private/pay" };
+    assert.equal((await bob("GET", denied)).status, 403);
+    const { ticket } = await (await bob("POST", denied, undefined, "download")).json();
+    assert.equal((await fetch(`${local.url}console/s3/download/${ticket}`)).status, 403);
+    const { url } = await (await bob("POST", { ...denied, seconds: 60 }, undefined, "share")).json();
+    assert.equal((await fetch(url)).status, 403);
+  });
+
+  test("another site cannot act for a visitor, an object is never rendered, and a logout ends the session", async (t) => {
+    const alice = await bucketOfAlice("guarded", { "page.html": SCRIPT });
+    const page = await visit(t, "alice", {});
+    assert.deepEqual(await page.context().cookies(), []);
+    const call = `${local.url}console/s3/request?path=guarded/page.html`;
+    for (const method of ["GET", "POST", "PUT", "DELETE"]) assert.equal((await fetch(call, { method })).status, 401, method);
+    const asked = { Origin: "http://foreign.example", "Access-Control-Request-Method": "PUT" };
+    assert.equal((await fetch(call, { method: "OPTIONS", headers: asked })).headers.get("access-control-allow-origin"), null);
+
+    const { ticket } = await (await alice("POST", { path: "guarded/page.html" }, undefined, "download")).json();
+    const { headers } = await fetch(`${local.url}console/s3/download/${ticket}`);
+    const found = ["content-type", "content-security-policy", "x-content-type-options", "content-disposition"].map((name) =>
+      headers.get(name),
+    );
+    assert.deepEqual(found, ["application/octet-stream", "sandbox", "nosniff", "attachment; filename*=UTF-8''page.html"]);
+    assert.equal((await fetch(`${local.url}console/s3/download/${ticket}`)).status, 403);
+
+    const session = { headers: { "X-Console-Session": await page.evaluate(() => localStorage.getItem("ozonide.s3.session")) } };
+    assert.equal((await fetch(call, session)).status, 200);
+    await press(page, "Log out");
+    await title(page, "Log in to browse data");
+    assert.equal((await fetch(call, session)).status, 401);
+  });
+});
