@@ -117,6 +117,7 @@ def mixed_group(options: Options) -> str:
         running.processes["om1"].stop()
         running.start_om("om1", java=False)
         lead("om3")
+        running.until("the upgrade is finalized", lambda: running.client(["admin", "om", "finalizeupgrade"]).code == 0)
         running.until("snapshots are allowed", lambda: running.client(["sh", "snapshot", "create", buckets[0].path, "probe"]).code == 0)
         take(buckets, "s04")
         for bucket in buckets:

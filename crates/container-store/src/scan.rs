@@ -138,6 +138,15 @@ fn load_container(
     if let Err(error) = load_rows(&container) {
         container.set_doubt(format!("failed to read its block table: {error}"));
     }
+    if is_copy
+        && container.doubt().is_some()
+        && container.rows().and_then(|it| it.any()).is_ok_and(|any| !any)
+    {
+        tracing::info!(container = %id, "removing a reconstruction that has not committed a block");
+        store.discard_unfinished(&container);
+        store.witness.removed(id)?;
+        return Ok(None);
+    }
     if let Some(own) = container.own_database() {
         own.close();
     }

@@ -33,7 +33,7 @@ fn is_empty(container: &Container) -> bool {
 }
 
 impl ContainerStore {
-    /// At the start: of two replicas the more useful one is served. Those of an erasure-coded group cannot be compared: the
+    /// At the start: of two replicas the more useful one is served. Those with different replica indexes cannot be compared: the
     /// one with `last_index`, the replica index that was created here last, is served, and otherwise the first.
     pub(crate) fn enter(&self, container: Container, last_index: Option<u32>) {
         let container = Arc::new(container);
@@ -42,6 +42,10 @@ impl ContainerStore {
             let is_coded = other.replica_index() > 0 || container.replica_index() > 0;
             let is_last = |it: &Container| Some(it.replica_index()) == last_index;
             let first_stays = match is_coded {
+                true if other.replica_index() == container.replica_index() => {
+                    let rank = |it: &Container| (it.blocks() > 0, rank(it), it.blocks());
+                    rank(other) >= rank(&container)
+                }
                 true => is_last(other) || !is_last(&container),
                 false => rank(other) >= rank(&container),
             };

@@ -256,3 +256,35 @@ fn blocks_whose_files_a_replay_finds_in_place_count_as_used() {
     store.close_container(&container).unwrap();
     assert_eq!(container.bytes_used(), 300 + 600 + 900);
 }
+
+#[test]
+fn of_two_replicas_with_one_index_the_complete_one_is_served() {
+    for complete in ["d1", "d2"] {
+        let node = Node::new();
+        for disk in ["d1", "d2"] {
+            let _ = fs::remove_dir_all(node.dir.path().join("meta"));
+            let store = node.start_on("dn-1", &[disk]);
+            let container = store.create(ID, &NewContainer::open("pipeline", 3)).unwrap();
+            if disk == complete {
+                put(&store, &container, 1, &content(1));
+                store.close_container(&container).unwrap();
+            } else {
+                store.mark_unhealthy(&container, "undecodable").unwrap();
+            }
+            store.close().unwrap();
+        }
+        assert_eq!(node.start_on("dn-1", &["d1", "d2"]).get(ID).unwrap().blocks(), 1);
+    }
+}
+
+#[test]
+fn a_reconstruction_that_was_interrupted_in_its_first_block_is_removed() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let new = NewContainer { state: ReplicaState::Recovering, ..NewContainer::open("", 3) };
+    let path = store.create(ID, &new).unwrap().block_path(1);
+    fs::write(&path, "one cell").unwrap();
+    drop(store);
+    assert!(node.start("dn-1").get(ID).is_none());
+    assert!(!path.exists());
+}

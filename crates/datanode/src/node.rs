@@ -220,6 +220,11 @@ impl Node {
         let mut logs = self.settings.ratis_storage.clone();
         logs.retain(|log| !volumes.is_absent(log));
         anyhow::ensure!(!logs.is_empty(), "every volume with Raft logs is empty; check the mounts");
+        // Ports first: once Raft runs, the disks stay open, and a second attempt could not lock them.
+        let copies = self.listen_for_copies().await?;
+        let copies_port = copies.local_addr()?.port();
+        let streams = self.listen_for_streams().await?;
+        disk_balancer::check_port(self).await?;
         let (store, layout) = self.open_disks(cluster_id, cluster_layout, volumes).await?;
         self.open_container_log(&store);
         let store = Arc::new(store);
@@ -239,9 +244,6 @@ impl Node {
         let (for_clients, for_copies) = (port(Peers::Anybody)?, port(Peers::Daemons)?);
         let raft = MultiRaft::start(raft_settings, pipelines).await?;
         self.restrict_directories().await?;
-        let copies = self.listen_for_copies().await?;
-        let copies_port = copies.local_addr()?.port();
-        let streams = self.listen_for_streams().await?;
         let services = Arc::new(Services {
             copies_port,
             streams_port: streams

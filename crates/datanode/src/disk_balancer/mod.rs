@@ -192,14 +192,27 @@ pub async fn start(node: &Arc<Node>, services: &Arc<Services>) -> anyhow::Result
         Err(error) if error.kind() == ErrorKind::AddrInUse && !settings.insists_on_port => {
             RpcServer::start(on(0), limits, protocols).await?
         }
-        listening => listening.with_context(|| {
-            format!("cannot listen on port {} (hdds.datanode.client.port)", settings.port)
-        })?,
+        listening => listening.with_context(|| port_is_taken(settings.port))?,
     };
     if settings.is_on {
         every(node, services, settings.interval, turn);
     }
     Ok(server)
+}
+
+/// Fails if [`start`] would not get its port.
+pub(crate) async fn check_port(node: &Node) -> anyhow::Result<()> {
+    let settings = &node.disk_balancer.settings;
+    if settings.insists_on_port {
+        let bound =
+            tokio::net::TcpListener::bind((node.settings.bind_address, settings.port)).await;
+        bound.with_context(|| port_is_taken(settings.port))?;
+    }
+    Ok(())
+}
+
+fn port_is_taken(port: u16) -> String {
+    format!("cannot listen on port {port} (hdds.datanode.client.port)")
 }
 
 /// Everything that can be done now.

@@ -507,3 +507,20 @@ async fn restart_one(cluster: &mut Cluster) {
     assert!(container.state().is_closed());
     cluster.datanodes.insert(0, again);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_datanode_whose_port_was_taken_starts_once_it_is_free() {
+    for key in ["hdds.datanode.replication.port", "hdds.datanode.client.port"] {
+        let cluster = Cluster::new().await;
+        let taken = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
+        let mut conf = cluster.conf(0);
+        conf.set(key, taken.local_addr().unwrap().port().to_string());
+        let datanode = Datanode::start(&conf).await.unwrap();
+        let error = datanode.node().start_services(CLUSTER, None).await.map(drop).unwrap_err();
+        assert!(error.to_string().contains(key), "{error:#}");
+
+        drop(taken);
+        eventually("the datanode registers", || cluster.scm.nodes.lock().len() == 1).await;
+        datanode.shutdown().await.unwrap();
+    }
+}
