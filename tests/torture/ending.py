@@ -60,6 +60,11 @@ def all_close_whole(place: Place, pause: Pause) -> str | None:
     def unclosed() -> str | None:
         place.admin.close_containers()
         left = {id: state for id, state in place.admin.containers().items() if state not in ("CLOSED", "DELETING")}
+        for id in (id for id, state in left.items() if state == "QUASI_CLOSED"):
+            replicas = place.admin.replicas(id).values()
+            # Only a leader without a quorum wrote to it, so SCM waits for origins that never had a replica: the operator's case.
+            if len(replicas) >= 3 and len({it["placeOfBirth"] for it in replicas}) == 1 and not any(it["sequenceId"] for it in replicas):
+                place.admin.attempt("admin", "container", "close", "--origins-lost", id)
         return f"containers do not close: {left}" if left else None
 
     return until_none(unclosed, WHOLE_SECONDS_MAX, pause) or containers_become(place, WHOLE, pause)
