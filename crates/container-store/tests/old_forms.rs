@@ -463,7 +463,9 @@ fn a_coded_copy_that_was_being_rebuilt_stays_and_a_full_copy_goes() {
             ..NewContainer::open(PIPELINE, replica_index)
         };
         let container = store.create(ContainerId(5), &new).unwrap();
-        store.write_chunk(&container, &chunk(7, 1, 0, b"rebuilt")).unwrap();
+        let write = chunk(7, 1, 0, b"rebuilt");
+        store.write_chunk(&container, &write).unwrap();
+        store.put_block(&container, put(&container, 7, vec![write.info], 0)).unwrap();
         let dir = container.dir().to_owned();
         drop((container, store));
         let store = node.start();

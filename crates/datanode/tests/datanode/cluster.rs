@@ -514,6 +514,9 @@ async fn a_datanode_whose_port_was_taken_starts_once_it_is_free() {
         let cluster = Cluster::new().await;
         let taken = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
         let mut conf = cluster.conf(0);
+        // That setting would make the client port random, too.
+        conf.set("hdds.container.ipc.random.port", "false");
+        conf.set("hdds.container.ipc.port", "0");
         conf.set(key, taken.local_addr().unwrap().port().to_string());
         let datanode = Datanode::start(&conf).await.unwrap();
         let error = datanode.node().start_services(CLUSTER, None).await.map(drop).unwrap_err();

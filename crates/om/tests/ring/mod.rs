@@ -177,6 +177,15 @@ impl Ring {
         serde_json::from_str(&self.page(node, "/digests").await).unwrap()
     }
 
+    /// Digests can be compared once both nodes have applied the same entry; the leader appends some of its own.
+    async fn assert_same_digests(&self, one: usize, other: usize) {
+        let end = Instant::now() + DEADLINE;
+        while !self.digests(one).await.compare(&self.digests(other).await).unwrap() {
+            assert!(Instant::now() < end, "the nodes never have applied the same entry");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// The feature level of the group, as a node knows it.
     async fn level(&self, node: usize) -> FeatureLevel {
         let page = self.page(node, "/jmx?qry=Hadoop:service=OzoneManager,name=OzoneManagerInfo,*");
@@ -238,7 +247,7 @@ async fn three_go_on_when_their_leader_stops_and_hold_the_same_rows() {
     }
     // Also the one that was away has counted every change.
     for node in 1..3 {
-        assert_eq!(ring.digests(0).await.compare(&ring.digests(node).await), Ok(true));
+        ring.assert_same_digests(0, node).await;
     }
     for node in 0..3 {
         ring.stop(node).await;
@@ -322,7 +331,7 @@ async fn one_that_the_log_does_not_reach_any_more_takes_over_the_state_of_the_le
     // It goes on with the log from there, and with the sums of the leader.
     ring.put("last").await;
     ring.await_key(behind, "last").await;
-    assert_eq!(ring.digests(behind).await.compare(&ring.digests(leader).await), Ok(true));
+    ring.assert_same_digests(behind, leader).await;
     for node in 0..3 {
         ring.stop(node).await;
     }

@@ -78,5 +78,5 @@ async fn a_member_that_installs_a_raft_snapshot_serves_the_bucket_snapshots_it_h
             assert_eq!(block(&ring, stale, &format!(".snapshot/snap-{round}/last")).await, None);
         }
     }
-    assert_eq!(ring.digests(stale).await.compare(&ring.digests(leader).await), Ok(true));
+    ring.assert_same_digests(stale, leader).await;
 }
