@@ -198,7 +198,7 @@ impl Locations {
     }
 
     async fn ask(&self, wanted: Vec<ContainerId>) -> Result<Vec<ContainerWithPipeline>, ScmError> {
-        let deadline = Instant::now() + SAFE_MODE_WAIT;
+        let mut deadline = None;
         // Only what SCM says after its safe mode is its last word: an answer from before leaves out
         // containers that the datanodes had not reported yet.
         let mut is_last_word = false;
@@ -207,6 +207,8 @@ impl Locations {
             let answers = self.scm.get_existing_containers_with_pipeline(ids).await?;
             let unplaced = wanted.iter().find(|id| !answers.iter().any(|a| is_placed(a, **id)));
             let Some(unplaced) = unplaced else { return Ok(answers) };
+            // From the first response on: the call may have waited for SCM to restart.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + SAFE_MODE_WAIT);
             if is_last_word || Instant::now() > deadline {
                 let is_known = answers.iter().any(|answer| is_of(answer, *unplaced));
                 return if is_known { Ok(answers) } else { Err(not_found(*unplaced)) };
