@@ -34,6 +34,13 @@ struct Node {
     om: Option<Om>,
 }
 
+impl Drop for Node {
+    /// An Ozone Manager whose directory disappears aborts the process, and all other tests with it.
+    fn drop(&mut self) {
+        self.directory.disable_cleanup(self.om.is_some());
+    }
+}
+
 impl Ring {
     /// `count` nodes that are configured; none runs.
     async fn of(count: usize, settings: &[(&str, &str)]) -> Self {
@@ -580,4 +587,6 @@ async fn a_member_of_another_cluster_with_the_same_service_id_gets_no_entries() 
     ring.start(0).await;
     ring.start(1).await;
     ring.ok(create_volume("third")).await;
+    ring.stop(0).await;
+    ring.stop(1).await;
 }
