@@ -94,6 +94,19 @@ async fn files_keep_their_bytes_through_appends_recoveries_moves_and_snapshots()
     }
 }
 
+#[tokio::test]
+async fn the_lease_of_an_empty_file_is_recovered_before_its_container_exists() {
+    let home = tempfile::tempdir().unwrap();
+    let (_cluster, conf) = start(home.path());
+    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let writer = fs.create_file("/vol/buck/f", CreateOptions::new(true, true)).await.unwrap();
+    let mut out = FileWriter::from(writer);
+    out.hsync().await.unwrap();
+    drop(out);
+    assert!(fs.recover_lease("/vol/buck/f", true).await.unwrap());
+    expect(&fs, "/vol/buck/f", &[], 0).await;
+}
+
 async fn touch(fs: &OzoneFileSystem, path: &str) {
     fs.create_file(path, CreateOptions::new(false, true)).await.unwrap().close().await.unwrap();
 }

@@ -53,7 +53,13 @@ pub async fn finalize_in_pipeline(
     let reply = tokio::time::timeout(limit, writing)
         .await
         .map_err(|_| failed(format!("timed out after {limit:?}")))?
-        .map_err(|error| failed(error.to_string()))?;
+        .map_err(|error| error.to_string());
+    // Nothing was written to the container yet. The leader rejects that before the log, by an exception without a result code.
+    let absent = format!("ContainerID {} does not exist", location.block.container.0);
+    let reply = match reply {
+        Err(message) if message.contains(&absent) => return Ok(None),
+        reply => reply.map_err(failed)?,
+    };
     let answer = ContainerCommandResponseProto::decode(reply.message)
         .map_err(|error| failed(format!("failed to decode the response: {error}")))?;
     let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
