@@ -145,7 +145,13 @@ impl<'a> Namespace<'a> {
         match self.edit_of(slot, key) {
             Some(edit) => Ok(edit.value.clone()),
             None if self.ahead => self.cache.get_ahead(slot, key),
-            None => self.cache.get(slot, key),
+            None => {
+                let found = self.cache.get(slot, key)?;
+                if let (Some(notes), Some(value)) = (&self.notes, &found) {
+                    notes.read(slot, key, value);
+                }
+                Ok(found)
+            }
         }
     }
 
@@ -192,8 +198,8 @@ impl<'a> Namespace<'a> {
         self.edit(Change::new(table.slot, key, value));
     }
 
-    /// Inserts a row whose key was never used before. If it is removed before it is flushed, the
-    /// store never gets to see it.
+    /// Inserts a row that is known not to exist. If it is removed before it is flushed, the store
+    /// gets neither the row nor a tombstone.
     pub fn put_new<V: Message + Default>(
         &mut self,
         table: &Table<V>,

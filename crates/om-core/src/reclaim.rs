@@ -109,7 +109,7 @@ pub(crate) fn retire(
         mark_for_deletion(key);
     }
     let deleted = RepeatedKeyInfo { key_info: keys, bucket_id: Some(row.bucket_id) };
-    ns.put(&tables::DELETED, row.free(ns, at)?, &deleted);
+    ns.put_new(&tables::DELETED, row.free(ns, at)?, &deleted);
     Ok(())
 }
 

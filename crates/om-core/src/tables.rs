@@ -24,7 +24,7 @@ pub struct Table<V> {
 }
 
 impl<V: Message + Default> Table<V> {
-    const fn new(slot: usize) -> Self {
+    pub(crate) const fn new(slot: usize) -> Self {
         Self { def: TableDef::new(ALL[slot], codec::BYTES, codec::proto()), slot }
     }
 

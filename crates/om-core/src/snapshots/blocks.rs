@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use hdds_proto::hdds::BlockId;
 use om_proto::{KeyInfo, RepeatedKeyInfo};
 use ozone_db::DbError;
 use prost::Message;
@@ -15,7 +16,8 @@ use crate::error::Failure;
 use crate::key::{self, RECLAIM_BLOCKS, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::{quota, replication, tables};
+use crate::tables::{self, Table};
+use crate::{quota, replication};
 
 /// Container id and local id.
 pub(crate) type Block = (i64, i64);
@@ -90,8 +92,33 @@ pub(crate) fn of_key(key: &KeyInfo) -> BTreeSet<Block> {
     key::blocks(key).map(block_of).collect()
 }
 
+/// `KeyInfo` with only the ids of its blocks, which decodes without copying names, ACLs and metadata.
+#[derive(Message)]
+struct KeyBlocks {
+    #[prost(message, repeated, tag = "7")]
+    lists: Vec<BlockList>,
+}
+
+#[derive(Message)]
+struct BlockList {
+    #[prost(message, repeated, tag = "2")]
+    locations: Vec<BlockLocation>,
+}
+
+#[derive(Message)]
+struct BlockLocation {
+    #[prost(message, required, tag = "1")]
+    id: BlockId,
+}
+
+/// The blocks of the key in a row, each once; none for a directory.
 pub(crate) fn of_row(row: &RowKey, value: Option<Bytes>) -> Result<BTreeSet<Block>, DbError> {
-    Ok(key_of(row, value)?.as_ref().map(of_key).unwrap_or_default())
+    let Some(value) = value.filter(|_| row.slot != tables::DIRECTORY.slot) else {
+        return Ok(BTreeSet::new());
+    };
+    let key = Table::<KeyBlocks>::new(row.slot).decode(&row.row, value)?;
+    let ids = key.lists.iter().flat_map(|list| &list.locations).map(|it| &it.id.container_block_id);
+    Ok(ids.map(|id| (id.container_id, id.local_id)).collect())
 }
 
 /// How a transaction changes the numbers of live and old rows that refer to blocks.

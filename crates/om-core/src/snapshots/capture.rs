@@ -23,11 +23,28 @@ pub(crate) struct Notes {
     directories: RefCell<FxHashMap<u64, Bytes>>,
     /// Rows below deleted directories, with the log index of that deletion.
     orphans: FxHashMap<Bytes, u64>,
+    /// The row of a key table that it has read last, which is usually the one that it then replaces.
+    last_read: RefCell<Option<(RowKey, Bytes)>>,
 }
 
 impl Notes {
     pub fn visited(&self, id: u64, row: &[u8]) {
         self.directories.borrow_mut().entry(id).or_insert_with(|| Bytes::copy_from_slice(row));
+    }
+
+    /// Keeps a row as it was before the transaction, so that recording it takes no second read.
+    pub fn read(&self, slot: usize, row: &[u8], value: &Bytes) {
+        if [tables::KEY.slot, tables::FILE.slot].contains(&slot) {
+            let key = RowKey { slot, row: Bytes::copy_from_slice(row) };
+            self.last_read.replace(Some((key, value.clone())));
+        }
+    }
+
+    fn old_value(&self, ns: &Namespace<'_>, key: &RowKey) -> Result<Option<Bytes>, DbError> {
+        match &*self.last_read.borrow() {
+            Some((read, value)) if read == key => Ok(Some(value.clone())),
+            _ => ns.cache().get(key.slot, &key.row),
+        }
     }
 
     /// The removal of a row counts as of `deleted`: later snapshots cannot reach it, and must not retain its blocks.
@@ -102,7 +119,7 @@ fn capture(
     new: Option<Bytes>,
     deltas: &mut Deltas,
 ) -> Result<(), DbError> {
-    let old = ns.cache().get(key.slot, &key.row)?;
+    let old = notes.old_value(ns, key)?;
     if old == new {
         return Ok(());
     }
