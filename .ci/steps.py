@@ -55,32 +55,32 @@ COMMANDS = ("crates/ozone/", "crates/ozone-fs", "crates/ozone-admin", "crates/oz
 SECURITY = ("crates/hadoop-", "crates/hdds-security", "crates/ozone-transport", "crates/s3-authz", "tests/interop/secure")
 TORTURE = (*BLOCK_LAYER, *RAFT, "crates/torture", "tests/torture")
 
-# In the order of their importance.
+# In the order of their importance, each with its seconds on two busy cores and the cores that it uses.
 SUITES = [
-    Step("java-clients", "tests/interop/run", 600, 1.5, WIRE),
-    Step("torture", "tests/torture/run --seconds 50 --seed 1 --first 'pipeline without power'", 240, 1, TORTURE),
-    Step("s3", "tests/s3/run", 600, 1, ("crates/s3-", *NAMESPACE, "tests/s3")),
+    Step("java-clients", "tests/interop/run", 750, 1.5, WIRE),
+    Step("torture", "tests/torture/run --seconds 50 --seed 1 --first 'pipeline without power'", 110, 1, TORTURE),
+    Step("s3", "tests/s3/run", 400, 1, ("crates/s3-", *NAMESPACE, "tests/s3")),
     Step(
         "torture-ha",
         "tests/torture/run --seconds 70 --seed 2 --om 3 --scm 3 --first 'power cut of all' 'packing changed at a restart'",
-        300,
+        130,
         1,
         TORTURE,
     ),
     # Alone: its tokens live for 10 s, which a JVM without a core of its own can exceed.
-    Step("secure", "tests/interop/secure", 300, 2, SECURITY),
-    Step("contract", "tests/contract/run", 240, 1.5, (*NAMESPACE, "tests/contract")),
-    Step("hdfs", "tests/hdfs/run", 240, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
-    Step("block-volumes", "tests/nbd/run", 240, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
-    Step("console", "tests/console/run", 180, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
-    Step("our-client", "tests/interop/run --client ours", 180, 0.5, COMMANDS),
-    Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 40, 1, (*NAMESPACE, *RAFT)),
-    Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 50, 1, (*NAMESPACE, *RAFT)),
-    Step("recovery", "tests/faults/recovery two-oms-lost all-scms-lost", 180, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
-    Step("restores", "tests/faults/restores --seed 1 --jobs 2", 240, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
+    Step("secure", "tests/interop/secure", 260, 2, SECURITY),
+    Step("contract", "tests/contract/run", 110, 1.5, (*NAMESPACE, "tests/contract")),
+    Step("hdfs", "tests/hdfs/run", 90, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
+    Step("block-volumes", "tests/nbd/run", 90, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
+    Step("console", "tests/console/run", 240, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
+    Step("our-client", "tests/interop/run --client ours", 160, 0.5, COMMANDS),
+    Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 20, 1, (*NAMESPACE, *RAFT)),
+    Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 25, 1, (*NAMESPACE, *RAFT)),
+    Step("recovery", "tests/faults/recovery two-oms-lost all-scms-lost", 60, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
+    Step("restores", "tests/faults/restores --seed 1 --jobs 2", 180, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
     Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
-    Step("deploy", "tests/deploy/run", 300, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
-    Step("package", f"tools/package archive --binary {OZONE}", 30, 0.5, ("deploy/", "tools/package")),
+    Step("deploy", "tests/deploy/run", 150, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
+    Step("package", f"tools/package archive --binary {OZONE}", 20, 0.5, ("deploy/", "tools/package")),
 ]
 
 
