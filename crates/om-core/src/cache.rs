@@ -94,6 +94,8 @@ pub struct Change {
     pub value: Option<Bytes>,
     /// No row had this key before.
     pub is_new: bool,
+    /// Other members do not make this change.
+    pub is_local: bool,
     /// A bucket's row, decoded.
     pub decoded: Option<Arc<BucketInfo>>,
 }
@@ -101,7 +103,7 @@ pub struct Change {
 impl Change {
     /// A row that is inserted, replaced or (`None`) removed.
     pub fn new(slot: usize, key: impl Into<Bytes>, value: Option<Bytes>) -> Self {
-        Self { slot, key: key.into(), value, is_new: false, decoded: None }
+        Self { slot, key: key.into(), value, is_new: false, is_local: false, decoded: None }
     }
 }
 
@@ -351,7 +353,7 @@ impl TableCache {
         {
             let mut digests = self.digests.lock();
             digests.begin(at.index);
-            for change in &changes {
+            for change in changes.iter().filter(|change| !change.is_local) {
                 let replicated =
                     change.value.as_deref().and_then(|row| compared::part(change.slot, row));
                 let value = replicated.as_deref().or(change.value.as_deref());
@@ -363,7 +365,7 @@ impl TableCache {
         // Held until the last change is made. Readers hold one table at a time, so any order will do.
         let mut tables: [_; tables::ALL.len()] = std::array::from_fn(|_| None);
         let mut decoded_buckets = Vec::new();
-        for Change { slot, key, value, is_new, decoded } in changes {
+        for Change { slot, key, value, is_new, decoded, .. } in changes {
             let (name, is_put) = (key.clone(), value.is_some());
             if slot == tables::PREFIX.slot {
                 self.prefixes.store(true, Ordering::Release);

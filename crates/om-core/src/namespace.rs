@@ -220,6 +220,11 @@ impl<'a> Namespace<'a> {
         self.edit(Change::new(slot, key, value));
     }
 
+    /// Repairs a row that other members may not have. The digests leave the change out.
+    pub(crate) fn put_local(&mut self, slot: usize, key: impl Into<Bytes>, value: Option<Bytes>) {
+        self.edit(Change { is_local: true, ..Change::new(slot, key, value) });
+    }
+
     /// Shows rows whose keys begin with `prefix`, in order, from `start` on (inclusive; the prefix
     /// itself when shorter). Edits of this transaction are not seen.
     ///

@@ -73,6 +73,33 @@ pub(crate) fn put(ns: &mut Namespace<'_>, block: Block, references: &BlockRefere
     ns.put(&tables::SNAPSHOT_BLOCK, row_of(block), references);
 }
 
+/// The entry of a block that a live or an old row refers to.
+fn references_of(ns: &Namespace<'_>, block: Block) -> Result<Option<BlockReferences>, DbError> {
+    Ok(get(ns, block)?.filter(|it| it.keys > 0 || it.snapshots > 0))
+}
+
+/// Whether a live or an old row refers to a block of these deleted keys.
+pub(crate) fn any_referenced(ns: &Namespace<'_>, keys: &[KeyInfo]) -> Result<bool, DbError> {
+    for block in keys.iter().flat_map(key::blocks) {
+        if references_of(ns, block_of(block))?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Removes the referenced blocks from a deleted key that the bucket is not charged for.
+pub(crate) fn remove_referenced(ns: &Namespace<'_>, key: &mut KeyInfo) -> Result<(), DbError> {
+    for list in &mut key.key_location_list {
+        for block in std::mem::take(&mut list.key_locations) {
+            if references_of(ns, block_of(&block))?.is_none() {
+                list.key_locations.push(block);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Removes an entry that says no more than the absence of one.
 pub(crate) fn remove_if_trivial(ns: &mut Namespace<'_>, block: Block) -> Result<(), DbError> {
     if get(ns, block)?.is_some_and(|it| it.snapshots == 0 && it.keys <= 1) {
@@ -208,7 +235,7 @@ fn withhold(
 ) -> Result<bool, DbError> {
     let mut referenced = BTreeMap::new();
     for block in of_key(key) {
-        if let Some(references) = get(ns, block)?.filter(|it| it.keys > 0 || it.snapshots > 0) {
+        if let Some(references) = references_of(ns, block)? {
             referenced.insert(block, references);
         }
     }

@@ -16,7 +16,7 @@ use om_proto::{
 use ozone_db::{Batch, DbError, Store};
 use prost::Message;
 
-use super::{id_of, is_active, purge, state_of, text};
+use super::{blocks, id_of, is_active, purge, state_of, text};
 use crate::cache::{Applied, Change};
 use crate::command::{Effect, Transaction};
 use crate::error::Failure;
@@ -103,13 +103,20 @@ pub struct Needed {
 }
 
 impl Needed {
-    /// Whether a checkpoint may need the blocks of a deleted key, or what is below a deleted directory.
+    /// Whether a snapshot may need the blocks of a deleted key, or what is below a deleted directory.
     ///
     /// # Errors
     /// The store failed.
     pub fn has(&mut self, ns: &Namespace<'_>, deleted: &KeyInfo) -> Result<bool, DbError> {
+        if !ns.has_snapshots() {
+            return Ok(false);
+        }
+        // Outside a migration, the deleted table has no such block. This is the last check before data is lost.
+        if blocks::any_referenced(ns, std::slice::from_ref(deleted))? {
+            return Ok(true);
+        }
         // Blocks that were never part of a finished key.
-        if !ns.has_snapshots() || deleted.object_id == Some(key::RECLAIM_BLOCKS) {
+        if deleted.object_id == Some(key::RECLAIM_BLOCKS) {
             return Ok(false);
         }
         let bucket = (deleted.volume_name.clone(), deleted.bucket_name.clone());

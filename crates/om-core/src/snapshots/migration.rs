@@ -6,6 +6,9 @@
 //! From the beginning on, changes are recorded in the *boundary*, an epoch that keeps the state of that moment. The leader reads its
 //! own checkpoints; a new leader starts again. Blocks are matched by their ids, so the notes about renames, which may be wrong, are
 //! dropped unread.
+//!
+//! Members may have the same deleted key under different rows: Java Ozone names an overwritten file's row after the file, and Ozonide
+//! after its path. So steps carry the leader's rows with their values, and in the end each member clears its own.
 
 use std::ops::ControlFlow;
 
@@ -80,12 +83,36 @@ pub(super) fn finish(
     bucket: &Bucket,
     mut state: BucketState,
 ) -> Result<(), DbError> {
+    clear_local_rows(tx.ns, bucket)?;
     let snapshots = of_bucket(tx.ns, bucket)?;
     state.is_migrating = false;
     state.has_boundary = snapshots.iter().all(|info| epoch_of(info) != state.since);
     put_state(tx.ns, &bucket.rows(), &state, true);
     let ids = snapshots.iter().filter(|info| epoch_of(info) < state.since).map(id_of).collect();
     tx.effect = Some(Effect::Checkpoints(CheckpointEffect::Migrated(ids)));
+    Ok(())
+}
+
+/// Removes referenced blocks from the rows of the deleted table that only this member has. The leader's rows have none left.
+fn clear_local_rows(ns: &mut Namespace<'_>, bucket: &Bucket) -> Result<(), DbError> {
+    let (mut rows, mut failure) = (Vec::new(), Ok(()));
+    crate::deletion::each_row(ns, &tables::DELETED, &bucket.flat_row(""), b"", |row, deleted| {
+        match blocks::any_referenced(ns, &deleted.key_info) {
+            Ok(true) => rows.push((row, deleted)),
+            Ok(false) => {}
+            Err(error) => failure = Err(error),
+        }
+        if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    failure?;
+    for (row, mut deleted) in rows {
+        for key in &mut deleted.key_info {
+            blocks::remove_referenced(ns, key)?;
+        }
+        deleted.key_info.retain(|key| !key::is_empty(key));
+        let value = (!deleted.key_info.is_empty()).then(|| deleted.encode_to_vec().into());
+        ns.put_local(tables::DELETED.slot, row, value);
+    }
     Ok(())
 }
 
@@ -135,7 +162,7 @@ impl OldRows {
 /// Rows of a waiting table, for the live one.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WaitingRows {
-    /// Without a value: a row of the live table.
+    /// Of the live table, only the rows with a block that a snapshot refers to: the others may be purged meanwhile.
     #[prost(message, repeated, tag = "1")]
     deleted_keys: Vec<Row>,
     #[prost(message, repeated, tag = "2")]
@@ -149,13 +176,9 @@ impl WaitingRows {
     pub(super) fn apply(self, ns: &mut Namespace<'_>) -> Result<(), DbError> {
         for Row { key: row, value } in self.deleted_keys {
             let existing = ns.get(&tables::DELETED, &row)?;
-            let merged = match value {
-                Some(value) => {
-                    Some(checkpoints::appended(existing, tables::DELETED.decode(&row, value)?))
-                }
-                None => existing,
-            };
-            let Some(RepeatedKeyInfo { key_info: keys, bucket_id }) = merged else { continue };
+            let more = tables::DELETED.decode(&row, value.unwrap_or_default())?;
+            let RepeatedKeyInfo { key_info: keys, bucket_id } =
+                checkpoints::appended(existing, more);
             let mut key_info = Vec::new();
             for key in keys {
                 key_info.extend(mark_deleted(ns, key)?);
@@ -303,10 +326,11 @@ impl Migration {
                         *slot,
                         prefix,
                         Some(&self.next_row),
-                        &mut |row, value| {
-                            page.add(row, row.to_vec(), Some(value).filter(|_| id.is_some()))
-                        },
+                        &mut |row, value| page.add(row, row.to_vec(), Some(value)),
                     )?;
+                    if id.is_none() && *slot == tables::DELETED.slot {
+                        page.keep_referenced(ns)?;
+                    }
                     let rows = |of: usize| if *slot == of { page.rows.clone() } else { Vec::new() };
                     Action::WaitingRows(WaitingRows {
                         deleted_keys: rows(tables::DELETED.slot),
@@ -369,6 +393,18 @@ struct Page {
 }
 
 impl Page {
+    /// Keeps the rows of the deleted table that have a referenced block.
+    fn keep_referenced(&mut self, ns: &Namespace<'_>) -> Result<(), DbError> {
+        for row in std::mem::take(&mut self.rows) {
+            let deleted =
+                tables::DELETED.decode(&row.key, row.value.clone().unwrap_or_default())?;
+            if blocks::any_referenced(ns, &deleted.key_info)? {
+                self.rows.push(row);
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, row: &[u8], key: Vec<u8>, value: Option<&[u8]>) -> ControlFlow<()> {
         if self.rows.len() >= self.limit || self.bytes >= STEP_BYTES_MAX {
             self.next_row = Some(row.to_vec());

@@ -276,3 +276,44 @@ fn a_migration_frees_blocks_by_their_ids_whatever_the_notes_and_the_rows_of_old_
         ([1, 2].into(), 0)
     );
 }
+
+/// A member of a group whose snapshot `one` has `dir/file`, which was overwritten afterwards. Java Ozone names the row of the old
+/// version after the file alone, and Ozonide after its path.
+fn member_with_overwritten_file(ran_java: bool) -> Cluster {
+    let mut cluster = Cluster::new(BucketLayoutProto::FileSystemOptimized);
+    cluster.om.rules.agreed.level = FeatureLevel::BASE;
+    cluster.om.put("dir/file", 1);
+    create_as_java(&mut cluster, "one");
+    cluster.om.put("dir/file", 2);
+    if ran_java {
+        let [row] = cluster.om.rows(&tables::DELETED).try_into().unwrap();
+        let deleted = cluster.om.row(&tables::DELETED, &row).unwrap();
+        cluster.om.edit(|ns| {
+            ns.put(&tables::DELETED, row.replace("/dir/", "/"), &deleted);
+            ns.remove(&tables::DELETED, row.clone());
+        });
+    }
+    cluster.om.rules.agreed.level = FeatureLevel::CURRENT;
+    cluster.snapshot("two");
+    cluster
+}
+
+#[test]
+fn a_member_that_names_deleted_rows_differently_frees_no_block_of_a_migrated_snapshot() {
+    for leader_ran_java in [false, true] {
+        let mut leader = member_with_overwritten_file(leader_ran_java);
+        let mut follower = member_with_overwritten_file(!leader_ran_java);
+        let logged = leader.om.log.as_ref().unwrap().len();
+        while leader.snapshot_step(100) {}
+        for (_, request) in leader.om.log.as_ref().unwrap()[logged..].iter().cloned() {
+            follower.apply(request);
+        }
+
+        follower.settle();
+        assert!(follower.freed.is_empty() && follower.om.rows(&tables::DELETED).is_empty());
+        assert_eq!(follower.info("one").exclusive_size(), 1);
+        follower.om.ok(delete_snapshot("one"));
+        follower.settle();
+        assert_eq!((follower.freed.len(), follower.om.bucket().snapshot_used_bytes()), (1, 0));
+    }
+}
