@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::{Message, Oneof};
 
 use crate::snapshot::Restore;
+use crate::usage::{ContainerQuery, UsageQuery};
 use crate::{OmRequest, Type};
 
 /// The method of `OzoneManagerProtocol`.
@@ -28,11 +29,17 @@ pub enum Extended {
     /// Renames to an exact name.
     #[prost(message, tag = "108")]
     Move(Move),
+    /// Reads the size of a path.
+    #[prost(message, tag = "120")]
+    Usage(UsageQuery),
+    /// Reads the keys of a container.
+    #[prost(message, tag = "121")]
+    ContainerKeys(ContainerQuery),
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Envelope {
-    #[prost(oneof = "Extended", tags = "105, 107, 108")]
+    #[prost(oneof = "Extended", tags = "105, 107, 108, 120, 121")]
     request: Option<Extended>,
 }
 
@@ -108,12 +115,22 @@ impl Extended {
         Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.request
     }
 
-    /// The volume and the bucket that it changes.
+    /// Whether it is served without the log.
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Usage(_) | Self::ContainerKeys(_))
+    }
+
+    /// The volume and the bucket that it is about; empty where it names none.
     pub fn bucket(&self) -> (&str, &str) {
         match self {
             Self::Restore(Restore { volume, bucket, .. })
             | Self::Append(Append { volume, bucket, .. })
             | Self::Move(Move { volume, bucket, .. }) => (volume, bucket),
+            Self::Usage(query) => {
+                let (volume, bucket, _) = query.parts();
+                (volume, bucket)
+            }
+            Self::ContainerKeys(_) => ("", ""),
         }
     }
 
@@ -123,6 +140,8 @@ impl Extended {
             Self::Restore(_) => "RESTORE_SNAPSHOT",
             Self::Append(_) => "APPEND_FILE",
             Self::Move(_) => "RENAME_KEY",
+            Self::Usage(_) => "GET_USAGE",
+            Self::ContainerKeys(_) => "LIST_CONTAINER_KEYS",
         }
     }
 
@@ -137,6 +156,8 @@ impl Extended {
             Self::Move(Move { from, to, overwrites, .. }) => {
                 format!("key={from}, toKeyName={to}, overwrite={overwrites}")
             }
+            Self::Usage(query) => format!("key={}", query.parts().2),
+            Self::ContainerKeys(query) => return format!("containerId={}", query.container),
         };
         let (volume, bucket) = self.bucket();
         format!("volume={volume}, bucket={bucket}, {own}")

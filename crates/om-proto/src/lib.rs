@@ -14,6 +14,7 @@ pub mod partial;
 pub mod recovery;
 pub mod s3;
 pub mod snapshot;
+pub mod usage;
 
 mod messages {
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));

@@ -32,6 +32,7 @@ pub mod settings;
 pub mod snapshot;
 pub mod tenant;
 mod trust;
+pub mod usage;
 pub mod user;
 pub mod volume;
 
