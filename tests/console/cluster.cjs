@@ -6,7 +6,7 @@ const fs = require("node:fs");
 const http = require("node:http");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
-const { cluster, daemon, eventually, follow, inspect, launch, open, rows, title } = require("./harness.cjs");
+const { cluster, daemon, eventually, follow, inspect, launch, open, press, reported, rows, title } = require("./harness.cjs");
 
 /** The name of the data directory, which appears in the paths of the disks. */
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -49,6 +49,7 @@ describe("the console", () => {
       await rows(page, "Ozone Managers and SCMs", 2);
       await page.getByText("3 of 3").waitFor();
       await page.getByText("Take one with").waitFor();
+      await page.getByText("It needs 10 minutes of history.").waitFor();
 
       await page.locator(".chart.writtenBytes").getByText("0 B/s").first().waitFor({ state: "attached" });
       await put("second");
@@ -63,6 +64,7 @@ describe("the console", () => {
       const page = await open(t, browser, local.url);
       await follow(page, "Datanodes");
       await rows(page, "datanodes", 3);
+      await page.getByText("Balanced", { exact: true }).waitFor();
       await inspect(page, "datanodes");
       const id = await page.locator("tbody .id").first().textContent();
       await page.getByRole("searchbox").fill(id);
@@ -137,8 +139,17 @@ describe("the console", () => {
       await inspect(page, "containers");
       await link.click();
       await rows(page, "Replicas", 2);
-      await page.getByRole("heading", { name: "What SCM does with it" }).waitFor();
+      await page.getByRole("heading", { name: "Why it has 2 replicas" }).waitFor();
+      await page.getByRole("link", { name: "/vol/bucket/first" }).waitFor();
       await inspect(page, "container");
+
+      await local.ozone("sh", "bucket", "convert", "/vol/bucket", "--type", "EC", "--replication", "rs-3-2-1024k");
+      await follow(page, "Activity");
+      await page.locator("li", { hasText: new RegExp(`#${container}Under replicated.+`) }).waitFor();
+      await page.locator("li", { hasText: /\/vol\/bucket.*to EC\/rs-3-2-1024k/ }).waitFor();
+      await rows(page, "datanodes", 2);
+      await inspect(page, "activity");
+      await local.ozone("sh", "bucket", "convert", "/vol/bucket", "--cancel");
 
       await follow(page, "Overview");
       await title(page, /^\d+ problems?$/);
@@ -168,7 +179,7 @@ describe("the console", () => {
     });
   });
 
-  test("of a secure cluster admits only administrators", async (t) => {
+  test("of a secure cluster shows its state to administrators, and acts with the permissions of other users", async (t) => {
     const local = await cluster("secure", [], ["--secure", "--datanodes", "1"]);
     t.after(local.stop);
     const clusterKeys = path.join(
@@ -181,7 +192,15 @@ describe("the console", () => {
     const admin = () => local.ozone("keys", "header");
     const status = async (call, headers) => (await fetch(local.url + call, { headers })).status;
     const header = (line) => Object.fromEntries([line.trim().split(": ")]);
-    for (const call of ["api/v1/clusterState", "console/cluster", "console/disks", "console/traffic"]) {
+    for (const call of [
+      "api/v1/clusterState",
+      "console/cluster",
+      "console/disks",
+      "console/traffic",
+      "console/activity",
+      "api/v1/volumes",
+      "console/users",
+    ]) {
       const visitors = [{}, { "X-Console-Session": "0".repeat(64) }, header(alice), header(await admin())];
       assert.deepEqual(await Promise.all(visitors.map((headers) => status(call, headers))), [401, 401, 403, 200], call);
     }
@@ -192,10 +211,46 @@ describe("the console", () => {
       await page.getByLabel("Authorization header").fill(line.trim());
       await page.getByRole("button", { name: "Log in" }).click();
     };
-    await logIn(alice);
-    await page.getByRole("alert").getByText("access denied for user alice").waitFor();
+    await logIn("Bearer x");
+    await page.getByRole("alert").getByText("the header is invalid").waitFor();
     await inspect(page, "login");
+    await logIn(alice);
+    await page.getByText("access denied for user alice").waitFor();
+
+    await local.ozone("sh", "volume", "create", "/team", "--user", "alice");
+    await local.ozone("sh", "bucket", "create", "/team/own", "--user", "alice");
+    await local.ozone("fs", "-mkdir", "-p", "/private/bucket/folder");
+    await local.ozone("sh", "volume", "addacl", "/private", "-a", "user:carol:r");
+    await local.ozone("sh", "bucket", "setacl", "/private/bucket", "-a", "user:carol:rl");
+    await page.goto(`${local.url}#/volumes?path=/team/own&view=snapshots`);
+    await press(page, "Take snapshot");
+    await reported(page, "Took the snapshot");
+    await eventually(() => assert.match(local.auditLog("om"), /user=alice[ @].*op=CREATE_SNAPSHOT.*SUCCESS/));
+    await page.goto(`${local.url}#/volumes?path=/private/bucket`);
+    await title(page, "Access denied");
+    const asAlice = (call, change) =>
+      fetch(`${local.url}console/${call}`, { headers: header(alice), ...(change && { method: "PUT", body: JSON.stringify(change) }) });
+    assert.equal((await asAlice("snapshots?path=/private/bucket", { change: "create", name: "taken" })).status, 403);
+    assert.equal((await asAlice("users", { change: "addUser", user: "carol" })).status, 403);
+    assert.equal((await asAlice("container-keys/1")).status, 403);
+
+    // A Deny in her policy applies, although she owns the bucket.
+    const keys = await local.ozone("-D", `ozonide.security.key.file=${aliceKeys}`, "s3", "getsecret", "-e");
+    const deny = path.join(local.home, "deny.json");
+    fs.writeFileSync(deny, JSON.stringify({ Statement: { Effect: "Deny", Action: "s3:ListBucket", Resource: "*" } }));
+    await local.ozone("sh", "bucket", "create", "/s3v/hers", "--user", "alice");
+    await local.ozone("sh", "volume", "addacl", "/s3v", "-a", "user:alice:rl");
+    await local.ozone("sh", "bucket", "addacl", "/s3v/hers", "-a", "user:alice:a");
+    assert.equal((await asAlice("volumes?path=/s3v/hers/")).status, 200);
+    await local.ozone("admin", "policy", "set", "alice", "blind", deny);
+    assert.equal((await asAlice("volumes?path=/s3v/hers/")).status, 403);
+
+    await press(page, "Log out");
+    await page.goto(`${local.url}#/volumes?path=/private/bucket&view=readers`);
     await logIn(await admin());
+    await page.getByRole("row", { name: /^user carol Allowed/ }).waitFor();
+    await inspect(page, "readers-by-acl");
+    await follow(page, "Overview");
     await title(page, "No problems");
     await follow(page, "Disks");
     await rows(page, "disks", 1);
@@ -207,12 +262,11 @@ describe("the console", () => {
     assert.equal(await status("console/cluster", session), 401);
 
     // An access key opens the data pages, and only those.
-    const keys = await local.ozone("-D", `ozonide.security.key.file=${aliceKeys}`, "s3", "getsecret", "-e");
     const [accessKey, secret] = [...keys.matchAll(/='?([^'\n]+)/g)].map((match) => match[1]);
     const logInToS3 = (body) => fetch(`${local.url}console/s3/session`, { method: "PUT", body: JSON.stringify(body) });
     assert.equal((await logInToS3({ accessKey, secret: "wrong" })).status, 403);
     const s3 = { "X-Console-Session": (await (await logInToS3({ accessKey, secret })).json()).token };
     assert.notEqual(await status("console/s3/request", s3), 401);
-    assert.equal(await status("console/cluster", s3), 401);
+    for (const call of ["console/cluster", "console/volumes"]) assert.equal(await status(call, s3), 401);
   });
 });

@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
-const { cluster, eventually, inspect, launch, open, rows, title } = require("./harness.cjs");
+const { cluster, eventually, inspect, launch, open, press, reported, rows, title } = require("./harness.cjs");
 
 const HOSTILE = "<img src=x onerror=alert(1)> a+b&c=%41#?é.html";
 const SCRIPT = "<script>alert(1)</script>";
@@ -22,9 +22,6 @@ describe("the data pages", () => {
     }
   });
   after(() => Promise.all([browser.close(), local.stop()]));
-
-  const press = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
-  const reported = (page, text) => page.locator("#activity").getByText(text).waitFor();
 
   async function logIn(page, user, secret = secrets[user]) {
     await page.getByLabel("Access key").fill(user);
@@ -154,6 +151,42 @@ describe("the data pages", () => {
     assert.match(await page.locator("tbody tr").first().textContent(), /Latest/);
     assert.equal(await page.locator("pre").textContent(), "old");
     await inspect(page, "data-object");
+  });
+
+  test("an owner sets versioning, lifecycle rules and the policy, and deletes an object", async (t) => {
+    const alice = await bucketOfAlice("managed", { "logs/a": "a", "logs/b": "b" });
+    const setting = async (name) => (await alice("GET", { path: "managed", [name]: "" })).text();
+    const page = await visit(t, "alice", { bucket: "managed", prefix: "logs/" }, /status of 40[04]/);
+    await press(page.getByRole("row", { name: /^a / }), "Delete");
+    await rows(page, "Objects", 1);
+    assert.equal((await alice("HEAD", { path: "managed/logs/a" })).status, 404);
+    await eventually(() => assert.match(local.auditLog("s3g"), /user=alice .*op=DELETE_KEY.*logs\/a/));
+
+    await page.getByRole("link", { name: "Bucket settings" }).click();
+    await press(page, "Enable");
+    await page.getByRole("button", { name: "Suspend" }).waitFor();
+    for (const [count, kind, prefix] of [
+      [1, "Delete objects", "<b>&logs/"],
+      [2, "Abort incomplete uploads", ""],
+    ]) {
+      await page.getByLabel("New rule").selectOption(kind);
+      await page.getByLabel("Prefix").fill(prefix);
+      await page.getByLabel("After days").fill("30");
+      await press(page, "Add rule");
+      await rows(page, "Lifecycle rules", count);
+    }
+    await press(page, "Save policy");
+    await page.getByRole("button", { name: "Remove policy" }).waitFor();
+    assert.match(await setting("policy"), /arn:aws:s3:::managed/);
+    await inspect(page, "data-settings");
+    await press(page.getByRole("row", { name: "Delete objects after 30 days Prefix <b>&logs/" }), "Remove");
+    await rows(page, "Lifecycle rules", 1);
+    assert.match(await setting("lifecycle"), /^(?![\s\S]*<Expiration>)[\s\S]*<DaysAfterInitiation>30</);
+    await page.getByLabel("Bucket policy").fill("{");
+    await press(page, "Save policy");
+    await reported(page, "MalformedPolicy");
+    await press(page, "Remove policy");
+    await page.getByText("The bucket has no policy.").waitFor();
   });
 
   test("a user can do only what the bucket's policy allows, and reads why", async (t) => {

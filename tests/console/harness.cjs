@@ -12,7 +12,7 @@ const axe = require("axe-core");
 const { chromium } = require("playwright-core");
 
 const { OZONE, CHROMIUM, SCREENSHOTS } = process.env;
-const PATIENCE_MS = 120_000;
+const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 120_000);
 const WIDE = { width: 1280, height: 800 };
 const NARROW = { width: 390, height: 800 };
 
@@ -59,7 +59,7 @@ async function cluster(name, settings, options) {
   const data = path.join(home, name);
   const conf = path.join(data, "conf");
   const words = [
-    ...settings.flatMap((setting) => ["-D", setting]),
+    ...[...settings, `ozonide.audit.dir=${home}`].flatMap((setting) => ["-D", setting]),
     "local",
     "run",
     "--data-dir",
@@ -72,7 +72,16 @@ async function cluster(name, settings, options) {
   const running = await daemon([...words, "--startup-timeout", "120", ...options], /^ {2}console +(\S+)$[\s\S]*Ctrl-C/m);
   const env = { ...process.env, OZONE_CONF_DIR: conf };
   const ozone = async (...words) => (await promisify(execFile)(OZONE, words, { env, timeout: PATIENCE_MS })).stdout;
-  return { ...running, home, data, conf, ozone };
+  const put = (key, size) => {
+    const file = path.join(home, "content");
+    fs.writeFileSync(file, Buffer.alloc(size, "x"));
+    return ozone("sh", "key", "put", key, file);
+  };
+  const auditLog = (daemon) => {
+    const files = fs.readdirSync(home).filter((file) => file.startsWith(`${daemon}-audit`));
+    return files.map((file) => fs.readFileSync(path.join(home, file), "utf8")).join("");
+  };
+  return { ...running, home, data, conf, ozone, put, auditLog };
 }
 
 function launch() {
@@ -127,7 +136,9 @@ async function inspect(page, name) {
 
 const title = (page, name) => page.getByRole("heading", { level: 1, name }).waitFor();
 const follow = (page, name) => page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+const press = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
+const reported = (page, text) => page.locator("#activity").getByText(text).waitFor();
 const rows = (page, name, count) =>
   eventually(async () => assert.equal(await page.getByRole("group", { name, exact: true }).locator("tbody tr").count(), count));
 
-module.exports = { cluster, daemon, eventually, follow, inspect, launch, open, rows, title };
+module.exports = { cluster, daemon, eventually, follow, inspect, launch, open, press, reported, rows, title };

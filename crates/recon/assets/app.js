@@ -1,8 +1,9 @@
 // Chooses the page by the address, and refreshes it while it is visible.
 
+import { activityPage } from "./activity.js";
 import { submit } from "./changes.js";
 import { containerPage, containersPage } from "./containers.js";
-import { dataPage } from "./data.js";
+import { loginPage as accessKeyPage, dataPage } from "./data.js";
 import { datanodePage, datanodesPage, disksPage } from "./datanodes.js";
 import { html, update } from "./dom.js";
 import { clock, counted, messageOf } from "./format.js";
@@ -11,6 +12,8 @@ import { overviewPage } from "./overview.js";
 import { pipelinesPage } from "./pipelines.js";
 import * as s3 from "./s3.js";
 import { get, hasSession, logOut, Rejection } from "./server.js";
+import { usersPage } from "./users.js";
+import { volumesPage } from "./volumes.js";
 import { badge, here, toneOf } from "./widgets.js";
 
 const REFRESH_MS = 2500;
@@ -22,6 +25,13 @@ const PAGES = new Map([
   ["pipelines", pipelinesPage],
   ["containers", containersPage],
   ["containers/", containerPage],
+  ["activity", activityPage],
+]);
+/** These pages have forms, are open to other users than administrators, and load only on request. */
+const STILL_PAGES = new Map([
+  ["data", dataPage],
+  ["volumes", volumesPage],
+  ["users", usersPage],
 ]);
 
 const element = (/** @type {string} */ selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
@@ -44,10 +54,19 @@ function failurePage(title, message) {
   };
 }
 
+/** @type {(error: unknown, title: string) => Page} */
+function rejectionPage(error, title) {
+  if (!(error instanceof Rejection)) return failurePage(title, messageOf(error));
+  if (error.status === 401)
+    return error.wantsAccessKey ? accessKeyPage("Log in as an administrator") : loginPage(error.wantsKerberos, loginError);
+  return failurePage({ 403: "Access denied", 404: "Not found" }[error.status] ?? title, error.message);
+}
+
 /** @type {(section: string, id: string, query: URLSearchParams) => Promise<{page: Page, status: Content, cluster?: Cluster, waits?: boolean}>} */
 async function load(section, id, query) {
-  // The data pages are for all users, and load only on request.
-  if (section === "data") return { page: await dataPage(query), status: null, waits: true };
+  const still = STILL_PAGES.get(section);
+  if (still)
+    return { page: await still(query).catch((error) => rejectionPage(error, "Failed to load this page")), status: null, waits: true };
   /** @type {Cluster} */
   let cluster;
   try {
@@ -57,8 +76,7 @@ async function load(section, id, query) {
       const page = failurePage("The console does not respond", "The state of the cluster is unknown. This page keeps trying.");
       return { page, status: badge("critical", "Disconnected") };
     }
-    if (error.status === 401) return { page: loginPage(error.wantsKerberos, loginError), status: null, waits: true };
-    return { page: failurePage(error.status === 403 ? "Access denied" : "Failed to examine the cluster", error.message), status: null };
+    return { page: rejectionPage(error, "Failed to examine the cluster"), status: null, waits: error.status === 401 };
   }
   const status = badge(toneOf(cluster.status), cluster.problems.length === 0 ? "Healthy" : counted(cluster.problems.length, "problem"));
   const render = PAGES.get(id ? `${section}/` : section);
@@ -75,13 +93,13 @@ async function refresh() {
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = link.getAttribute("href") === `#/${section}` ? "page" : null;
   }
-  const place = section === "data" ? location.hash : path;
+  const place = STILL_PAGES.has(section) ? location.hash : path;
   const isNewPage = place !== shownPlace;
   main.ariaBusy = String(isNewPage);
   const { page, status, cluster, waits } = await load(section, id, new URLSearchParams(search));
   if (own !== turn) return;
 
-  if (isNewPage || section === "data") main.replaceChildren();
+  if (isNewPage || STILL_PAGES.has(section)) main.replaceChildren();
   update(main, page.content);
   update(element("#status"), status && html("a", { href: "#/" }, status));
   update(element("footer"), cluster && `Ozonide ${cluster.version} · state of ${clock(cluster.timeMs)}`);
@@ -108,7 +126,9 @@ main.addEventListener("submit", async (event) => {
   } else if (form.dataset.action) {
     await submit(form, values, refresh);
   } else {
-    location.hash = here({ ...values, page: "" });
+    const place = here({ ...values, page: "" });
+    if (place === location.hash) await refresh();
+    else location.hash = place;
   }
 });
 element("#logout").addEventListener("click", () => Promise.allSettled([logOut(), s3.logOut()]).then(refresh));

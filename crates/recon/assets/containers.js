@@ -3,15 +3,19 @@
 import { html } from "./dom.js";
 import { bytes, counted, duration, label, number } from "./format.js";
 import { get } from "./server.js";
+import { volumesLink } from "./volumes.js";
 import {
+  badge,
   blockLayer,
   card,
   datanodeLink,
   datanodesOf,
   empty,
   explanation,
+  failed,
   heading,
   here,
+  pager,
   search,
   state,
   switcher,
@@ -24,7 +28,7 @@ const LIFE_CYCLE = ["OPEN", "CLOSING", "QUASI_CLOSED", "CLOSED", "DELETING", "DE
 const SAMPLES_SHOWN = 20;
 
 /** @param {string | number} id */
-function containerLink(id) {
+export function containerLink(id) {
   return html("a", { href: `#/containers/${id}`, class: "container" }, `#${id}`);
 }
 
@@ -70,7 +74,6 @@ export async function containersPage({ cluster, query }) {
     { title: "In this state", cell: (row) => inState(cluster, row), isNumber: true },
   ];
   const none = wanted || start ? "No containers match." : "There are no containers yet. The first write creates one.";
-  const pager = [start && html("a", { href: here({ start: "" }) }, "First"), next && html("a", { href: here({ start: next }) }, "Next")];
   const content = [
     heading("Containers", search("start", "From container id", query)),
     card("Health", null, unhealthy(storage)),
@@ -78,14 +81,39 @@ export async function containersPage({ cluster, query }) {
       "Containers by id",
       switcher("State", states),
       containers.length > 0 ? table("Containers", columns, containers) : empty(none),
-      (start || next) && html("p", { class: "pager" }, pager),
+      pager("start", start, next),
     ),
   ];
   return { title: "Containers", content };
 }
 
+/** @type {(id: string, page: string) => Promise<Content>} */
+async function keysOf(id, page) {
+  /** @type {{keys: ContainerKey[], next: string | null}} */
+  const { keys, next } = await get(`container-keys/${encodeURIComponent(id)}?${new URLSearchParams({ page })}`);
+  /** @type {Column<ContainerKey>[]} */
+  const columns = [
+    {
+      title: "Key",
+      cell: ({ path, version }) => [
+        html("a", { href: volumesLink(path.replace(/[^/]*$/, "")), class: "name" }, path),
+        version && [" ", badge("neutral", `Version ${version}`)],
+      ],
+    },
+    { title: "Size", cell: (row) => bytes(row.bytes), isNumber: true },
+    { title: "Blocks here", cell: (row) => number(row.blocks), isNumber: true },
+  ];
+  return [
+    keys.length > 0 ? table("Keys", columns, keys) : empty(page || next ? "There are no keys on this page." : "No key has blocks here."),
+    pager("page", page, next),
+    html("p", { class: "muted legend" }, "Open keys, incomplete uploads and keys that only snapshots have are not listed."),
+  ];
+}
+
 /** @type {(visit: Visit) => Promise<Page>} */
-export async function containerPage({ cluster, id }) {
+export async function containerPage({ cluster, id, query }) {
+  const hasOm = cluster.ozoneManagers.some((member) => member.role === "LEADER");
+  const keys = hasOm ? keysOf(id, query.get("page") ?? "").catch(failed("list the keys")) : empty("Unknown until an Ozone Manager leads.");
   /** @type {{container: Container, replicas: Replica[], explanation: string[]}} */
   const view = await get(`containers/${encodeURIComponent(id)}`);
   const { container, replicas } = view;
@@ -110,12 +138,16 @@ export async function containerPage({ cluster, id }) {
       tile("Used", bytes(container.usedBytes), `in ${counted(container.blocks, "block")}`),
       tile("In this state", inState(cluster, container)),
     ),
-    explanation("What SCM does with it", view.explanation),
+    explanation(
+      replicas.length === container.expectedReplicas ? "What SCM does with it" : `Why it has ${counted(replicas.length, "replica")}`,
+      view.explanation,
+    ),
     card(
       "Replicas by datanode",
       null,
       replicas.length > 0 ? table("Replicas", columns, replicas) : empty("No datanode has reported a replica."),
     ),
+    card("Keys", null, await keys),
   ];
   return { title: `Container ${container.id}`, content };
 }

@@ -1,9 +1,10 @@
 // The pages of S3 buckets, folders and objects. Their forms are handled in changes.js.
 
+import { settings } from "./bucket.js";
 import { html } from "./dom.js";
-import { bytes, messageOf } from "./format.js";
+import { bytes, date } from "./format.js";
 import { children, decoded, field, request, user, xml } from "./s3.js";
-import { badge, card, empty, heading, here, prose, search, switcher, table, tile } from "./widgets.js";
+import { badge, button, card, empty, failed, form, heading, here, pager, prose, search, switcher, table, tile } from "./widgets.js";
 
 const ENTRIES_PER_PAGE = "100";
 const TEXT_PREVIEW_BYTES = 64 * 1024;
@@ -21,33 +22,25 @@ export function dataLink(query) {
   return `#/data?${new URLSearchParams(query)}`;
 }
 
-/** @param {string | null | undefined} time */
-function date(time) {
-  return time ? new Date(time).toLocaleString() : "";
-}
-
-/** @type {(action: string, values: Record<string, string>, ...content: Content[]) => Element} */
-function form(action, values, ...content) {
-  // JSON keeps line breaks in names as they are.
-  return html("form", { "data-action": action, "data-values": JSON.stringify(values) }, content);
-}
-
-/** @type {(what: string) => (error: unknown) => Element} */
-function failed(what) {
-  return (error) => html("p", { class: "empty error" }, `Failed to ${what}: ${messageOf(error)}`);
-}
-
 /** @type {(query: URLSearchParams) => Promise<Page>} */
 export async function dataPage(query) {
   URL.revokeObjectURL(imageUrl);
   const [bucket, key] = [query.get("bucket"), query.get("key")];
-  const page = user() && (await (!bucket ? bucketsPage() : key ? objectPage(bucket, key) : folderPage(bucket, query)));
+  const page =
+    user() &&
+    (await (!bucket
+      ? bucketsPage()
+      : key
+        ? objectPage(bucket, key)
+        : query.has("settings")
+          ? settingsPage(bucket)
+          : folderPage(bucket, query)));
   // The session may have ended meanwhile.
   return page && user() ? page : loginPage();
 }
 
 /** @returns {Page} */
-function loginPage() {
+export function loginPage(title = "Log in to browse data") {
   const fields = form(
     "logIn",
     {},
@@ -64,7 +57,7 @@ function loginPage() {
     html("input", { id: "secret", name: "secret", type: "password", autocomplete: "current-password", required: "" }),
     html("button", { class: "primary" }, "Log in"),
   );
-  return { title: "Log in", content: html("div", { class: "card login" }, html("h1", {}, "Log in to browse data"), fields) };
+  return { title: "Log in", content: html("div", { class: "card login" }, html("h1", {}, title), fields) };
 }
 
 /** @returns {Promise<Page>} */
@@ -121,6 +114,17 @@ async function listFolder(bucket, prefix, from, withDeleted) {
   return { entries: [...folders, ...objects], next: field(root, "IsTruncated") === "true" ? next : "" };
 }
 
+/** @type {(bucket: string) => Promise<Page>} */
+async function settingsPage(bucket) {
+  const title = `Settings of ${bucket}`;
+  return { title, content: [trail(bucket, ""), heading(title), await settings(bucket)] };
+}
+
+/** @type {(path: string) => Element} */
+function deleteButton(path) {
+  return button("Delete", "deleteObject", { path }, `Delete ${path}? Without versioning, this cannot be undone.`);
+}
+
 /** @type {(bucket: string, query: URLSearchParams) => Promise<Page>} */
 async function folderPage(bucket, query) {
   const [prefix, from, withDeleted] = [query.get("prefix") ?? "", query.get("page"), query.has("deleted")];
@@ -132,12 +136,16 @@ async function folderPage(bucket, query) {
     { title: "Name", cell: (row) => [link(row), row.isDeleted && [" ", badge("neutral", "Deleted")]] },
     { title: "Size", cell: (row) => row.size && bytes(Number(row.size)), isNumber: true },
     { title: "Modified", cell: (row) => date(row.modified), isNumber: true },
+    {
+      title: "Actions",
+      cell: (row) => !row.isFolder && !row.isDeleted && html("div", { class: "actions" }, deleteButton(`${bucket}/${row.name}`)),
+      isNumber: true,
+    },
   ];
   const listing = await listFolder(bucket, wanted, from, withDeleted).then(({ entries, next }) => {
     const rows = entries.filter((entry) => entry.name !== prefix);
-    const pager = [from && html("a", { href: here({ page: "" }) }, "First"), next && html("a", { href: here({ page: next }) }, "Next")];
     const none = wanted === prefix ? "There are no objects here." : "No name begins like this.";
-    return [rows.length > 0 ? table("Objects", columns, rows) : empty(none), (from || next) && html("p", { class: "pager" }, pager)];
+    return [rows.length > 0 ? table("Objects", columns, rows) : empty(none), pager("page", from, next)];
   }, failed("list the objects"));
   const views = switcher("Objects to show", [
     { text: "Current", href: here({ deleted: "", page: "" }), isCurrent: !withDeleted },
@@ -147,7 +155,11 @@ async function folderPage(bucket, query) {
   const title = prefix.split("/").at(-2) || bucket;
   const content = [
     prefix ? trail(bucket, prefix.replace(/[^/]*\/$/, "")) : html("p", { class: "trail" }, html("a", { href: "#/data" }, "Buckets"), " / "),
-    heading(title, search("filter", "Name begins with", query)),
+    heading(
+      title,
+      html("a", { href: dataLink({ bucket, settings: "1" }), class: "aside" }, "Bucket settings"),
+      search("filter", "Name begins with", query),
+    ),
     card("Upload", form("upload", { bucket, prefix }, files, html("button", { class: "primary" }, "Upload"))),
     card("Objects", views, listing),
   ];
@@ -218,7 +230,7 @@ async function latest(path) {
     html("div", { class: "tiles" }, tile("Size", bytes(size), type), tile("Modified", date(head.getResponseHeader("Last-Modified")))),
     card(
       "Preview",
-      form("download", { path }, html("button", { class: "primary" }, "Download")),
+      html("div", { class: "actions" }, deleteButton(path), form("download", { path }, html("button", { class: "primary" }, "Download"))),
       await preview(path, type, size).catch(failed("read the object")),
     ),
     card(

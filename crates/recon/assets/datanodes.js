@@ -27,6 +27,8 @@ import {
 
 /** With more datanodes, a rack shows narrow columns without names. */
 const NAMED_MAX = 12;
+/** The default threshold of Ozone's balancers. */
+const IMBALANCE = 0.1;
 
 /**
  * The one thing to know about its state.
@@ -88,6 +90,45 @@ function column(node) {
   return html("a", { href: `#/datanodes/${encodeURIComponent(node.id)}`, class: tone, title, "aria-label": title, tabindex: -1 }, bar);
 }
 
+/**
+ * All of them from the fullest to the emptiest, against their average.
+ * @template {Space} Row
+ * @param {string} noun
+ * @param {Row[]} all
+ * @param {(row: Row) => Content} name
+ */
+function balance(noun, all, name) {
+  const rows = all.filter((row) => row.capacityBytes > 0).sort((a, b) => fullness(b) - fullness(a));
+  const [first, last] = [rows[0], rows.at(-1)];
+  if (!first || !last || first === last) return null;
+  const sum = (/** @type {keyof Space} */ of) => rows.reduce((total, row) => total + row[of], 0);
+  const mean = 1 - sum("remainingBytes") / sum("capacityBytes");
+  const isOff = (/** @type {Row} */ row) => Math.abs(fullness(row) - mean) > IMBALANCE;
+  const width = rows.length > 200 ? 1 : 0.85;
+  const bars = (/** @type {boolean} */ off) =>
+    rows.map((row, x) => (isOff(row) === off ? `M${x},100v${(-100 * fullness(row)).toFixed(1)}h${width}V100Z` : "")).join("");
+  const count = rows.filter(isOff).length;
+  const summary = `${counted(count, noun)} more than ${IMBALANCE * 100} points from the average`;
+  return card(
+    "Balance",
+    count > 0 ? badge("warning", "Unbalanced") : badge("ok", "Balanced"),
+    svg(
+      "svg",
+      { class: "balance", viewBox: `0 0 ${rows.length - 1 + width} 100`, preserveAspectRatio: "none", role: "img", "aria-label": summary },
+      svg("path", { d: bars(false) }),
+      svg("path", { class: "warning", d: bars(true) }),
+      svg("path", { class: "mean", d: `M0,${100 - mean * 100}h${rows.length}` }),
+    ),
+    html(
+      "div",
+      { class: "extremes muted" },
+      html("span", {}, `Fullest, ${percent(fullness(first))}: `, name(first)),
+      html("span", {}, `Average ${percent(mean)}${count > 0 ? `; ${summary}` : ""}`),
+      html("span", {}, `Emptiest, ${percent(fullness(last))}: `, name(last)),
+    ),
+  );
+}
+
 function legend() {
   return html(
     "p",
@@ -116,6 +157,11 @@ export async function datanodesPage({ cluster, query }) {
   ];
   const content = [
     heading("Datanodes", search("filter", "Host, id, rack or state", query)),
+    balance(
+      "datanode",
+      rows.filter((node) => node.health !== "DEAD" && node.operationalState === "IN_SERVICE"),
+      datanodeLink,
+    ),
     html("div", { class: "card" }, list("datanodes", columns, rows, query, "State"), legend()),
   ];
   return { title: "Datanodes", content };
@@ -188,6 +234,7 @@ export async function disksPage({ cluster, query }) {
     heading("Disks", search("filter", "Host, directory or state", query)),
     unreachable.length > 0 &&
       html("p", { class: "notice warning" }, `Failed to read the disks of ${counted(unreachable.length, "datanode")}:`, examples),
+    balance("disk", rows, (disk) => datanodeLink(node(disk.datanode))),
     html("div", { class: "card" }, list("disks", columns, rows, query, "Full"), legend()),
   ];
   return { title: "Disks", content };

@@ -32,6 +32,11 @@ export function counted(count, noun) {
   return `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
+/** @param {string | number | null | undefined} time */
+export function date(time) {
+  return time ? new Date(time).toLocaleString() : "";
+}
+
 /** @param {number} timeMs */
 export function clock(timeMs) {
   return new Date(timeMs).toLocaleTimeString();

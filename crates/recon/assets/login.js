@@ -14,13 +14,13 @@ export function loginPage(wantsKerberos, error) {
     html(
       "p",
       {},
-      prose("Run `ozone keys header` as an administrator, and paste the line that it prints. The line is valid for five minutes."),
+      prose("Run `ozone keys header` with your key file, and paste the line that it prints. The line is valid for five minutes."),
     ),
     html("label", { for: "header" }, "Authorization header"),
     html("input", { id: "header", name: "header", type: "password", autocomplete: "off", required: "" }),
     html("p", { role: "alert", class: "error" }, error),
     html("button", { class: "primary" }, "Log in"),
-    html("p", { class: "muted" }, "Other users can ", html("a", { href: "#/data" }, "browse data"), " with an S3 access key."),
+    html("p", { class: "muted" }, "You can also ", html("a", { href: "#/data" }, "browse data"), " with an S3 access key."),
   );
   const content = html("div", { class: "card login" }, html("h1", {}, "Log in"), wantsKerberos ? html("p", {}, prose(kerberos)) : form);
   return { title: "Log in", content };

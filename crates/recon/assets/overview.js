@@ -10,6 +10,7 @@ import { badge, card, empty, here, meter, otherBytes, prose, state, switcher, ta
 const PROBLEMS_SHOWN = 5;
 /** More datanodes get the whole width. */
 const BESIDE_MAX = 60;
+const YEAR_SECONDS = 365 * 86_400;
 const UNKNOWN = "Unknown";
 const SPANS = [
   { text: "15 min", minutes: 15 },
@@ -95,11 +96,16 @@ function problem({ severity, subject, message, forSeconds, clusterAction, advice
 }
 
 /** @type {(cluster: Cluster) => Content} */
-function tiles({ storage, estimatedKeys }) {
+function tiles({ storage, estimatedKeys, forecast }) {
   const keys =
     estimatedKeys === null
       ? tile("Keys", UNKNOWN, "No Ozone Manager leader reports its metrics.")
-      : tile("Keys", `About ${number(estimatedKeys)}`, "an estimate of the OM's database");
+      : tile(
+          "Keys",
+          `About ${number(estimatedKeys)}`,
+          "an estimate of the OM's database",
+          html("a", { href: "#/volumes" }, "What takes the space"),
+        );
   if (!storage) return [tile("Storage", UNKNOWN, "No SCM leader responds."), keys];
   const { datanodes, containers, pendingDeletionBytes } = storage;
   const healthy = datanodes.filter((node) => condition(node).tone === "ok").length;
@@ -113,6 +119,7 @@ function tiles({ storage, estimatedKeys }) {
       otherBytes(storage) > storage.capacityBytes / 100 && `${bytes(otherBytes(storage))} in other files`,
       pendingDeletionBytes ? `${bytes(pendingDeletionBytes)} pending deletion` : null,
     ),
+    fullIn(forecast),
     tile(
       "Datanodes",
       `${number(healthy)} of ${number(datanodes.length)}`,
@@ -122,6 +129,21 @@ function tiles({ storage, estimatedKeys }) {
     keys,
     backup(storage.recovery),
   ];
+}
+
+/** @param {Cluster["forecast"]} forecast */
+function fullIn(forecast) {
+  if (!forecast) return tile("Forecast", "Sampling…", "It needs 10 minutes of history.");
+  const { secondsUntilFull: left, bytesPerDay, observedSeconds } = forecast;
+  const basis = `in the last ${duration(observedSeconds)}`;
+  if (left === null)
+    return tile("Forecast", "No growth", bytesPerDay < 0 ? `Data shrank by ${bytes(-bytesPerDay)} a day ${basis}.` : basis);
+  return tile(
+    "Forecast",
+    left > YEAR_SECONDS ? "Over a year left" : `Full in ${duration(left)}`,
+    `at ${bytes(bytesPerDay)} a day, as ${basis}`,
+    left < YEAR_SECONDS / 12 && badge("warning", "Add capacity"),
+  );
 }
 
 /** @param {BlockLayer["recovery"]} recovery */

@@ -7,6 +7,10 @@ const PARTS_MAX = 10_000;
 
 /** @typedef {{headers?: Record<string, string>, body?: Blob | string, isData?: boolean, progress?: (sent: number) => void}} Options */
 
+export function token() {
+  return localStorage.getItem(SESSION);
+}
+
 /** The access key of the session, if there is one. */
 export function user() {
   return localStorage.getItem(SESSION) && localStorage.getItem(USER);

@@ -1,4 +1,4 @@
-// The JSON of src/views.rs, and what the pages share.
+// The JSON of the calls below /console, and what the pages share.
 
 type Tone = "ok" | "warning" | "critical" | "neutral";
 type Content = Node | string | null | undefined | false | Content[];
@@ -32,6 +32,7 @@ interface Cluster {
   ozoneManagers: Member[];
   scms: Member[];
   estimatedKeys: number | null;
+  forecast: { observedSeconds: number; bytesPerDay: number; secondsUntilFull: number | null } | null;
   storage: BlockLayer | null;
   storageError: string | null;
 }
@@ -122,4 +123,124 @@ type Series = "requests" | "failures" | "writtenBytes" | "latencyMs";
 interface Traffic {
   timeMs: number;
   points: ({ timeMs: number } & Record<Series, number | null>)[];
+}
+
+interface Totals {
+  bytes: number;
+  replicatedBytes: number;
+  files: number;
+  directories: number;
+}
+
+/** Of a volume or bucket. */
+interface Properties {
+  owner: string | null;
+  quotaBytes: number | null;
+  chargedBytes?: number;
+  pendingDeletionBytes?: number;
+  layout?: string;
+  replication?: string | null;
+  source?: string | null;
+}
+
+interface FolderEntry {
+  name: string;
+  isFile?: boolean;
+  totals?: Totals;
+  properties?: Properties | null;
+}
+
+interface Folder {
+  user: string;
+  s3Volume: string;
+  totals?: Totals;
+  sizesError?: string;
+  isPartial?: boolean;
+  quota?: { bytes: number | null; usedBytes: number; names: number | null; usedNames: number } | null;
+  bucket?: Properties | null;
+  entries: FolderEntry[];
+  next: string | null;
+}
+
+interface Reader {
+  who: string;
+  isAllowed: boolean | null;
+  reason: string;
+}
+
+interface Readers {
+  error?: string;
+  isOpen?: boolean;
+  path?: string;
+  omitted?: number;
+  readers?: Reader[];
+}
+
+interface Snapshot {
+  name: string;
+  createdMs: number;
+  bytes: number;
+  exclusiveBytes: number;
+}
+
+interface BlockVolume {
+  name: string;
+  error?: string;
+  bytes: number;
+  allocatedBytes: number;
+  storedBytes: number;
+  isInUse: boolean;
+  parent: string | null;
+  snapshots?: string[];
+}
+
+interface ContainerKey {
+  path: string;
+  bytes: number;
+  blocks: number;
+  version: string | null;
+}
+
+interface Identity {
+  name: string;
+  policies: Record<string, string>;
+  groups: string[];
+}
+
+interface Scans {
+  datanode: string;
+  containers: number;
+  bytes: number;
+  corrupt: number;
+  reconciled: number;
+}
+
+interface Activity {
+  repair: {
+    isRunning: boolean;
+    inFlight: number;
+    created: number;
+    timedOut: number;
+    examples: { id: string; health: string; explanation: string[] }[];
+  };
+  leaving: { id: string; state: string; explanation: string[] }[];
+  deletion: { purgedKeys: number | null } & Record<
+    "pendingBlocks" | "pendingBytes" | "pendingTransactions" | "completedTransactions",
+    number
+  >;
+  scans: Scans[];
+  unreachable: string[];
+  isInSafeMode: boolean;
+}
+
+interface Conversion {
+  path: string;
+  job: {
+    replication: string;
+    prefix: string;
+    finished: number | null;
+    converted: { keys: number; bytes: number };
+    total: { keys: number; bytes: number } | null;
+    error: string | null;
+  };
 }

@@ -1,7 +1,7 @@
 // The parts that pages are made of. Sorting, filters and paging are links, so the address holds the whole state of a page.
 
 import { html, svg } from "./dom.js";
-import { bytes, label, number, percent } from "./format.js";
+import { bytes, label, messageOf, number, percent } from "./format.js";
 
 const ROWS_PER_PAGE = 50;
 const FULL_WARNING = 0.85;
@@ -72,10 +72,76 @@ export function empty(text) {
   return html("p", { class: "empty" }, prose(text));
 }
 
-/** @type {(title: string, lines: string[]) => Content} */
-export function explanation(title, lines) {
-  const paragraphs = lines.map((line) => html("p", { class: "line" }, prose(line)));
-  return lines.length > 0 && card(title, null, paragraphs);
+/** @type {(what: string) => (error: unknown) => Element} */
+export function failed(what) {
+  return (error) => html("p", { class: "empty error" }, `Failed to ${what}: ${messageOf(error)}`);
+}
+
+/** @param {string[]} texts */
+export function lines(texts) {
+  return texts.map((text) => html("p", { class: "line" }, prose(text)));
+}
+
+/** @type {(title: string, texts: string[]) => Content} */
+export function explanation(title, texts) {
+  return texts.length > 0 && card(title, null, lines(texts));
+}
+
+/**
+ * A form whose `action` is one of those in changes.js.
+ * @type {(action: string, values: Record<string, string>, ...content: Content[]) => Element}
+ */
+export function form(action, values, ...content) {
+  // JSON keeps line breaks in names as they are.
+  return html("form", { "data-action": action, "data-values": JSON.stringify(values) }, content);
+}
+
+/**
+ * With a `question`, the visitor must confirm it first.
+ * @type {(text: string, action: string, values: Record<string, string>, question?: string) => Element}
+ */
+export function button(text, action, values, question) {
+  const element = form(action, values, html("button", {}, text));
+  if (question) element.setAttribute("data-question", question);
+  return element;
+}
+
+/** @type {(name: string, text: string, isRequired?: boolean) => Element} */
+export function input(name, text, isRequired = true) {
+  return html("input", { name, "aria-label": text, placeholder: text, autocapitalize: "none", required: isRequired && "" });
+}
+
+/**
+ * A form with a JSON text in its field `document`.
+ * @type {(action: string, values: Record<string, string>, name: string, json: string, controls: Content) => Element}
+ */
+export function editor(action, values, name, json, controls) {
+  let text = json;
+  try {
+    if (!json.trim().includes("\n")) text = JSON.stringify(JSON.parse(json), null, 2);
+  } catch {
+    // It is shown as it is stored.
+  }
+  const area = html(
+    "textarea",
+    { name: "document", rows: Math.min(text.split("\n").length, 24), spellcheck: "false", "aria-label": name },
+    text,
+  );
+  const element = form(action, values, area, html("div", { class: "actions start" }, controls));
+  element.classList.add("editor");
+  return element;
+}
+
+/**
+ * For lists that the server pages. `name` is the parameter with the position.
+ * @type {(name: string, current: string | null, next: string | null) => Content}
+ */
+export function pager(name, current, next) {
+  const links = [
+    current && html("a", { href: here({ [name]: "" }) }, "First"),
+    next && html("a", { href: here({ [name]: next }) }, "Next"),
+  ];
+  return (current || next) && html("p", { class: "pager" }, links);
 }
 
 /** @type {(name: string, choices: {text: string, href: string, isCurrent: boolean}[]) => Element} */
@@ -112,8 +178,8 @@ export function otherBytes({ capacityBytes, usedBytes, remainingBytes }) {
   return Math.max(capacityBytes - usedBytes - remainingBytes, 0);
 }
 
-/** @param {Space} space */
-export function meter(space) {
+/** @type {(space: Space, title?: string) => Element} */
+export function meter(space, title) {
   const full = fullness(space);
   const own = Math.min(space.usedBytes / Math.max(space.capacityBytes, 1), full);
   const tone = full >= FULL_CRITICAL ? "critical" : full >= FULL_WARNING ? "warning" : "";
@@ -121,7 +187,7 @@ export function meter(space) {
   return svg(
     "svg",
     { class: `meter ${tone}`, role: "img" },
-    svg("title", {}, text),
+    svg("title", {}, title ?? text),
     svg("rect", { class: "other", width: `${full * 100}%`, height: "100%" }),
     svg("rect", { width: `${own * 100}%`, height: "100%" }),
   );
@@ -174,14 +240,14 @@ export function list(name, columns, rows, query, usualSort) {
   const pages = Math.ceil(rows.length / ROWS_PER_PAGE);
   const page = Math.min(Math.max(Math.floor(Number(query.get("page"))) || 1, 1), pages);
   const shown = keyed.slice((page - 1) * ROWS_PER_PAGE, page * ROWS_PER_PAGE).map(({ row }) => row);
-  const pager = html(
+  const links = html(
     "p",
     { class: "pager" },
     page > 1 && html("a", { href: here({ page: String(page - 1) }) }, "Previous"),
     html("span", { class: "muted" }, `Page ${page} of ${pages}, ${number(rows.length)} ${name}`),
     page < pages && html("a", { href: here({ page: String(page + 1) }) }, "Next"),
   );
-  return [table(name, columns, shown, sorted), pages > 1 && pager];
+  return [table(name, columns, shown, sorted), pages > 1 && links];
 }
 
 /**

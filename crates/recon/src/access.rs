@@ -1,6 +1,7 @@
-//! Who may read the cluster's state: any client without security, and otherwise administrators.
+//! Who a visitor is, and which calls are open to them.
 //!
-//! A browser cannot compute the header of a key file, so an administrator exchanges one for a session.
+//! A browser cannot compute the header of a key file, so a user exchanges one for a session. Calls that change something are PUT or
+//! DELETE, which a browser sends to another site only after a CORS preflight, and the console permits none.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,16 +16,35 @@ use ozone_http::axum::routing::post;
 use ozone_http::{Administrators, Guard};
 use serde_json::json;
 
+use crate::objects::Logins;
 use crate::reply::{self, Failure};
 use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
 use crate::settings;
+
+/// What a group of calls is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Daemons, pipelines and containers, as the console's own user sees them.
+    Cluster,
+    /// Volumes, buckets and keys, as the console's own user sees them.
+    Catalog,
+    /// Requests in the visitor's name, which the Ozone Manager authorizes.
+    Delegated,
+}
+
+/// The user behind a request; `None` where anybody may act as the console's own user.
+#[derive(Clone)]
+pub struct Visitor(pub Option<String>);
 
 pub struct Access {
     /// `None` in a cluster without security.
     guard: Option<Arc<Guard>>,
     administrators: Administrators,
     host_names: Vec<String>,
-    sessions: Sessions<()>,
+    /// S3 users must reach the console, although a firewall keeps them from the Ozone Manager.
+    has_s3_access_control: bool,
+    sessions: Sessions<String>,
+    pub s3_logins: Arc<Logins>,
 }
 
 impl Access {
@@ -35,8 +55,14 @@ impl Access {
     ) -> anyhow::Result<Self> {
         let mut host_names = settings::host_names(conf)?;
         host_names.push(host.to_ascii_lowercase());
-        let administrators = settings::administrators(conf)?;
-        Ok(Self { guard, administrators, host_names, sessions: Sessions::new(LOGIN_LIFETIME) })
+        Ok(Self {
+            guard,
+            administrators: settings::administrators(conf)?,
+            host_names,
+            has_s3_access_control: conf.boolean("ozonide.s3.access.control", false)?,
+            sessions: Sessions::new(LOGIN_LIFETIME),
+            s3_logins: Arc::new(Sessions::new(LOGIN_LIFETIME)),
+        })
     }
 
     /// Without authentication, a foreign site could read the console by pointing its own DNS name at this address. It cannot own an IP
@@ -53,21 +79,54 @@ impl Access {
         Err(Failure(StatusCode::FORBIDDEN, message))
     }
 
-    /// The administrator that the credentials prove, and the headers to add to the response.
-    async fn authenticate(
+    /// The visitor, and the headers to add to the response.
+    async fn admit(
         &self,
-        guard: &Guard,
+        scope: Scope,
         headers: &HeaderMap,
-    ) -> Result<(String, HeaderMap), Box<Response>> {
-        let (visitor, added) = guard.identify(headers)?;
-        if !self.administrators.is_read_only_admin(&visitor.name).await {
-            let user = visitor.name;
-            let message =
-                format!("access denied for user {user}: the console is for administrators");
-            return Err(Box::new(Failure(StatusCode::FORBIDDEN, message).into_response()));
+    ) -> Result<(Visitor, HeaderMap), Box<Response>> {
+        let rejected = |failure: Failure| Box::new(failure.into_response());
+        let Some(guard) = &self.guard else {
+            let visitor = self.admit_without_security(scope, headers).await;
+            return Ok((visitor.map_err(rejected)?, HeaderMap::new()));
+        };
+        let (user, added) = match self.sessions.get(sessions::token(headers)) {
+            Some(user) => (user, HeaderMap::new()),
+            None => guard.identify(headers).map(|(visitor, added)| (visitor.name, added))?,
+        };
+        if scope != Scope::Delegated && !self.administrators.is_read_only_admin(&user).await {
+            return Err(rejected(for_administrators(&user)));
         }
-        Ok((visitor.name, added))
+        Ok((Visitor(Some(user)), added))
     }
+
+    /// The Ozone Manager of such a cluster denies nothing, so with S3 access control the console must.
+    async fn admit_without_security(
+        &self,
+        scope: Scope,
+        headers: &HeaderMap,
+    ) -> Result<Visitor, Failure> {
+        let login = self.s3_logins.get(sessions::token(headers));
+        if scope == Scope::Cluster || !self.has_s3_access_control {
+            return Ok(Visitor(login.map(|it| it.access_key.clone())));
+        }
+        let Some(login) = login else {
+            let message = "log in with the access key of an administrator";
+            return Err(Failure(StatusCode::UNAUTHORIZED, message.to_owned()));
+        };
+        let user = &login.access_key;
+        let is_admin =
+            *user == ozone_client::user::current() || self.administrators.is_admin(user).await;
+        match login.is_accepted && is_admin {
+            true => Ok(Visitor(Some(user.clone()))),
+            false => Err(for_administrators(user)),
+        }
+    }
+}
+
+fn for_administrators(user: &str) -> Failure {
+    let message = format!("access denied for user {user}: this page is for administrators");
+    Failure(StatusCode::FORBIDDEN, message)
 }
 
 /// The middleware in front of everything but the assets. A secure cluster needs none, because a foreign site has no credentials.
@@ -82,19 +141,18 @@ pub async fn check_host(
     Ok(next.run(request).await)
 }
 
-/// The middleware in front of everything that returns the cluster's state.
-pub async fn check_administrator(
-    State(access): State<Arc<Access>>,
-    request: Request,
+/// The middleware in front of the calls of a scope. It adds the [`Visitor`] to the request.
+pub async fn check(
+    State((access, scope)): State<(Arc<Access>, Scope)>,
+    mut request: Request,
     next: Next,
 ) -> Response {
-    let has_session = access.sessions.get(sessions::token(request.headers())).is_some();
-    let Some(guard) = access.guard.as_ref().filter(|_| !has_session) else {
-        return next.run(request).await;
-    };
-    let authenticated = access.authenticate(guard, request.headers()).await;
-    match authenticated {
-        Ok((_, added)) => (added, next.run(request).await).into_response(),
+    let admitted = access.admit(scope, request.headers()).await;
+    match admitted {
+        Ok((visitor, added)) => {
+            request.extensions_mut().insert(visitor);
+            (added, next.run(request).await).into_response()
+        }
         Err(rejection) => *rejection,
     }
 }
@@ -107,12 +165,12 @@ async fn log_in(State(access): State<Arc<Access>>, headers: HeaderMap) -> Respon
     let Some(guard) = &access.guard else {
         return Failure::bad_request("this cluster has no authentication").into_response();
     };
-    let user = match access.authenticate(guard, &headers).await {
-        Ok((user, _)) => user,
+    let user = match guard.identify(&headers) {
+        Ok((visitor, _)) => visitor.name,
         Err(rejection) => return *rejection,
     };
     tracing::info!(%user, "user logged in to the console");
-    access.sessions.open(()).map(|token| reply::json(&json!({ "token": token }))).into_response()
+    access.sessions.open(user).map(|token| reply::json(&json!({ "token": token }))).into_response()
 }
 
 async fn log_out(State(access): State<Arc<Access>>, headers: HeaderMap) -> StatusCode {

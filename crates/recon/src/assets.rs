@@ -13,7 +13,9 @@ macro_rules! embedded {
 }
 
 const FILES: &[(&str, &str)] = embedded![
+    "activity.js",
     "app.js",
+    "bucket.js",
     "changes.js",
     "chart.js",
     "containers.js",
@@ -29,6 +31,9 @@ const FILES: &[(&str, &str)] = embedded![
     "s3.js",
     "server.js",
     "style.css",
+    "treemap.js",
+    "users.js",
+    "volumes.js",
     "widgets.js",
 ];
 

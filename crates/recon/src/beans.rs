@@ -11,7 +11,7 @@ use serde_json::Value;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-async fn fetch(http: &PageClient, address: &str, pattern: &str) -> anyhow::Result<Vec<Value>> {
+pub async fn fetch(http: &PageClient, address: &str, pattern: &str) -> anyhow::Result<Vec<Value>> {
     let path = format!("/jmx?qry={pattern}");
     let body = tokio::time::timeout(TIMEOUT, http.get(address, &path, RESPONSE_BYTES_MAX));
     let mut page: Value = serde_json::from_slice(&body.await.context("timed out")??)?;
@@ -19,7 +19,7 @@ async fn fetch(http: &PageClient, address: &str, pattern: &str) -> anyhow::Resul
     Ok(serde_json::from_value(beans.take())?)
 }
 
-fn count(bean: &Value, name: &str) -> u64 {
+pub fn count(bean: &Value, name: &str) -> u64 {
     bean[name].as_u64().unwrap_or_default()
 }
 
@@ -59,6 +59,33 @@ impl OmMetrics {
             committed_bytes: count(operations, "TotalDataCommitted"),
             p99_latency_ms: rpc["RpcProcessingTime60s99thPercentileLatency"].as_f64(),
         }
+    }
+}
+
+/// What the scanner of a datanode has done since the datanode started.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Scans {
+    datanode: String,
+    containers: u64,
+    bytes: u64,
+    corrupt: u64,
+    reconciled: u64,
+}
+
+impl Scans {
+    pub async fn fetch(http: &PageClient, node: &cluster_status::Datanode) -> anyhow::Result<Self> {
+        let address = node.http.as_ref().context("it has no HTTP port")?.to_string();
+        let pattern = "Hadoop:service=HddsDatanode,name=ContainerDataScannerMetrics*";
+        let beans = fetch(http, &address, pattern).await?;
+        let sum = |name| beans.iter().map(|bean| count(bean, name)).fold(0, u64::saturating_add);
+        Ok(Self {
+            datanode: node.id.clone(),
+            containers: sum("NumContainersScanned"),
+            bytes: sum("NumBytesScanned"),
+            corrupt: sum("NumUnHealthyContainers"),
+            reconciled: sum("NumContainersReconciled"),
+        })
     }
 }
 

@@ -14,9 +14,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Sampling;
-use crate::beans::{Disk, OmMetrics};
+use crate::beans::{Disk, OmMetrics, Scans};
 use crate::cache::Cache;
-use crate::inventory::Inventory;
+use crate::forecast::{Growth, Space};
+use crate::inventory::{self, Inventory};
+use crate::manager::Manager;
 use crate::reply::Failure;
 use crate::traffic::Traffic;
 
@@ -24,12 +26,15 @@ const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 const CONNECTIONS_MAX: usize = 128;
 
 pub struct Cluster {
-    conf: Configuration,
+    pub conf: Configuration,
     user: String,
     pub http: PageClient,
     pub traffic: Mutex<Traffic>,
+    pub growth: Mutex<Growth>,
+    pub manager: Manager,
     snapshot: Cache<Result<Arc<Snapshot>, Failure>>,
-    disks: Cache<Arc<Disks>>,
+    disks: Cache<Arc<Survey<Vec<Disk>>>>,
+    scans: Cache<Arc<Survey<Scans>>>,
     visited: Notify,
 }
 
@@ -42,11 +47,10 @@ pub struct Snapshot {
     inventory: Result<Inventory, Failure>,
 }
 
-/// The disks of all datanodes that are not dead.
-#[derive(Default)]
-pub struct Disks {
-    pub found: Vec<Disk>,
-    /// The ids of the datanodes that did not report theirs.
+/// What all datanodes that are not dead have returned.
+pub struct Survey<T> {
+    pub found: Vec<T>,
+    /// The ids of the datanodes that did not respond.
     pub unreachable: Vec<String>,
 }
 
@@ -68,13 +72,27 @@ impl Cluster {
         let login = hadoop_auth::is_proven(&conf)?.then(|| Login::shared(&conf)).transpose()?;
         Ok(Self {
             http: PageClient::read(&conf, login)?,
+            manager: Manager::new(&conf),
             conf,
             user: ozone_client::user::current(),
             traffic: Mutex::default(),
+            growth: Mutex::default(),
             snapshot: Cache::new(Duration::from_secs(2), Duration::from_secs(10)),
             disks: Cache::new(Duration::from_secs(10), Duration::from_secs(30)),
+            scans: Cache::new(Duration::from_secs(10), Duration::from_secs(30)),
             visited: Notify::new(),
         })
+    }
+
+    /// The volume of the S3 gateway's buckets.
+    pub fn s3_volume(&self) -> String {
+        self.conf.get("ozone.s3g.volume.name").ok().flatten().unwrap_or_else(|| "s3v".to_owned())
+    }
+
+    /// The S3 gateway verifies signatures.
+    pub fn checks_access_keys(&self) -> bool {
+        let keys = ["ozonide.s3.access.control", "ozone.security.enabled"];
+        keys.iter().any(|key| self.conf.boolean(key, false).unwrap_or_default())
     }
 
     /// Fails only if the configuration is malformed.
@@ -93,6 +111,9 @@ impl Cluster {
         };
         let (inventory, om_metrics) =
             join(inventory, self.sample(&report.members.ozone_managers)).await;
+        if let Ok(inventory) = &inventory {
+            self.growth.lock().record(now_ms(), Space::of(inventory.usage.values()));
+        }
         let inventory = inventory.map_err(Failure::from);
         Ok(Snapshot { time_ms: now_ms(), report, om_metrics, inventory })
     }
@@ -111,7 +132,7 @@ impl Cluster {
         metrics
     }
 
-    /// Continues the history while no page is open. It contacts only the OMs.
+    /// Continues the histories while no page is open. It contacts only OMs and SCMs.
     pub async fn keep_sampling(&self, sampling: Sampling) {
         if sampling == Sampling::FromFirstVisit {
             self.visited.notified().await;
@@ -120,31 +141,53 @@ impl Cluster {
             let oms = async { Prober::new(&self.conf, &self.user)?.ozone_managers(None).await };
             let oms = Box::pin(oms).await.unwrap_or_default();
             self.sample(&oms).await;
+            if let Err(error) = Box::pin(self.sample_space()).await {
+                tracing::debug!(%error, "failed to read the used space");
+            }
             tokio::time::sleep(IDLE_SAMPLE_INTERVAL).await;
         }
     }
 
-    pub async fn disks(&self, snapshot: Arc<Snapshot>) -> Arc<Disks> {
-        self.disks.get(fetch_disks(self.http.clone(), snapshot)).await
+    async fn sample_space(&self) -> anyhow::Result<()> {
+        let scms = Prober::new(&self.conf, &self.user)?.scms().await?;
+        let scm = leader(&scms).context("no SCM leader responds")?;
+        let usage = inventory::usage(&inventory::client(&self.conf, &scm.rpc, &self.user)?).await?;
+        self.growth.lock().record(now_ms(), Space::of(usage.iter()));
+        Ok(())
+    }
+
+    pub async fn disks(&self, snapshot: Arc<Snapshot>) -> Arc<Survey<Vec<Disk>>> {
+        let fetch = |http, node| async move { Disk::fetch(&http, &node).await };
+        self.disks.get(survey(self.http.clone(), snapshot, fetch)).await
+    }
+
+    pub async fn scans(&self, snapshot: Arc<Snapshot>) -> Arc<Survey<Scans>> {
+        let fetch = |http, node| async move { Scans::fetch(&http, &node).await };
+        self.scans.get(survey(self.http.clone(), snapshot, fetch)).await
     }
 }
 
-async fn fetch_disks(http: PageClient, snapshot: Arc<Snapshot>) -> Arc<Disks> {
-    let (http, mut disks) = (&http, Disks::default());
-    let nodes = snapshot.datanodes().iter().filter(|node| node.health != "DEAD");
-    let fetches: Vec<_> =
-        nodes.map(|node| async move { (&node.id, Disk::fetch(http, node).await) }).collect();
+async fn survey<T, F: Future<Output = anyhow::Result<T>>>(
+    http: PageClient,
+    snapshot: Arc<Snapshot>,
+    fetch: impl Fn(PageClient, Datanode) -> F,
+) -> Arc<Survey<T>> {
+    let mut fetches = Vec::new();
+    for node in snapshot.datanodes().iter().filter(|node| node.health != "DEAD") {
+        fetches.push(join(std::future::ready(node.id.clone()), fetch(http.clone(), node.clone())));
+    }
     let mut fetches = stream::iter(fetches).buffer_unordered(CONNECTIONS_MAX);
+    let mut survey = Survey { found: Vec::new(), unreachable: Vec::new() };
     while let Some((id, fetched)) = fetches.next().await {
         match fetched {
-            Ok(found) => disks.found.extend(found),
-            Err(_) => disks.unreachable.push(id.clone()),
+            Ok(found) => survey.found.push(found),
+            Err(_) => survey.unreachable.push(id),
         }
     }
-    Arc::new(disks)
+    Arc::new(survey)
 }
 
-fn leader(members: &[Member]) -> Option<&Member> {
+pub fn leader(members: &[Member]) -> Option<&Member> {
     members.iter().find(|member| member.role == Role::Leader)
 }
 

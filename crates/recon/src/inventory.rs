@@ -4,18 +4,21 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::Context;
-use futures_util::future::{join, try_join};
+use futures_util::future::join3;
 use hdds_client::addresses::HostPort;
+use hdds_client::scm::location::ContainerFilter;
 use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
 use hdds_proto::container::DatanodeUsageInfoRequestProto;
 use hdds_proto::hdds::{
-    ContainerInfoProto, DatanodeUsageInfoProto, EcReplicationConfig, Pipeline, PipelineId,
-    ReplicationFactor,
+    ContainerInfoProto, DatanodeUsageInfoProto, DeletedBlocksTransactionSummary,
+    EcReplicationConfig, LifeCycleState, Pipeline, PipelineId, ReplicationFactor,
 };
+use hdds_types::ContainerId;
 use ozone_config::Configuration;
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+const CONTAINERS_PER_REQUEST: u32 = 4_096;
 
 pub struct Inventory {
     /// For the questions of single pages.
@@ -23,8 +26,8 @@ pub struct Inventory {
     /// By datanode id.
     pub usage: HashMap<String, DatanodeUsageInfoProto>,
     pub pipelines: Vec<Pipeline>,
-    /// Deleted blocks that datanodes have yet to remove, on all replicas.
-    pub pending_deletion_bytes: Option<u64>,
+    /// Deleted blocks that datanodes have yet to remove.
+    pub deletions: Option<DeletedBlocksTransactionSummary>,
 }
 
 impl Inventory {
@@ -33,35 +36,49 @@ impl Inventory {
         leader: &HostPort,
         user: &str,
     ) -> anyhow::Result<Self> {
-        let once = ScmClientSettings {
-            retry_timeout: Duration::ZERO,
-            retries_min: 0,
-            ..Default::default()
-        };
-        let scm = ScmClient::of_nodes(vec![leader.clone()], once, conf, user)?;
-        let all = DatanodeUsageInfoRequestProto {
-            most_used: Some(true),
-            count: Some(i32::MAX.cast_unsigned()),
-            ..Default::default()
-        };
-        let lists = try_join(scm.datanode_usage(all), scm.list_pipelines());
-        let (lists, deletions) = join(
-            ask("list datanodes and pipelines", lists),
+        let scm = client(conf, leader, user)?;
+        let (usage, pipelines, deletions) = join3(
+            usage(&scm),
+            ask("list pipelines", scm.list_pipelines()),
             ask("count pending deletions", scm.deleted_blocks_summary(Default::default())),
         )
         .await;
-        let (usage, pipelines) = lists?;
         let by_id = |usage: DatanodeUsageInfoProto| {
             let id = usage.node.as_ref()?.uuid().to_owned();
             Some((id, usage))
         };
-        let summary = deletions.ok().and_then(|response| response.summary);
         Ok(Self {
             scm,
-            usage: usage.info.into_iter().filter_map(by_id).collect(),
-            pipelines,
-            pending_deletion_bytes: summary.map(|it| it.total_block_replicated_size()),
+            usage: usage?.into_iter().filter_map(by_id).collect(),
+            pipelines: pipelines?,
+            deletions: deletions.ok().and_then(|response| response.summary),
         })
+    }
+
+    /// Passes the containers after the id `after` to `take`, until that returns `false`.
+    pub async fn walk_containers(
+        &self,
+        state: Option<LifeCycleState>,
+        mut after: u64,
+        mut take: impl FnMut(ContainerInfoProto) -> bool,
+    ) -> anyhow::Result<()> {
+        let filter = ContainerFilter { state, ..ContainerFilter::default() };
+        loop {
+            let start = ContainerId(after.saturating_add(1));
+            let listing = self.scm.list_containers(start, CONTAINERS_PER_REQUEST, &filter);
+            let (page, _) = ask("list containers", listing).await?;
+            match page.last().map(|last| last.container_id.cast_unsigned()) {
+                Some(last) if last > after && page.into_iter().all(&mut take) => after = last,
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// The first of SCM's beans with this name.
+    pub async fn bean(&self, name: &str) -> anyhow::Result<Value> {
+        let query = format!("Hadoop:service=StorageContainerManager,name={name}");
+        let beans = ask("read the metrics of SCM", self.scm.metrics(&query)).await?;
+        Ok(serde_json::from_str::<Value>(&beans)?["beans"][0].clone())
     }
 
     /// The lines that `--explain` prints. An SCM of Java Ozone has none.
@@ -83,6 +100,22 @@ impl Inventory {
         }
         found
     }
+}
+
+/// A client that tries each call once.
+pub fn client(conf: &Configuration, leader: &HostPort, user: &str) -> anyhow::Result<ScmClient> {
+    let once =
+        ScmClientSettings { retry_timeout: Duration::ZERO, retries_min: 0, ..Default::default() };
+    Ok(ScmClient::of_nodes(vec![leader.clone()], once, conf, user)?)
+}
+
+pub async fn usage(scm: &ScmClient) -> anyhow::Result<Vec<DatanodeUsageInfoProto>> {
+    let all = DatanodeUsageInfoRequestProto {
+        most_used: Some(true),
+        count: Some(i32::MAX.cast_unsigned()),
+        ..Default::default()
+    };
+    Ok(ask("list datanodes", scm.datanode_usage(all)).await?.info)
 }
 
 /// A call to SCM with a timeout. `action` completes "failed to".

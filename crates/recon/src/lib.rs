@@ -2,27 +2,35 @@
 //!
 //! ```text
 //!  browser ─► assets (HTML, CSS, ES modules)
-//!          └► access ─► views (/console/…) ─┬─► cluster: a cached snapshot ─► cluster-status, inventory (SCM), beans (/jmx)
-//!  program ─► access ─► api (/api/v1/…) ────┘            └─► traffic: the history of the OM's counters
+//!          └► access ─► views, activity (/console/…) ─┬─► cluster: a cached snapshot ─► cluster-status, inventory (SCM), beans (/jmx)
+//!  program ─► access ─► api (/api/v1/…) ──────────────┤            └─► traffic, forecast: histories
+//!                                                     └─► manager: the OM, as the console's user
+//!  browser ─► access ─► volumes, permissions, users ────► manager: the OM, as the visitor
 //!  browser ─► objects (/console/s3/…) ─► gateway: S3 requests under the visitor's access key
 //! ```
 //! The server builds no markup; the pages in `assets/` turn data into text nodes. The daemons are examined only while
-//! requests arrive, apart from one sample of the OM's counters a minute. Start reading at [`Console::start`].
+//! requests arrive, apart from one sample of the OM's counters and the used space a minute. Start reading at [`Console::start`].
 
 mod access;
+mod activity;
 mod api;
 mod assets;
 mod beans;
 mod cache;
 mod cluster;
+mod forecast;
 mod gateway;
 mod inventory;
+mod manager;
 mod objects;
+mod permissions;
 mod reply;
 mod sessions;
 mod settings;
 mod traffic;
+mod users;
 mod views;
+mod volumes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +44,7 @@ use ozone_http::health::{self, Readiness};
 use ozone_http::{Bean, Daemon, HttpServer, Limits, Ports};
 use tokio::task::JoinSet;
 
-use crate::access::Access;
+use crate::access::{Access, Scope};
 use crate::cluster::Cluster;
 use crate::objects::Objects;
 
@@ -74,13 +82,18 @@ impl Console {
         let http = settings::http(conf)?;
         let access = Arc::new(Access::new(conf, http.guard.clone(), &host)?);
         let cluster = Arc::new(Cluster::new(settings::logged_in(conf, &host)?)?);
-        let router = Router::new()
-            .nest("/console", views::routes())
-            .nest("/api/v1", api::routes())
-            .with_state(Arc::clone(&cluster))
-            .route_layer(from_fn_with_state(Arc::clone(&access), access::check_administrator))
+        let objects = Objects::new(conf, &http, &host, Arc::clone(&access.s3_logins))?;
+        let scoped = |scope: Scope, pages: Router<Arc<Cluster>>| {
+            api::add_routes(Router::new().nest("/console", pages), scope)
+                .with_state(Arc::clone(&cluster))
+                .route_layer(from_fn_with_state((Arc::clone(&access), scope), access::check))
+        };
+        let delegated = volumes::routes().merge(permissions::routes()).merge(users::routes());
+        let router = scoped(Scope::Cluster, views::routes().merge(activity::routes()))
+            .merge(scoped(Scope::Catalog, activity::catalog_routes()))
+            .merge(scoped(Scope::Delegated, delegated))
             .merge(access::routes(Arc::clone(&access)))
-            .nest("/console/s3", objects::routes(Arc::new(Objects::new(conf, &http, &host)?)))
+            .nest("/console/s3", objects::routes(Arc::new(objects)))
             .route_layer(from_fn_with_state(access, access::check_host))
             .merge(assets::routes())
             .layer(map_response(reply::protect))

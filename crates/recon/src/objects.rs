@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::gateway::{self, Credentials, Gateway, Target};
 use crate::reply::{self, Failure, Reply, parameter};
-use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
+use crate::sessions::{self, Sessions};
 
 const TICKET_LIFETIME: Duration = Duration::from_secs(60);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -30,21 +30,28 @@ const SHARE_SECONDS_MAX: u32 = 7 * 24 * 3_600;
 const REQUEST_HEADERS: [&str; 4] = ["content-length", "content-type", "range", "x-amz-copy-source"];
 const RESPONSE_HEADERS: [&str; 3] = ["content-length", "etag", "last-modified"];
 
+pub type Logins = Sessions<Arc<Credentials>>;
+
 pub struct Objects {
     plain: Gateway,
     /// Only if the console serves HTTPS.
     secure: Option<Gateway>,
-    sessions: Sessions<Arc<Credentials>>,
+    sessions: Arc<Logins>,
     /// A download is a navigation, which cannot carry the header of a session.
     tickets: Sessions<(Arc<Credentials>, Target)>,
 }
 
 impl Objects {
-    pub fn new(conf: &Configuration, http: &HttpSettings, host: &str) -> anyhow::Result<Self> {
+    pub fn new(
+        conf: &Configuration,
+        http: &HttpSettings,
+        host: &str,
+        sessions: Arc<Logins>,
+    ) -> anyhow::Result<Self> {
         Ok(Self {
             plain: Gateway::read(conf, false, host)?,
             secure: http.secure.as_ref().map(|_| Gateway::read(conf, true, host)).transpose()?,
-            sessions: Sessions::new(LOGIN_LIFETIME),
+            sessions,
             tickets: Sessions::new(TICKET_LIFETIME),
         })
     }
@@ -97,7 +104,7 @@ async fn verify(gateway: &Gateway, body: Body) -> Result<Credentials, Failure> {
         gateway.send(&credentials, Method::GET, &root, HeaderMap::new(), Body::empty()).await?;
     let status = response.status();
     if status.is_success() {
-        return Ok(credentials);
+        return Ok(Credentials { is_accepted: true, ..credentials });
     }
     let error = to_bytes(response.into_body(), LOGIN_BYTES_MAX).await.unwrap_or_default();
     let error = String::from_utf8_lossy(&error);

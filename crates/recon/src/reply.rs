@@ -2,6 +2,9 @@
 
 use std::str::FromStr;
 
+use om_proto::Status;
+use ozone_client::ClientError;
+use ozone_client::usage::UsageError;
 use ozone_http::axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use ozone_http::axum::response::{IntoResponse, Response};
 use serde_json::Value;
@@ -32,6 +35,33 @@ impl From<anyhow::Error> for Failure {
     }
 }
 
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        let status = match error.status() {
+            Some(Status::PermissionDenied | Status::AccessDenied | Status::UserMismatch) => {
+                StatusCode::FORBIDDEN
+            }
+            Some(status) if status.as_str_name().ends_with("NOT_FOUND") => StatusCode::NOT_FOUND,
+            Some(Status::InternalError | Status::Timeout) => StatusCode::SERVICE_UNAVAILABLE,
+            Some(_) => StatusCode::BAD_REQUEST,
+            None if matches!(error, ClientError::Invalid(_)) => StatusCode::BAD_REQUEST,
+            None => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self(status, error.to_string())
+    }
+}
+
+impl From<UsageError> for Failure {
+    fn from(error: UsageError) -> Self {
+        match error {
+            UsageError::Client(error) => error.into(),
+            UsageError::NotFound => Self(StatusCode::NOT_FOUND, error.to_string()),
+            UsageError::Unsupported(message) => Self(StatusCode::NOT_IMPLEMENTED, message),
+            _ => Self::unavailable(error.to_string()),
+        }
+    }
+}
+
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         (self.0, self.1 + "\n").into_response()
@@ -50,6 +80,15 @@ pub fn parameter<T: FromStr>(uri: &Uri, name: &str) -> Result<Option<T>, Failure
     };
     let invalid = |_| Failure::bad_request(format!("invalid value of {name}: {text}"));
     text.parse().map(Some).map_err(invalid)
+}
+
+pub fn required(uri: &Uri, name: &str) -> Result<String, Failure> {
+    parameter(uri, name)?.ok_or_else(|| Failure::bad_request(format!("{name} is required")))
+}
+
+pub fn parse<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    let invalid = |error| Failure::bad_request(format!("invalid request body: {error}"));
+    serde_json::from_slice(body).map_err(invalid)
 }
 
 pub async fn protect(mut response: Response) -> Response {

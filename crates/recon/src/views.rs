@@ -44,6 +44,7 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
         "ozoneManagers": report.members.ozone_managers,
         "scms": report.members.scms,
         "estimatedKeys": snapshot.om_metrics.as_ref().map(|it| it.keys),
+        "forecast": cluster.growth.lock().forecast(),
         "storage": storage.as_ref().ok(),
         "storageError": storage.as_ref().err().map(|failure| &failure.1),
     })))
@@ -56,7 +57,7 @@ fn of_storage(storage: &Storage, inventory: &Inventory) -> Value {
         "capacityBytes": storage.capacity_bytes,
         "usedBytes": storage.used_bytes,
         "remainingBytes": storage.remaining_bytes,
-        "pendingDeletionBytes": inventory.pending_deletion_bytes,
+        "pendingDeletionBytes": inventory.deletions.as_ref().map(|it| it.total_block_replicated_size()),
         "containers": storage.containers,
         "containerSamples": storage.container_samples,
         "recovery": storage.recovery,
@@ -111,7 +112,8 @@ async fn disks(State(cluster): State<Arc<Cluster>>) -> Reply {
     let snapshot = cluster.snapshot().await?;
     snapshot.block_layer()?;
     let disks = cluster.disks(snapshot).await;
-    Ok(reply::json(&json!({ "disks": disks.found, "unreachable": disks.unreachable })))
+    let found: Vec<_> = disks.found.iter().flatten().collect();
+    Ok(reply::json(&json!({ "disks": found, "unreachable": disks.unreachable })))
 }
 
 async fn pipelines(State(cluster): State<Arc<Cluster>>) -> Reply {

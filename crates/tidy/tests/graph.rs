@@ -271,11 +271,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "recon",
         &[
+            "block-volume",
             "cluster-status",
             "hadoop-auth",
             "hdds-client",
             "hdds-proto",
             "hdds-types",
+            "om-proto",
             "ozone-client",
             "ozone-config",
             "ozone-daemon",

@@ -77,6 +77,9 @@ pub fn prepare(
         }
         scms.push(daemon(own));
     }
+    // The console logs in as the user who runs the cluster, and acts for its visitors.
+    let [console_users, console_hosts] = ["users", "hosts"]
+        .map(|list| format!("hadoop.proxyuser.{}.{list}", ozone_client::user::current()));
     let mut oms = Vec::new();
     for n in 1..=plan.oms.now {
         let mut own = vec![
@@ -89,6 +92,10 @@ pub fn prepare(
         if has_nbd {
             own.push(("hadoop.proxyuser.nbd.users", "*".to_owned()));
             own.push(("hadoop.proxyuser.nbd.hosts", format!("{host},127.0.0.1")));
+        }
+        if secure.is_some() {
+            own.push((&console_users, "*".to_owned()));
+            own.push((&console_hosts, format!("{host},127.0.0.1")));
         }
         if plan.oms.now > 1 {
             own.push(("ozone.om.node.id", format!("om{n}")));

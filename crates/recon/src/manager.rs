@@ -1,0 +1,98 @@
+//! Clients of the Ozone Manager: the console's own, and one for each visitor.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ozone_client::volume::VolumeScope;
+use ozone_client::{Bucket, OmAddress, OzoneClient, Volume};
+use ozone_config::Configuration;
+
+use crate::access::Visitor;
+use crate::cache::Cache;
+use crate::reply::Failure;
+
+/// The client itself would wait for a leader for minutes.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const VISITORS_CACHED_MAX: usize = 64;
+pub const REQUESTS_AT_ONCE: usize = 16;
+
+pub struct Manager {
+    /// The other pages work even if the configuration names no Ozone Manager.
+    own: Result<OzoneClient, Failure>,
+    is_secure: bool,
+    visitors: quick_cache::sync::Cache<String, OzoneClient>,
+    catalog: Cache<Result<Arc<Catalog>, Failure>>,
+}
+
+/// All volumes and buckets, by name.
+pub struct Catalog {
+    pub volumes: Vec<Volume>,
+    pub buckets: Vec<Bucket>,
+}
+
+impl Catalog {
+    /// The keys that await deletion or are kept by snapshots, and their bytes on all disks.
+    pub fn pending_deletion(&self) -> (i64, i64) {
+        let sum = |of: fn(&Bucket) -> i64| self.buckets.iter().map(of).fold(0, i64::saturating_add);
+        (sum(|it| it.pending_delete_namespace), sum(|it| it.pending_delete_bytes))
+    }
+}
+
+impl Manager {
+    pub fn new(conf: &Configuration) -> Self {
+        let service = conf.get("ozone.om.internal.service.id").ok().flatten();
+        let address = service.map_or_else(OmAddress::default, |id| OmAddress::Named(id, None));
+        Self {
+            own: OzoneClient::new(conf, &address).map_err(Failure::from),
+            is_secure: hadoop_auth::is_proven(conf).unwrap_or(true),
+            visitors: quick_cache::sync::Cache::new(VISITORS_CACHED_MAX),
+            catalog: Cache::new(Duration::from_secs(2), Duration::from_secs(10)),
+        }
+    }
+
+    pub fn own(&self) -> Result<OzoneClient, Failure> {
+        self.own.clone()
+    }
+
+    /// The Ozone Manager applies the visitor's ACLs and policies, and audits under the visitor's name. `for_access_id` would make it skip
+    /// the policies.
+    pub fn of(&self, Visitor(user): &Visitor) -> Result<OzoneClient, Failure> {
+        let own = self.own()?;
+        let Some(user) = user.as_ref().filter(|user| *user != own.user()) else { return Ok(own) };
+        self.visitors.get_or_insert_with(user, || {
+            Ok(if self.is_secure { own.for_proxy_user(user) } else { own.for_simple_user(user) })
+        })
+    }
+
+    pub async fn catalog(&self) -> Result<Arc<Catalog>, Failure> {
+        let client = self.own()?;
+        self.catalog.get(async move { ask(list_all(client)).await.map(Arc::new) }).await
+    }
+}
+
+async fn list_all(client: OzoneClient) -> Result<Catalog, Failure> {
+    let volumes = client.all_volumes(&VolumeScope::Cluster, None, None, usize::MAX).await?;
+    let listings =
+        volumes.iter().map(|it| client.all_buckets(&it.name, None, None, usize::MAX, false));
+    let listings: Vec<_> = listings.collect();
+    let buckets = stream::iter(listings).buffered(REQUESTS_AT_ONCE).try_concat().await?;
+    Ok(Catalog { volumes, buckets })
+}
+
+/// Requests to the Ozone Manager with a timeout.
+pub fn ask<T, E: Into<Failure>>(
+    call: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<T, Failure>> {
+    let call = Box::pin(tokio::time::timeout(TIMEOUT, call));
+    async move {
+        let timed_out = |_| Failure::unavailable("request to the Ozone Manager timed out");
+        call.await.map_err(timed_out)?.map_err(Into::into)
+    }
+}
+
+/// The parts of `/volume/bucket/key`; those that it lacks are empty.
+pub fn split(path: &str) -> [&str; 3] {
+    let mut parts = path.trim_start_matches('/').splitn(3, '/');
+    std::array::from_fn(|_| parts.next().unwrap_or_default())
+}
