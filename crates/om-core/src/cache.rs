@@ -27,6 +27,7 @@ use crate::tables;
 use crate::tracking::Tracking;
 
 mod compared;
+mod derived;
 mod resident;
 mod vacancies;
 mod version_floors;
@@ -125,6 +126,8 @@ struct Generation {
     applied: Mutex<Option<Applied>>,
     /// The sums over all changes up to the last of these, once it is closed.
     digests: OnceLock<String>,
+    /// [`TableCache::derive`] has been called for it.
+    was_derived: AtomicBool,
     /// What the store had for keys that were looked up: nothing, mostly, since who makes a key asks
     /// twice, at least; and rows that a batch will want.
     seen: [RwLock<FxHashMap<Box<[u8]>, Option<Bytes>>>; tables::ALL.len()],

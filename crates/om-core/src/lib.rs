@@ -45,6 +45,7 @@ pub mod tables;
 pub mod tenants;
 mod tracking;
 pub mod trash;
+pub mod usage;
 pub mod versions;
 
 pub use cache::{Applied, TableCache};

@@ -310,12 +310,20 @@ impl<'a> Namespace<'a> {
         self.cache.has_snapshots()
     }
 
-    /// About how many rows a table holds.
+    /// Whether a table holds at least `count` rows. They are counted only if the store's estimate says so: that grows with every
+    /// overwrite of a row.
     ///
     /// # Errors
     /// The store failed.
-    pub fn estimated_rows<V>(&self, table: &Table<V>) -> Result<u64, DbError> {
-        self.cache.store().estimated_rows(table.def.name)
+    pub fn has_rows<V>(&self, table: &Table<V>, count: u64) -> Result<bool, DbError> {
+        let mut found = 0;
+        if self.cache.store().estimated_rows(table.def.name)? >= count {
+            self.cache.scan(table.slot, Range::ALL, &mut |_, _| {
+                found += 1;
+                if found < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+        }
+        Ok(found >= count)
     }
 
     /// A volume.

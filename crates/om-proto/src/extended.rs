@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::{Message, Oneof};
 
 use crate::snapshot::Restore;
-use crate::usage::{ContainerQuery, UsageQuery};
+use crate::usage::{CapacityQuery, ContainerQuery, UsageQuery};
 use crate::{OmRequest, Type};
 
 /// The method of `OzoneManagerProtocol`.
@@ -35,11 +35,14 @@ pub enum Extended {
     /// Reads the keys of a container.
     #[prost(message, tag = "121")]
     ContainerKeys(ContainerQuery),
+    /// Reads the capacity of the cluster.
+    #[prost(message, tag = "122")]
+    Capacity(CapacityQuery),
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Envelope {
-    #[prost(oneof = "Extended", tags = "105, 107, 108, 120, 121")]
+    #[prost(oneof = "Extended", tags = "105, 107, 108, 120, 121, 122")]
     request: Option<Extended>,
 }
 
@@ -117,7 +120,7 @@ impl Extended {
 
     /// Whether it is served without the log.
     pub fn is_read(&self) -> bool {
-        matches!(self, Self::Usage(_) | Self::ContainerKeys(_))
+        matches!(self, Self::Usage(_) | Self::ContainerKeys(_) | Self::Capacity(_))
     }
 
     /// The volume and the bucket that it is about; empty where it names none.
@@ -130,7 +133,7 @@ impl Extended {
                 let (volume, bucket, _) = query.parts();
                 (volume, bucket)
             }
-            Self::ContainerKeys(_) => ("", ""),
+            Self::ContainerKeys(_) | Self::Capacity(_) => ("", ""),
         }
     }
 
@@ -142,6 +145,7 @@ impl Extended {
             Self::Move(_) => "RENAME_KEY",
             Self::Usage(_) => "GET_USAGE",
             Self::ContainerKeys(_) => "LIST_CONTAINER_KEYS",
+            Self::Capacity(_) => "GET_CAPACITY",
         }
     }
 
@@ -158,6 +162,7 @@ impl Extended {
             }
             Self::Usage(query) => format!("key={}", query.parts().2),
             Self::ContainerKeys(query) => return format!("containerId={}", query.container),
+            Self::Capacity(_) => return String::new(),
         };
         let (volume, bucket) = self.bucket();
         format!("volume={volume}, bucket={bucket}, {own}")

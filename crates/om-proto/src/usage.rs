@@ -147,6 +147,26 @@ pub struct Usage {
     /// Links among [`Self::buckets`].
     #[prost(uint64, tag = "11")]
     pub links: u64,
+    /// Keys of flat buckets below the deepest prefix that has sums. The totals include them, but not their directories.
+    #[prost(uint64, tag = "12")]
+    pub deep_keys: u64,
+}
+
+/// Asks for the [`Capacity`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct CapacityQuery {}
+
+/// The disks of all healthy datanodes, before replication.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Capacity {
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub remaining_bytes: u64,
 }
 
 /// Asks for a page of [`ContainerKeys`].
@@ -203,7 +223,7 @@ pub struct ContainerKeys {
     pub next: Option<String>,
 }
 
-/// The response to both queries. It has neither answer while the tables are being rebuilt.
+/// The response to each query. It has neither usage nor keys while the tables are being rebuilt.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Response {
@@ -211,6 +231,8 @@ pub struct Response {
     pub usage: Option<Usage>,
     #[prost(message, optional, tag = "2")]
     pub keys: Option<ContainerKeys>,
+    #[prost(message, optional, tag = "3")]
+    pub capacity: Option<Capacity>,
 }
 
 impl Response {

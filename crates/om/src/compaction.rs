@@ -25,7 +25,8 @@ impl Compactions {
 
     /// Starts the compaction of a table; its outcome is logged.
     pub fn start(self: &Arc<Self>, name: &str) -> anyhow::Result<()> {
-        let table = tables::ALL.into_iter().find(|table| *table == name);
+        let table =
+            tables::ALL.into_iter().chain(om_core::usage::TABLES).find(|table| *table == name);
         let table = table.with_context(|| format!("om.db has no column family {name}"))?;
         let mut queued = self.queued.lock();
         if !queued.contains(table) {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use om_core::{Applied, TableCache, parts, tables};
+use om_core::{Applied, TableCache, parts, tables, usage};
 use ozone_daemon::archive::Copy;
 use ozone_daemon::exchange;
 use ozone_db::DbError;
@@ -48,7 +48,8 @@ pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
         },
         ..RocksSettings::default()
     };
-    let store = RocksStore::open(&path(directory), &tables::ALL, &settings)?;
+    let names = [&tables::ALL[..], &usage::TABLES].concat();
+    let store = RocksStore::open(&path(directory), &names, &settings)?;
     parts::import(&store)?;
     Ok(TableCache::new(Arc::new(store)))
 }

@@ -8,6 +8,8 @@
 //! answered all the same, up to [`BACKLOG_MAX`]; then apply waits, hence every writer, until a batch was
 //! written.
 //!
+//! The same thread derives the rows of [`om_core::usage`] for each batch, and rebuilds them in steps between batches.
+//!
 //! While the database cannot be written, new writes are refused: see [`DoubleBuffer::check`].
 
 use std::sync::Arc;
@@ -33,6 +35,10 @@ const ROWS_GATHERED_MAX: usize = 20_000;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// What may wait for the disk before apply does: seconds of the fastest deletion.
 const BACKLOG_MAX: Backlog = Backlog { rows: 200_000, bytes: 256 << 20 };
+/// Rows in one step of a rebuild of the usage tables; a flush may have to wait for it.
+const REBUILD_STEP_ROWS: usize = 10_000;
+/// The pause between two such steps.
+const REBUILD_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 struct Signals {
@@ -169,6 +175,23 @@ impl DoubleBuffer {
         Ok(())
     }
 
+    /// Brings the usage tables up to what is applied now. A rebuild gets one step further, which completes a small one.
+    ///
+    /// # Errors
+    /// RocksDB failed.
+    pub fn write_for_usage(&self) -> Result<(), DbError> {
+        if self.shared.is_refused.load(Ordering::Acquire) {
+            self.shared.flush()?;
+        }
+        self.shared.flush()?;
+        if self.shared.rebuild()? {
+            // The database of an installed Raft snapshot may need a rebuild that the thread does not know of yet.
+            self.shared.signals.lock().dirty = true;
+            self.shared.wake.notify_one();
+        }
+        Ok(())
+    }
+
     /// Writes everything that is applied now, and makes it survive a crash of the machine; what is
     /// applied meanwhile may be left. Says up to where.
     ///
@@ -204,21 +227,42 @@ fn is_too_long(backlog: Backlog) -> bool {
 
 impl Shared {
     fn run(&self) {
+        // When the rebuild that may be under way was noticed.
+        let mut rebuilding = Some(Instant::now());
+        let mut steps = 0;
         loop {
             {
                 let mut signals = self.signals.lock();
-                while !signals.dirty && !signals.stopping {
+                while !signals.dirty && !signals.stopping && rebuilding.is_none() {
                     self.wake.wait(&mut signals);
                 }
                 if signals.stopping {
                     return;
                 }
                 if self.tables.get().backlog().rows <= ROWS_GATHERED_MAX {
-                    self.wake.wait_for(&mut signals, GATHER);
+                    let pause = if steps > 0 { REBUILD_PAUSE } else { GATHER };
+                    self.wake.wait_for(&mut signals, pause);
                 }
                 signals.dirty = false;
             }
-            if let Err(error) = self.flush() {
+            let stepped = self.flush().and_then(|_| self.rebuild());
+            match stepped {
+                Ok(true) => {
+                    rebuilding.get_or_insert_with(Instant::now);
+                    steps += 1;
+                    if steps == 2 {
+                        tracing::info!("rebuilding the usage tables in the background");
+                    }
+                }
+                Ok(false) => {
+                    if let Some(begun) = rebuilding.take().filter(|_| steps > 1) {
+                        tracing::info!(took = ?begun.elapsed(), "rebuilt the usage tables");
+                    }
+                    steps = 0;
+                }
+                Err(_) => {}
+            }
+            if let Err(error) = stepped {
                 // The rows stay in memory and are tried again; the Raft log still has them.
                 tracing::error!(%error, "failed to flush transactions to om.db; check its disk");
                 if error.is_lasting() {
@@ -249,6 +293,15 @@ impl Shared {
         }
     }
 
+    /// Writes one step of a rebuild of the usage tables; false if they need none.
+    fn rebuild(&self) -> Result<bool, DbError> {
+        let _writing = self.writing.lock();
+        let Some(tables) = self.tables.open() else { return Ok(false) };
+        let Some(batch) = tables.rebuild_step(REBUILD_STEP_ROWS)? else { return Ok(false) };
+        tables.store().write(batch, Durability::Synced)?;
+        Ok(true)
+    }
+
     /// Writes one batch; false if there was nothing.
     fn flush(&self) -> Result<bool, DbError> {
         let _writing = self.writing.lock();
@@ -260,7 +313,9 @@ impl Shared {
         let transactions = flush.applied.index.saturating_sub(before);
         // Synced, though the Raft log replays a lost tail: after a power cut RocksDB does not notice that the end of one
         // WAL file is missing if the next one has batches, and Recon must not see sequence numbers that are used again.
-        let written = tables.store().write(flush.batch, Durability::Synced);
+        let written = tables
+            .derive(&mut flush)
+            .and_then(|()| tables.store().write(flush.batch, Durability::Synced));
         self.note(&written);
         written?;
         tables.finish_flush();

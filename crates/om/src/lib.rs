@@ -59,6 +59,7 @@ mod tables;
 mod takeover;
 mod updates;
 mod upgrade;
+mod usage;
 mod user_names;
 mod users;
 mod vault;

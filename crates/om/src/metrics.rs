@@ -283,13 +283,16 @@ impl Context {
         self.metrics.uploads.collect(om);
         self.metrics.trash.collect(om);
         self.metrics.conversions.collect(om);
-        // Estimates of the database; what is applied but not flushed yet is not in them.
+        // Flushed rows. Only while the usage tables are rebuilt are they estimated, and then overwrites count too.
         let current = self.tables.current.get();
-        let rows = |table| current.store().estimated_rows(table).unwrap_or(0);
-        om.gauge("NumVolumes", rows(tables::VOLUME.def.name));
-        om.gauge("NumBuckets", rows(tables::BUCKET.def.name));
-        om.gauge("NumDirs", rows(tables::DIRECTORY.def.name));
-        om.gauge("NumFiles", rows(tables::FILE.def.name));
-        om.gauge("NumKeys", rows(tables::KEY.def.name) + rows(tables::FILE.def.name));
+        let rows = |slot: usize| {
+            let counted = om_core::usage::row_count(&**current.store(), slot).ok().flatten();
+            counted.or_else(|| current.store().estimated_rows(tables::ALL[slot]).ok()).unwrap_or(0)
+        };
+        om.gauge("NumVolumes", rows(tables::VOLUME.slot));
+        om.gauge("NumBuckets", rows(tables::BUCKET.slot));
+        om.gauge("NumDirs", rows(tables::DIRECTORY.slot));
+        om.gauge("NumFiles", rows(tables::FILE.slot));
+        om.gauge("NumKeys", rows(tables::KEY.slot) + rows(tables::FILE.slot));
     }
 }

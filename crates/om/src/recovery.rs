@@ -265,6 +265,7 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     if cause != Cause::Recover {
         deletion::forget_open_keys(store, &mut batch)?;
     }
+    om_core::usage::invalidate(&mut batch);
     om_core::snapshots::keep_valid(store, at.index, &mut batch)?;
     let service = epoch::read(store, service)?.service;
     epoch::put(&mut batch, &Epoch { service, number: at.index, cause: cause.into() });

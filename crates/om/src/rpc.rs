@@ -152,7 +152,10 @@ impl Protocol for OzoneManagerProtocol {
         let audited = self.0.audit.as_ref().map(|log| (log, audit::begin(&context, &request)));
         let answer = trace::traced(carried.as_deref(), operation(kind), async {
             let is_logged = self.0.access.secured.is_some() && delegation_token::is_about(&request);
-            let answer = if command::is_read(&request) && !is_logged {
+            let query = Extended::from_request(&request).filter(Extended::is_read);
+            let answer = if let Some(query) = query {
+                Box::pin(self.0.read_usage(&context, request, query)).await
+            } else if command::is_read(&request) && !is_logged {
                 self.0.read(&context, &request).await
             } else {
                 let has_secret = vault::has_secret(&request);

@@ -199,6 +199,7 @@ fn create_s3_volume(cache: &TableCache, settings: &Settings) -> anyhow::Result<(
             batch.put(tables::ALL[change.slot], change.key, value);
         }
     }
+    om_core::usage::invalidate(&mut batch);
     cache.store().write(batch, ozone_db::Durability::Synced)?;
     Ok(())
 }

@@ -3,10 +3,10 @@
 use om_proto::Status;
 use om_proto::extended::Extended;
 pub use om_proto::usage::{
-    BINS, CHILDREN_MAX, CONTAINER_KEYS_MAX, Child, ContainerKey, ContainerKeys, PathKind, Quota,
-    Totals, Usage, UsageQuery,
+    BINS, CHILDREN_MAX, CONTAINER_KEYS_MAX, Capacity, Child, ContainerKey, ContainerKeys, PathKind,
+    Quota, Totals, Usage, UsageQuery,
 };
-use om_proto::usage::{ContainerQuery, Response};
+use om_proto::usage::{CapacityQuery, ContainerQuery, Response};
 use thiserror::Error;
 
 use crate::{ClientError, OzoneClient};
@@ -70,6 +70,14 @@ impl OzoneClient {
         (query.container, query.limit) = (container, limit);
         query.start_after = start_after.map(str::to_owned);
         self.ask_usage(Extended::ContainerKeys(query)).await?.keys.ok_or(UsageError::Initializing)
+    }
+
+    /// The capacity of the cluster; `None` if the Ozone Manager cannot get it from SCM.
+    ///
+    /// # Errors
+    /// See [`UsageError`].
+    pub async fn capacity(&self) -> Result<Option<Capacity>, UsageError> {
+        Ok(self.ask_usage(Extended::Capacity(CapacityQuery::default())).await?.capacity)
     }
 
     async fn ask_usage(&self, request: Extended) -> Result<Response, ClientError> {

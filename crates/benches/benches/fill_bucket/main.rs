@@ -58,6 +58,7 @@ fn main() {
     *info.used_namespace.get_or_insert_default() += keys;
     *info.used_bytes.get_or_insert_default() += keys * model.data_size * 3;
     let mut batch = Batch::default();
+    om_core::usage::invalidate(&mut batch);
     tables::BUCKET.def.put(&mut batch, &row, &info);
     store.write(batch, Durability::Synced).expect("the bucket is written");
     println!("{keys} keys in {:.0} s", begun.elapsed().as_secs_f64());

@@ -38,6 +38,9 @@ pub struct Om {
 impl Om {
     fn over(store: Arc<dyn Store>, layout: BucketLayoutProto) -> Self {
         let cache = TableCache::new(store);
+        while let Some(step) = cache.rebuild_step(usize::MAX).expect("the store is readable") {
+            cache.store().write(step, Durability::Memory).expect("the store is writable");
+        }
         let mut om = Self { cache, rules: Rules::default(), index: 0, blocks: 0 };
         om.write(create_volume());
         om.write(create_bucket(layout));
@@ -124,7 +127,8 @@ impl Om {
     }
 
     fn flush(&self) {
-        if let Some(flush) = self.cache.begin_flush() {
+        if let Some(mut flush) = self.cache.begin_flush() {
+            self.cache.derive(&mut flush).expect("the store is readable");
             self.cache.store().write(flush.batch, Durability::Memory).expect("the store works");
             self.cache.finish_flush();
         }
@@ -282,7 +286,8 @@ impl Listed {
     fn new() -> Self {
         let directory = crate::directory();
         let settings = RocksSettings::default();
-        let store = RocksStore::open(&directory.path().join("om.db"), &tables::ALL, &settings)
+        let names = [&tables::ALL[..], &om_core::usage::TABLES].concat();
+        let store = RocksStore::open(&directory.path().join("om.db"), &names, &settings)
             .expect("a new database");
         let mut om = Om::over(Arc::new(store), BucketLayoutProto::ObjectStore);
         for number in 0..KEYS {

@@ -32,6 +32,7 @@ mod snapshot_model;
 mod snapshots;
 mod stored;
 mod trash;
+mod usage;
 mod user_policies;
 mod versions;
 mod volumes;
@@ -221,7 +222,8 @@ impl Om {
     }
 
     fn flush(&self) {
-        if let Some(flush) = self.cache.begin_flush() {
+        if let Some(mut flush) = self.cache.begin_flush() {
+            self.cache.derive(&mut flush).unwrap();
             self.cache.store().write(flush.batch, Durability::Memory).unwrap();
             self.cache.finish_flush();
         }

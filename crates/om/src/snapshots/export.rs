@@ -69,6 +69,7 @@ pub fn export(
     export::clear(&mut batch);
     repair.step(&format!("Updating {}", path.display()), || {
         let store = RocksStore::open(&path, &tables::ALL, &RocksSettings::default())?;
+        om_core::usage::invalidate(&mut batch);
         store.write(batch, Durability::Synced)?;
         Ok(store.flush()?)
     })?;

@@ -82,6 +82,11 @@ fn update(daemon: &Daemon, args: &UpdateArgs, repair: &mut Repair<'_>) -> anyhow
     repair.step(&format!("Updating transaction info to {}", text(new)), || {
         let mut batch = Batch::default();
         om_core::snapshots::keep_valid(&store, new.index, &mut batch)?;
+        if table == om_core::tables::TRANSACTION_INFO
+            && store.estimated_rows(om_core::usage::USAGE_TABLE).is_ok()
+        {
+            om_core::usage::invalidate(&mut batch);
+        }
         batch.put(table, key, new.to_row());
         Ok(store.write(batch, Durability::Synced)?)
     })?;

@@ -24,7 +24,7 @@ impl Write for CreateBucketRequest {
         let info = &mut self.bucket_info;
         let is_object_store = info.bucket_layout == Some(BucketLayoutProto::ObjectStore.into());
         names::check_bucket(&info.bucket_name, caller.rules.strict_s3_names || is_object_store)?;
-        if ns.estimated_rows(&tables::BUCKET)? >= caller.rules.buckets_max {
+        if ns.has_rows(&tables::BUCKET, caller.rules.buckets_max)? {
             let message = format!("Cannot create more than {} buckets", caller.rules.buckets_max);
             return Err(Failure::new(Status::TooManyBuckets, message));
         }

@@ -87,8 +87,9 @@ impl Store for Counting {
         MemoryStore::default().checkpoint(target)
     }
 
-    fn estimated_rows(&self, _: &'static str) -> Result<u64, DbError> {
-        Ok(0)
+    fn estimated_rows(&self, table: &'static str) -> Result<u64, DbError> {
+        // As RocksDB's after many overwrites.
+        Ok(if table == tables::BUCKET.def.name { 115 } else { 0 })
     }
 }
 
@@ -294,4 +295,13 @@ fn deleting_stacked_versions_and_markers_one_by_one_costs_the_same_for_each() {
         assert!(rows < 16 * COUNT, "stack {stack}: {rows} rows");
         assert!(om.rows(&tables::VERSION).is_empty());
     }
+}
+
+#[test]
+fn the_limit_on_buckets_counts_them_where_the_estimate_is_too_high() {
+    let (_, mut om) = om(BucketLayoutProto::ObjectStore);
+    om.rules.buckets_max = 2;
+    om.ok(create_bucket("vol", "second", BucketLayoutProto::ObjectStore));
+    let third = create_bucket("vol", "third", BucketLayoutProto::ObjectStore);
+    assert_eq!(om.refused(third).0, Status::TooManyBuckets);
 }

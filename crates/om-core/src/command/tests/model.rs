@@ -24,6 +24,8 @@ const STEPS: u64 = 250;
 const SEED: u64 = 20_261_121;
 /// All contents are looked at each so many steps; names and accounts at each.
 const LOOK_INSIDE_EACH: u64 = 5;
+/// Rarely, because it flushes.
+const CHECK_USAGE_EACH: u64 = 25;
 
 pub(super) struct Random(pub u64);
 
@@ -186,9 +188,16 @@ fn run(kind: Kind, seed: u64, steps: u64) {
         if step % LOOK_INSIDE_EACH == 0 {
             run.look_inside();
         }
+        // After a half-finished flush, which derives nothing, a rebuild runs beside the requests.
+        run.subject.om.rebuild_step(2);
+        if step % CHECK_USAGE_EACH == 0 {
+            run.subject.om.check_usage();
+        }
     }
+    run.subject.om.check_usage();
     run.trail.push(format!("{kind:?}, seed {seed}: everything is deleted"));
     run.empty();
+    run.subject.om.check_usage();
 }
 
 #[test]

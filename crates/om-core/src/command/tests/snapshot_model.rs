@@ -345,6 +345,7 @@ impl Run {
 
     /// Everything is deleted: every block is freed, and no row and no account stays.
     fn empty(&mut self) {
+        self.cluster.om.check_usage();
         while !self.writers.is_empty() {
             self.commit();
         }
@@ -375,6 +376,7 @@ impl Run {
         }
         self.cluster.settle();
         let cluster = &self.cluster;
+        cluster.om.check_usage();
         assert_eq!(cluster.freed, (1..=cluster.om.blocks).collect());
         for (slot, table) in tables::ALL.iter().enumerate() {
             let is_about_keys = table.starts_with("snapshot")

@@ -231,6 +231,7 @@ impl Purge<'_> {
         let reason = outcome.reply.message.as_deref().unwrap_or_default();
         ensure!(outcome.reply.success != Some(false), "failed to delete orphans: {reason}");
         let mut batch = Batch::default();
+        om_core::usage::invalidate(&mut batch);
         for change in outcome.changes {
             match change.value {
                 Some(value) => batch.put(tables::ALL[change.slot], change.key, value),

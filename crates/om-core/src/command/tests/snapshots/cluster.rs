@@ -295,6 +295,7 @@ impl Cluster {
         while self.om.cache.is_dirty() {
             self.om.flush();
         }
+        self.om.rebuild_step(20);
     }
 
     /// What was not flushed comes back from the log, and the services start again.

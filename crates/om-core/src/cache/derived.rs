@@ -1,0 +1,65 @@
+//! Keeps the tables of [`crate::usage`] in step with the flushes. Only the thread that flushes may call these.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use ozone_db::{Batch, DbError};
+
+use super::{Flush, Generation, TableCache};
+use crate::tables;
+use crate::usage::{self, Derivation};
+
+impl TableCache {
+    /// Adds the derived rows to the batch of [`Self::begin_flush`]. A batch that is written without them causes a rebuild.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn derive(&self, flush: &mut Flush) -> Result<(), DbError> {
+        let (flushing, flushed) = {
+            let generations = self.generations.read();
+            (generations.flushing.clone(), generations.flushed.clone())
+        };
+        let Some(flushing) = flushing else { return Ok(()) };
+        // A write that failed may have reached the store, and only the store knows.
+        let is_retry = flushing.was_derived.swap(true, Ordering::Relaxed);
+        let mut derivation = Derivation::begin(&*self.store)?;
+        for (source, slot) in usage::SOURCES.into_iter().enumerate() {
+            for (key, row) in flushing.tables[slot].read().iter() {
+                if !derivation.covers(source, key) {
+                    continue;
+                }
+                // The request that made a key has looked for it, which saves the read here.
+                let known =
+                    flushing.seen(slot, key).or_else(|| flushed.as_ref()?.stored(slot, key));
+                let old = match known.filter(|_| !is_retry) {
+                    Some(old) => old,
+                    None => self.store.get(tables::ALL[slot], key)?,
+                };
+                derivation.change(slot, key, old.as_deref(), row.value.as_deref());
+            }
+        }
+        derivation.advance(flush.applied);
+        flush.batch.append(derivation.finish()?);
+        Ok(())
+    }
+
+    /// The next step of a rebuild of the derived tables, to be written between two flushes. `None` if they are complete, or a
+    /// flush is unfinished.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn rebuild_step(&self, rows_max: usize) -> Result<Option<Batch>, DbError> {
+        if self.generations.read().flushing.is_some() {
+            return Ok(None);
+        }
+        usage::rebuild_step(&*self.store, rows_max)
+    }
+}
+
+impl Generation {
+    /// What the store has for a key, if this generation, the last one flushed, knows.
+    fn stored(&self, slot: usize, key: &[u8]) -> Option<Option<Bytes>> {
+        let written = self.tables[slot].read().get(key).map(|row| row.value.clone());
+        written.or_else(|| self.seen(slot, key))
+    }
+}
