@@ -14,12 +14,14 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_cli::json;
 use ozone_cli::output::tell;
+use ozone_client::OzoneClient;
+use ozone_client::usage::CONTAINER_KEYS_MAX;
 use serde_json::{Map, Value, json};
 
 use super::reconcile::{self, ReconcileArgs};
 use super::scan::{self, ScanArgs};
 use super::scm::{ScmOption, failed};
-use super::{explain, items, shapes};
+use super::{Service, explain, items, namespace, shapes};
 
 /// States of containers, in the order of the report.
 const STATES: [&str; 7] =
@@ -111,6 +113,12 @@ pub struct InfoArgs {
     /// Explain the placement, what SCM will do next, and what blocks it
     #[arg(long)]
     explain: bool,
+    /// Also list the keys and noncurrent versions with blocks in the container, from the Ozone Manager
+    #[arg(long, conflicts_with = "json")]
+    keys: bool,
+    /// Service id of the Ozone Managers, for --keys (default: the only one)
+    #[arg(long, requires = "keys", value_name = "serviceID")]
+    om_service_id: Option<String>,
     /// Container IDs, or - to read them from standard input, one per line
     #[arg(required = true, value_name = "container ID", allow_negative_numbers = true)]
     ids: Vec<String>,
@@ -267,6 +275,8 @@ fn client_limit(session: &Session) -> Result<u32, Failure> {
 fn info(session: &Session, args: &InfoArgs) -> Result<(), Failure> {
     let ids = items::containers(&args.ids)?;
     let client = args.scm.client(session)?;
+    let service = Service { id: args.om_service_id.clone() };
+    let om = args.keys.then(|| session.client_of(&service.address(session)?)).transpose()?;
     session.block_on(async {
         let (is_list, mut is_first) = (args.json && ids.len() > 1, true);
         if is_list {
@@ -291,6 +301,10 @@ fn info(session: &Session, args: &InfoArgs) -> Result<(), Failure> {
                 }
                 Err(error) => return Err(failed(error)),
             }
+            // Keys may name a container that SCM has lost.
+            if let Some(om) = &om {
+                print_keys(session, om, id).await?;
+            }
         }
         if is_list {
             session.print("]")?;
@@ -298,6 +312,25 @@ fn info(session: &Session, args: &InfoArgs) -> Result<(), Failure> {
         // Said already; only the exit code is left.
         missing.map_or(Ok(()), |_| Err(Failure::Said))
     })
+}
+
+async fn print_keys(session: &Session, om: &OzoneClient, id: u64) -> Result<(), Failure> {
+    let (mut start, mut count) = (None, 0);
+    session.print("Keys:")?;
+    loop {
+        let page = om.container_keys(id.cast_signed(), start.as_deref(), CONTAINER_KEYS_MAX).await;
+        let page = page.map_err(namespace::failed)?;
+        for key in &page.keys {
+            let version = key.noncurrent_version.as_ref().map(|id| format!(" (version {id})"));
+            let version = version.unwrap_or_default();
+            session.print(&format!("  /{}/{}/{}{version}", key.volume, key.bucket, key.key))?;
+        }
+        count += page.keys.len();
+        start = page.next;
+        if start.is_none() {
+            return session.print(&format!("Total keys: {count}"));
+        }
+    }
 }
 
 async fn details(

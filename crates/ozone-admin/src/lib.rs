@@ -12,6 +12,7 @@ mod fsck;
 pub mod group;
 mod items;
 mod leaving;
+mod namespace;
 pub mod om;
 mod open_files;
 pub mod pipeline;
@@ -79,6 +80,8 @@ pub enum AdminCommand {
     Datanode(datanode::DatanodeAdminArgs),
     /// List, create and close write pipelines
     Pipeline(pipeline::PipelineArgs),
+    /// Sizes, counts, quotas and file size distribution of volumes, buckets and directories
+    Namespace(namespace::NamespaceArgs),
     /// Compare the namespace with the datanodes: missing, under-replicated and unreferenced blocks
     Fsck(fsck::FsckArgs),
     /// Print the network topology: the rack of each datanode
@@ -120,6 +123,7 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Container(args) => container::run(&session, args.command),
         AdminCommand::Datanode(args) => datanode::run(&session, args.command),
         AdminCommand::Pipeline(args) => pipeline::run(&session, args.command),
+        AdminCommand::Namespace(args) => namespace::run(&session, &args),
         AdminCommand::Fsck(args) => fsck::run(&session, &args),
         AdminCommand::PrintTopology(args) => topology::run(&session, &args),
         AdminCommand::Reconfig(args) => reconfig::run(&session, &args),

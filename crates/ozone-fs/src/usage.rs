@@ -1,5 +1,7 @@
 //! How much there is: `-du`, `-df`, `-count`.
 
+use ozone_client::fs::{FsError, Place};
+
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
 use super::text::{self, Table};
@@ -15,6 +17,8 @@ pub struct Du {
     deprecated: bool,
     summary: bool,
     human: bool,
+    /// The argument is the root or a volume, which only a sorted walk may list.
+    is_above_buckets: bool,
     table: Table,
 }
 
@@ -45,6 +49,8 @@ impl Command for Du {
 
     fn path_argument(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if !self.summary && item.is_directory() {
+            let place = item.system.ozone().and_then(|fs| fs.place(&item.path.path).ok());
+            self.is_above_buckets = matches!(place, Some(Place::Root | Place::Volume(_)));
             return walk::descend(self, shell, item);
         }
         walk::path_argument(self, shell, item)
@@ -62,6 +68,10 @@ impl Command for Du {
         let (length, consumed) = (text::size(sum.0, self.human), text::size(sum.1, self.human));
         self.table.push(vec![length, consumed, item.text.clone()]);
         Ok(())
+    }
+
+    fn is_sorted(&self) -> bool {
+        self.is_above_buckets
     }
 
     fn replacement(&self) -> Option<&'static str> {
@@ -94,7 +104,7 @@ impl Command for Df {
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         let (size, used, free) =
-            if item.system.is_local() { disk(&item.path.path)? } else { (ENDLESS, 0, ENDLESS) };
+            if item.system.is_local() { disk(&item.path.path)? } else { cluster(item) };
         let percent = (u128::from(used) * 100 + u128::from(size) / 2) / u128::from(size.max(1));
         let mut row = vec![item.system.uri()];
         row.extend([size, used, free].map(|bytes| text::size(bytes, self.human)));
@@ -102,6 +112,51 @@ impl Command for Df {
         self.table.push(row);
         Ok(())
     }
+}
+
+/// Bytes in all, used and free of the cluster. A Java Ozone Manager does not report them.
+fn cluster(item: &Item) -> (u64, u64, u64) {
+    let system = item.system.ozone().zip(item.system.runtime());
+    let capacity =
+        system.and_then(|(fs, runtime)| runtime.block_on(fs.client().capacity()).ok()?);
+    capacity.map_or((ENDLESS, 0, ENDLESS), |it| (it.bytes, it.used_bytes, it.remaining_bytes))
+}
+
+/// The namespace quota and the space quota of a volume or bucket, each with its use. Negative quotas are not set.
+fn quotas(item: &Item) -> Result<[(i64, i64); 2], FsError> {
+    const NONE: [(i64, i64); 2] = [(-1, 0); 2];
+    let Some((fs, runtime)) = item.system.ozone().zip(item.system.runtime()) else {
+        return Ok(NONE);
+    };
+    let client = fs.client();
+    runtime.block_on(async {
+        match fs.place(&item.path.path)? {
+            Place::Key { volume, bucket, key, .. } if key.is_empty() => {
+                let it = client.bucket(&volume, &bucket).await?;
+                Ok([(it.quota_in_namespace, it.used_namespace), (it.quota_in_bytes, it.used_bytes)])
+            }
+            Place::Volume(name) => {
+                let (volume, mut used, mut start) = (client.volume(&name).await?, 0, None);
+                loop {
+                    let mut page =
+                        client.list_buckets(&name, None, start.as_deref(), 1000, false).await?;
+                    page.retain(|bucket| Some(&bucket.name) != start.as_ref());
+                    used += page
+                        .iter()
+                        .filter(|it| it.source.is_none())
+                        .map(|it| it.used_bytes)
+                        .sum::<i64>();
+                    let Some(last) = page.pop() else { break };
+                    start = Some(last.name);
+                }
+                Ok([
+                    (volume.quota_in_namespace, volume.used_namespace),
+                    (volume.quota_in_bytes, used),
+                ])
+            }
+            _ => Ok(NONE),
+        }
+    })
 }
 
 /// Bytes in all, used and free of the disk that holds a path.
@@ -202,9 +257,19 @@ impl Command for Count {
         }
         let mut line = String::new();
         if self.types.is_empty() {
-            // Quotas of volumes and buckets are not those of a file system.
             if self.quota || self.only_quota {
-                line += &format!("{:>12} {:>15} {:>15} {:>15} ", "none", "inf", "none", "inf");
+                let size = |count: i64| {
+                    let sign = if count < 0 { "-" } else { "" };
+                    format!("{sign}{}", text::size(count.unsigned_abs(), self.human))
+                };
+                for ((quota, used), width) in quotas(item)?.into_iter().zip([12, 15]) {
+                    let (quota, rest) = if quota < 0 {
+                        ("none".to_owned(), "inf".to_owned())
+                    } else {
+                        (size(quota), size(quota.saturating_sub(used)))
+                    };
+                    line += &format!("{quota:>width$} {rest:>15} ");
+                }
             }
             if !self.only_quota {
                 let size = |count| text::size(count, self.human);

@@ -6,6 +6,7 @@ use super::trash::TRASH;
 use super::{FileStatus, FsError, OzoneFileSystem, Place, directory_of};
 use crate::key::key_args;
 use crate::paging;
+use crate::usage::{PathKind, UsageError, UsageQuery};
 use crate::volume::VolumeScope;
 
 /// A part of a directory's entries.
@@ -195,12 +196,34 @@ impl OzoneFileSystem {
         Ok(Page { entries, next })
     }
 
-    /// What a file or tree adds up to.
+    /// The Ozone Manager's sums for a path in a bucket. Where it has none, `is_offered` becomes false and the caller scans,
+    /// which also reports any error.
+    async fn stored_summary(&self, path: &str, is_offered: &mut bool) -> Option<Summary> {
+        let Place::Key { volume, bucket, key, .. } =
+            self.place(path).ok().filter(|_| *is_offered)?
+        else {
+            return None;
+        };
+        let usage = self.client.usage(&UsageQuery::new(&format!("/{volume}/{bucket}/{key}"))).await;
+        *is_offered = matches!(usage, Ok(_) | Err(UsageError::NotFound));
+        let usage = usage.ok().filter(|usage| usage.deep_keys == 0)?;
+        Some(Summary {
+            length: usage.totals.bytes,
+            disk_consumed: usage.totals.replicated_bytes,
+            files: usage.totals.files,
+            directories: usage.totals.directories + u64::from(usage.kind() != PathKind::Key),
+        })
+    }
+
+    /// What a file or tree adds up to. It lists the tree only where [`crate::OzoneClient::usage`] has no answer.
     ///
     /// # Errors
     /// [`FsError::NotFound`], or see [`FsError`].
     pub async fn summary(&self, path: &str) -> Result<Summary, FsError> {
-        let mut sum = Summary::default();
+        let (mut sum, mut is_offered) = (Summary::default(), true);
+        if let Some(stored) = Box::pin(self.stored_summary(path, &mut is_offered)).await {
+            return Ok(stored);
+        }
         let first = self.status(path).await?;
         let mut directories = Vec::new();
         let count = |status: FileStatus, sum: &mut Summary| {
@@ -214,6 +237,16 @@ impl OzoneFileSystem {
         };
         directories.extend(count(first, &mut sum));
         while let Some(directory) = directories.pop() {
+            if sum.directories > 0
+                && let Some(stored) =
+                    Box::pin(self.stored_summary(&directory, &mut is_offered)).await
+            {
+                sum.length += stored.length;
+                sum.disk_consumed += stored.disk_consumed;
+                sum.files += stored.files;
+                sum.directories += stored.directories;
+                continue;
+            }
             sum.directories += 1;
             let mut start = None;
             loop {

@@ -138,18 +138,29 @@ impl OzoneFileSystem {
             ));
         };
         self.bucket(&volume, &bucket).await?;
-        let set = SetTimesRequest {
-            key_args: key_args(&volume, &bucket, &key),
-            mtime: modification.cast_unsigned(),
-            atime: access.cast_unsigned(),
-        };
-        let request = OmRequest {
-            cmd_type: Type::SetTimes.into(),
-            set_times_request: Some(Box::new(set)),
-            ..Default::default()
-        };
-        self.client.om().submit(request).await?;
-        Ok(())
+        // A directory of a flat bucket is a key with a trailing slash, if it has one.
+        for name in [key.clone(), format!("{key}/")] {
+            let set = SetTimesRequest {
+                key_args: key_args(&volume, &bucket, &name),
+                mtime: modification.cast_unsigned(),
+                atime: access.cast_unsigned(),
+            };
+            let request = OmRequest {
+                cmd_type: Type::SetTimes.into(),
+                set_times_request: Some(Box::new(set)),
+                ..Default::default()
+            };
+            match self.client.om().submit(request).await {
+                Err(ClientError::Om(error))
+                    if error.status == Status::KeyNotFound && error.message.is_empty() => {}
+                done => return done.map(drop).map_err(FsError::from),
+            }
+        }
+        if self.status(path).await?.is_directory {
+            let reason = "the directory has no key of its own that could hold a time";
+            return Err(FsError::Io(format!("failed to set the times of {path}: {reason}")));
+        }
+        Err(FsError::NotFound(format!("{path}: No such file or directory!")))
     }
 
     /// Closes a file whose writer is gone; `false` if it is closed already. See [`OzoneClient::recover_lease`].

@@ -22,7 +22,6 @@ const MISSING: &[(&str, &str, &str)] = &[
         "It is one native program, without a JVM or jars",
     ),
     ("", "--workers --hosts --hostnames", "Run the command on each host, with ssh or systemd"),
-    ("admin", "namespace", "Use `ozone fs -du` or `ozone fs -count`"),
     ("debug", "--interactive --execute", "Use `ozone interactive`"),
     ("tenant", "--interactive --execute", "Use `ozone interactive`"),
     (
@@ -71,9 +70,9 @@ mod tests {
     #[test]
     fn a_missing_command_is_named_and_a_misspelt_one_is_not() {
         let of = |line: &str| advice(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
-        let text = of("ozone --config /etc admin namespace du").unwrap();
+        let text = of("ozone --config /etc admin container upgrade").unwrap();
         assert!(
-            text.starts_with("Ozonide does not have `ozone admin namespace` yet. Use"),
+            text.starts_with("Ozonide does not have `ozone admin container upgrade` yet. Use"),
             "{text}"
         );
         assert_eq!(of("ozone sh key putt debug"), None);

@@ -20,6 +20,7 @@ mod regressions;
 mod s3;
 mod snapshots;
 mod step;
+mod usage;
 
 use std::time::{Duration, Instant};
 
@@ -84,6 +85,10 @@ async fn try_run(cluster: &Cluster, run: &Run) -> Result<(), Difference> {
             result = Err(Difference { steps, error });
             break;
         }
+    }
+    if result.is_ok() {
+        let compared = Box::pin(session.compare_usage()).await;
+        result = compared.map_err(|error| Difference { steps: run.steps.len(), error });
     }
     // The lifecycle service would go through this bucket for as long as the cluster runs.
     let cleaned = session.s3(Caller::OWNER, Method::DELETE, "").query("lifecycle", "").send().await;
