@@ -118,14 +118,11 @@ impl Session<'_> {
                     Some(first.clone().query("key-marker", &key).query("version-id-marker", &id));
             }
         }
-        // Versions and delete markers may come as two lists, each in order.
-        found.sort_by_key(|it| it.name == "DeleteMarker");
         let versions = model
             .objects
             .iter()
             .flat_map(|(name, all)| all.iter().enumerate().map(move |(age, it)| (*name, age, it)));
-        let mut versions: Vec<_> = versions.collect();
-        versions.sort_by_key(|(.., version)| version.object.is_none());
+        let versions: Vec<_> = versions.collect();
         let actual = found.iter().map(|it| {
             let object = (it.name == "Version")
                 .then(|| (it.field("Size").parse().unwrap_or(usize::MAX), it.field("ID")));

@@ -117,6 +117,37 @@ fn split(rows: Vec<Row>, encoding: NameEncoding) -> (Vec<ObjectVersion>, Vec<Del
     (versions, markers)
 }
 
+/// For each row of a listing, whether it is a delete marker.
+#[derive(Clone)]
+struct RowOrder(Vec<bool>);
+
+/// `s3s` writes versions and delete markers as two lists. S3 interleaves them, newest first, and times in seconds do not let a client
+/// restore that order. Other responses stay as they are.
+pub(crate) fn interleave(response: &mut http::Response<s3s::Body>) {
+    let Some(RowOrder(order)) = response.extensions_mut().remove() else { return };
+    let Some(body) = response.body().bytes().filter(|_| order.contains(&true)) else { return };
+    let Ok(text) = std::str::from_utf8(&body) else { return };
+    // Names are escaped, so these tags occur only as markup.
+    let split = |text: &str, name: &str| {
+        let (start, end) = (format!("<{name}>"), format!("</{name}>"));
+        text.find(&start).zip(text.rfind(&end)).map(|(from, to)| (from..to + end.len(), end))
+    };
+    let Some(((versions, version_end), (markers, marker_end))) =
+        split(text, "Version").zip(split(text, "DeleteMarker"))
+    else {
+        return;
+    };
+    let mut lists = [
+        text[versions.clone()].split_inclusive(version_end.as_str()),
+        text[markers.clone()].split_inclusive(marker_end.as_str()),
+    ];
+    let rows: String = order.iter().filter_map(|it| lists[usize::from(*it)].next()).collect();
+    let (first, second) =
+        if versions.start < markers.start { (versions, markers) } else { (markers, versions) };
+    let parts = [&text[..first.start], &text[first.end..second.start], &rows, &text[second.end..]];
+    *response.body_mut() = parts.concat().into();
+}
+
 impl Service {
     pub(crate) async fn list_object_versions(
         &self,
@@ -145,8 +176,9 @@ impl Service {
         let Page { rows, common_prefixes, next_marker, last_id } = page.map_err(errors::of)?;
         let ends_with_row =
             rows.last().is_some_and(|row| next_marker.as_ref() == Some(&row.key.name));
+        let order = RowOrder(rows.iter().map(|row| row.is_marker).collect());
         let (versions, markers) = split(rows, encoding);
-        Ok(S3Response::new(ListObjectVersionsOutput {
+        let mut response = S3Response::new(ListObjectVersionsOutput {
             name: Some(input.bucket),
             prefix: input.prefix.map(|prefix| encoding.encode(&prefix)),
             key_marker: Some(encoding.encode(&input.key_marker.unwrap_or_default())),
@@ -161,6 +193,8 @@ impl Service {
             delimiter: encoding.delimiter(input.delimiter),
             encoding_type: input.encoding_type,
             request_charged: None,
-        }))
+        });
+        response.extensions.insert(order);
+        Ok(response)
     }
 }

@@ -109,7 +109,9 @@ impl Door {
             .map(Adapter::new)
             .transpose()
             .map_err(|_| S3Error::new(S3ErrorCode::InternalError))?;
-        Ok(of_tenant.as_ref().unwrap_or(&self.adapter).call(request).await)
+        let mut response = of_tenant.as_ref().unwrap_or(&self.adapter).call(request).await;
+        crate::api::version_listing::interleave(&mut response);
+        Ok(response)
     }
 
     /// What is refused whoever sends it.
