@@ -36,6 +36,9 @@ MASKS = [
     (re.compile(r"(?<=AWS_SECRET_ACCESS_KEY=')[0-9a-f]{64}"), "<secret>"),
     # Java's `tenant delete` prints the marks of its line ends.
     (re.compile(r"(?<=To delete it, run)%n(.*)%n$"), r"\1"),
+    # `fs -df`: Java prints 8 EB for every cluster, and Ozonide its capacity.
+    (re.compile(r"^Filesystem +Size +Used +Available +Use%$"), "Filesystem Size Used Available Use%"),
+    (re.compile(r"^(o3?fs://\S+) +\d.* \d+%$"), r"\1 <capacity>"),
     # What the trash puts behind a name that is taken.
     (re.compile(r"(?<=[a-z])1\d{12}\b"), "<now>"),
     # Java looks for the name of an address, and what it finds depends on the machine.

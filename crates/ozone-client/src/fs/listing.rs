@@ -207,11 +207,16 @@ impl OzoneFileSystem {
         let usage = self.client.usage(&UsageQuery::new(&format!("/{volume}/{bucket}/{key}"))).await;
         *is_offered = matches!(usage, Ok(_) | Err(UsageError::NotFound));
         let usage = usage.ok().filter(|usage| usage.deep_keys == 0)?;
+        let totals = usage.totals;
         Some(Summary {
-            length: usage.totals.bytes,
-            disk_consumed: usage.totals.replicated_bytes,
-            files: usage.totals.files,
-            directories: usage.totals.directories + u64::from(usage.kind() != PathKind::Key),
+            length: totals.bytes,
+            disk_consumed: if self.counts_replicas {
+                totals.replicated_bytes
+            } else {
+                totals.bytes
+            },
+            files: totals.files,
+            directories: totals.directories + u64::from(usage.kind() != PathKind::Key),
         })
     }
 
