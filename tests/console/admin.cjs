@@ -148,7 +148,9 @@ describe("an administrator", () => {
     await link(page, "bob");
     await press(page, "Remove user");
     await rows(page, "users", 2);
-    await eventually(() => assert.match(local.auditLog("om"), new RegExp(`user=${ADMIN} .*op=REVOKE_S3_SECRET.*bob`)));
+    for (const op of ["SET_USER_POLICY", "REVOKE_S3_SECRET"]) {
+      await eventually(() => assert.match(local.auditLog("om"), new RegExp(`user=${ADMIN} .*op=${op} .*SUCCESS`)));
+    }
   });
 
   test("is the only one who gets past S3 access control, and no other site acts for them", async () => {

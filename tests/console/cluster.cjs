@@ -140,6 +140,8 @@ describe("the console", () => {
       await link.click();
       await rows(page, "Replicas", 2);
       await page.getByRole("heading", { name: "Why it has 2 replicas" }).waitFor();
+      await page.getByText("Replicas on dead datanodes do not count").waitFor();
+      await page.getByText("Blocked: every datanode in service has a replica").waitFor();
       await page.getByRole("link", { name: "/vol/bucket/first" }).waitFor();
       await inspect(page, "container");
 
@@ -149,7 +151,6 @@ describe("the console", () => {
       await page.locator("li", { hasText: /\/vol\/bucket.*to EC\/rs-3-2-1024k/ }).waitFor();
       await rows(page, "datanodes", 2);
       await inspect(page, "activity");
-      await local.ozone("sh", "bucket", "convert", "/vol/bucket", "--cancel");
 
       await follow(page, "Overview");
       await title(page, /^\d+ problems?$/);
@@ -236,13 +237,14 @@ describe("the console", () => {
 
     // A Deny in her policy applies, although she owns the bucket.
     const keys = await local.ozone("-D", `ozonide.security.key.file=${aliceKeys}`, "s3", "getsecret", "-e");
+    const [accessKey, secret] = [...keys.matchAll(/='?([^'\n]+)/g)].map((match) => match[1]);
     const deny = path.join(local.home, "deny.json");
     fs.writeFileSync(deny, JSON.stringify({ Statement: { Effect: "Deny", Action: "s3:ListBucket", Resource: "*" } }));
     await local.ozone("sh", "bucket", "create", "/s3v/hers", "--user", "alice");
     await local.ozone("sh", "volume", "addacl", "/s3v", "-a", "user:alice:rl");
     await local.ozone("sh", "bucket", "addacl", "/s3v/hers", "-a", "user:alice:a");
     assert.equal((await asAlice("volumes?path=/s3v/hers/")).status, 200);
-    await local.ozone("admin", "policy", "set", "alice", "blind", deny);
+    await local.ozone("admin", "policy", "set", accessKey, "blind", deny);
     assert.equal((await asAlice("volumes?path=/s3v/hers/")).status, 403);
 
     await press(page, "Log out");
@@ -262,7 +264,6 @@ describe("the console", () => {
     assert.equal(await status("console/cluster", session), 401);
 
     // An access key opens the data pages, and only those.
-    const [accessKey, secret] = [...keys.matchAll(/='?([^'\n]+)/g)].map((match) => match[1]);
     const logInToS3 = (body) => fetch(`${local.url}console/s3/session`, { method: "PUT", body: JSON.stringify(body) });
     assert.equal((await logInToS3({ accessKey, secret: "wrong" })).status, 403);
     const s3 = { "X-Console-Session": (await (await logInToS3({ accessKey, secret })).json()).token };

@@ -1,6 +1,6 @@
 // The cluster's background work, how far it is, and what holds it up.
 
-import { containerLink } from "./containers.js";
+import { containerLink, reasons } from "./containers.js";
 import { html } from "./dom.js";
 import { bytes, counted, date, number, percent } from "./format.js";
 import { get } from "./server.js";
@@ -51,7 +51,7 @@ function repair({ containers }, { repair, isInSafeMode }) {
       ["Timed out", number(repair.timedOut)],
     ]),
     stopped && note(stopped),
-    itemList(repair.examples.map(({ id, health, explanation }) => item([containerLink(id), state(health)], lines(explanation)))),
+    itemList(repair.examples.map(({ id, health, explanation }) => item([containerLink(id), state(health)], lines(reasons(explanation))))),
   );
 }
 
@@ -59,7 +59,7 @@ function repair({ containers }, { repair, isInSafeMode }) {
 function deletion({ recovery, datanodes }, { deletion, isInSafeMode }) {
   const down = datanodes.filter((node) => !node.health.startsWith("HEALTHY")).length;
   const isPending = deletion.pendingTransactions > 0;
-  const reasons = [
+  const delays = [
     recovery?.onHold && "Deletions are on hold; the overview says why, and how to release them.",
     isInSafeMode && "SCM deletes nothing in safe mode.",
     recovery?.protectedBytes && `Protected backups keep ${bytes(recovery.protectedBytes)} of deleted data.`,
@@ -78,7 +78,7 @@ function deletion({ recovery, datanodes }, { deletion, isInSafeMode }) {
         `${number(deletion.completedTransactions)} of ${number(deletion.completedTransactions + deletion.pendingTransactions)}`,
       ],
     ]),
-    reasons.map((reason) => (reason ? note(reason) : null)),
+    delays.map((reason) => (reason ? note(reason) : null)),
   );
 }
 

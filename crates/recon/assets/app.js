@@ -131,7 +131,11 @@ main.addEventListener("submit", async (event) => {
     else location.hash = place;
   }
 });
-element("#logout").addEventListener("click", () => Promise.allSettled([logOut(), s3.logOut()]).then(refresh));
+element("#logout").addEventListener("click", () => {
+  // It may show a new secret.
+  update(element("#activity"), null);
+  return Promise.allSettled([logOut(), s3.logOut()]).then(refresh);
+});
 addEventListener("hashchange", refresh);
 document.addEventListener("visibilitychange", () => document.hidden || isWaiting || refresh());
 await refresh();

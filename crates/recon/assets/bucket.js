@@ -88,12 +88,15 @@ function leaves(element) {
 /** @param {string} bucket */
 async function lifecycle(bucket) {
   const rules = await rulesOf(bucket);
-  const does = (/** @type {Element} */ it) => html("div", {}, [RULE_ACTIONS.get(it.localName), ...leaves(it)].join(" "));
+  const does = (/** @type {Element} */ it) => html("div", { class: "reason" }, [RULE_ACTIONS.get(it.localName), ...leaves(it)].join(" "));
   /** @type {Column<Element>[]} */
   const columns = [
     { title: "Action", cell: (rule) => children(rule, ...RULE_ACTIONS.keys()).map(does) },
-    { title: "Applies to", cell: (rule) => children(rule, "Filter", "Prefix").flatMap(leaves).join(", ") || "All objects" },
-    { title: "State", cell: (rule) => badge(field(rule, "Status") === "Enabled" ? "ok" : "neutral", field(rule, "Status")) },
+    {
+      title: "Applies to",
+      cell: (rule) => html("span", { class: "reason" }, children(rule, "Filter", "Prefix").flatMap(leaves).join(", ") || "All objects"),
+    },
+    { title: "State", isMinor: true, cell: (rule) => badge(field(rule, "Status") === "Enabled" ? "ok" : "neutral", field(rule, "Status")) },
     {
       title: "Change",
       cell: (rule) =>

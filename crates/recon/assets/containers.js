@@ -32,6 +32,26 @@ export function containerLink(id) {
   return html("a", { href: `#/containers/${id}`, class: "container" }, `#${id}`);
 }
 
+/**
+ * SCM's explanation without its description of the container and the replicas, which the container's page has as a table.
+ * @param {string[]} lines
+ */
+export function reasons(lines) {
+  return lines.filter((line) => !/^(Container \d+ is | +replica on )/.test(line));
+}
+
+/**
+ * SCM forgets the replicas of a dead datanode, so it cannot say which one had the lost replica.
+ * @param {Cluster} cluster
+ */
+function deadDatanodes({ storage }) {
+  const dead = storage?.datanodes.filter((node) => node.health === "DEAD") ?? [];
+  const names = dead.slice(0, 5).map(({ host, id }) => `${host} (${id})`);
+  return dead.length > 0
+    ? [`Replicas on dead datanodes do not count. Dead: ${names.join(", ")}${dead.length > names.length ? ", …" : ""}`]
+    : [];
+}
+
 /** @type {(cluster: Cluster, container: Container) => string} */
 function inState({ timeMs }, { stateSinceMs }) {
   return stateSinceMs ? duration((timeMs - stateSinceMs) / 1000) : "–";
@@ -140,7 +160,7 @@ export async function containerPage({ cluster, id, query }) {
     ),
     explanation(
       replicas.length === container.expectedReplicas ? "What SCM does with it" : `Why it has ${counted(replicas.length, "replica")}`,
-      view.explanation,
+      [...(replicas.length < container.expectedReplicas ? deadDatanodes(cluster) : []), ...reasons(view.explanation)],
     ),
     card(
       "Replicas by datanode",

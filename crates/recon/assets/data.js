@@ -135,7 +135,7 @@ async function folderPage(bucket, query) {
   const columns = [
     { title: "Name", cell: (row) => [link(row), row.isDeleted && [" ", badge("neutral", "Deleted")]] },
     { title: "Size", cell: (row) => row.size && bytes(Number(row.size)), isNumber: true },
-    { title: "Modified", cell: (row) => date(row.modified), isNumber: true },
+    { title: "Modified", cell: (row) => date(row.modified), isNumber: true, isMinor: true },
     {
       title: "Actions",
       cell: (row) => !row.isFolder && !row.isDeleted && html("div", { class: "actions" }, deleteButton(`${bucket}/${row.name}`)),
@@ -202,7 +202,7 @@ async function versions(bucket, key) {
       title: "Modified",
       cell: (row) => [date(field(row, "LastModified")), field(row, "IsLatest") === "true" && [" ", badge("ok", "Latest")]],
     },
-    { title: "Version", cell: (row) => html("span", { class: "id" }, field(row, "VersionId")) },
+    { title: "Version", isMinor: true, cell: (row) => html("span", { class: "id" }, field(row, "VersionId")) },
     { title: "Size", cell: (row) => (row.localName === "Version" ? bytes(Number(field(row, "Size"))) : "Delete marker"), isNumber: true },
     { title: "Actions", cell: actions, isNumber: true },
   ];

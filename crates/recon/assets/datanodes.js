@@ -150,7 +150,7 @@ export async function datanodesPage({ cluster, query }) {
   const columns = [
     { title: "Datanode", cell: datanodeLink, order: (node) => node.host },
     { title: "State", cell: conditionBadge, order: (node) => ["ok", "neutral", "warning", "critical"].indexOf(condition(node).tone) },
-    { title: "Rack", cell: (node) => node.rack, order: (node) => node.rack ?? "" },
+    { title: "Rack", isMinor: true, cell: (node) => node.rack, order: (node) => node.rack ?? "" },
     ...SPACE_COLUMNS,
     { title: "Containers", cell: (node) => number(node.containers ?? 0), order: (node) => node.containers ?? 0, isNumber: true },
     { title: "Heartbeat", cell: heartbeat, isNumber: true },

@@ -33,6 +33,9 @@ function place(items, box) {
 /** @param {number | undefined} color */
 const colorClass = (color) => (color === undefined ? "color-rest" : `color-${color % COLORS}`);
 
+/** @type {(text: string, length: number) => string} */
+const shorten = (text, length) => ([...text].length > length ? `${[...text].slice(0, length - 1).join("")}…` : text);
+
 /** @param {number} color */
 export function swatch(color) {
   return html("span", { class: `swatch ${colorClass(color)}` });
@@ -47,7 +50,7 @@ export function treemap(items) {
   const cells = place(sorted, { x: 0, y: 0, width: WIDTH, height: HEIGHT }).map(({ name, size, href, color, x, y, width, height }) => {
     const area = { x: `${(x / WIDTH) * 100}%`, y: `${y}%`, width: `${(width / WIDTH) * 100}%`, height: `${height}%` };
     const labels = width > 24 &&
-      height > 17 && [svg("text", { x: 8, y: 19, class: "label" }, name), svg("text", { x: 8, y: 35 }, bytes(size))];
+      height > 17 && [svg("text", { x: 8, y: 19, class: "label" }, shorten(name, width / 3)), svg("text", { x: 8, y: 35 }, bytes(size))];
     const cell = svg(
       "svg",
       area,

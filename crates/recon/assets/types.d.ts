@@ -21,6 +21,8 @@ interface Column<Row> {
   /** Makes the column sortable: numbers descend, and texts ascend. */
   order?: (row: Row) => number | string;
   isNumber?: boolean;
+  /** A narrow screen leaves it out. */
+  isMinor?: boolean;
 }
 
 interface Cluster {

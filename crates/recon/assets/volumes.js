@@ -137,10 +137,14 @@ async function space(path, query) {
     },
     { title: "Size", cell: (row) => (row.totals ? bytes(row.totals.bytes) : "–"), isNumber: true },
   ];
-  if (hasMap) columns.push({ title: "Share", cell: (row) => percent((row.totals?.bytes ?? 0) / totals.bytes), isNumber: true });
+  if (hasMap)
+    columns.push({ title: "Share", isMinor: true, cell: (row) => percent((row.totals?.bytes ?? 0) / totals.bytes), isNumber: true });
   if (totals) columns.push({ title: "Keys", cell: (row) => (row.isFile ? "" : number(row.totals?.files ?? 0)), isNumber: true });
   if (!bucket) {
-    columns.push({ title: "Quota", cell: quotaOf, isNumber: true }, { title: "Owner", cell: (row) => row.properties?.owner });
+    columns.push(
+      { title: "Quota", cell: quotaOf, isNumber: true },
+      { title: "Owner", isMinor: true, cell: (row) => row.properties?.owner },
+    );
   }
   const items = entries.map((row, color) => ({ name: label(row), size: row.totals?.bytes ?? 0, href: href(row), color }));
   const rest = { name: "Everything else", size: items.reduce((left, item) => left - item.size, totals?.bytes ?? 0) };
@@ -247,9 +251,15 @@ async function snapshots(path, query) {
       cell: ({ name }) => html("a", { href: volumesLink(`/${volume}/${bucket}/.snapshot/${name}/${folder}`), class: "name" }, name),
       order: (row) => row.name,
     },
-    { title: "Created", cell: (row) => date(row.createdMs), order: (row) => row.createdMs },
-    { title: "Size", cell: (row) => bytes(row.bytes), order: (row) => row.bytes, isNumber: true },
-    { title: "Deleting it frees", cell: (row) => bytes(row.exclusiveBytes), order: (row) => row.exclusiveBytes, isNumber: true },
+    { title: "Created", isMinor: true, cell: (row) => date(row.createdMs), order: (row) => row.createdMs },
+    { title: "Size", isMinor: true, cell: (row) => bytes(row.bytes), order: (row) => row.bytes, isNumber: true },
+    {
+      title: "Deleting it frees",
+      isMinor: true,
+      cell: (row) => bytes(row.exclusiveBytes),
+      order: (row) => row.exclusiveBytes,
+      isNumber: true,
+    },
     { title: "Actions", cell: actions, isNumber: true },
   ];
   const create = form(
@@ -278,7 +288,7 @@ async function blockVolumes(path) {
           ? html("span", { class: "error reason" }, row.error)
           : badge(row.isInUse ? "ok" : "neutral", row.isInUse ? "In use" : "Idle"),
     },
-    { title: "Snapshots", cell: (row) => html("span", { class: "reason" }, row.snapshots?.join(", ") || "–") },
+    { title: "Snapshots", isMinor: true, cell: (row) => html("span", { class: "reason" }, row.snapshots?.join(", ") || "–") },
     size("Size", "bytes"),
     size("Allocated", "allocatedBytes"),
     size("Stored", "storedBytes"),

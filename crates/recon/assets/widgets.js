@@ -77,9 +77,12 @@ export function failed(what) {
   return (error) => html("p", { class: "empty error" }, `Failed to ${what}: ${messageOf(error)}`);
 }
 
-/** @param {string[]} texts */
+/**
+ * The lines of an explanation, with datanode ids as short as in the tables.
+ * @param {string[]} texts
+ */
 export function lines(texts) {
-  return texts.map((text) => html("p", { class: "line" }, prose(text)));
+  return texts.map((text) => html("p", { class: "line" }, prose(text.replace(/ \(([0-9a-f]{8})-[0-9a-f-]{27}\)/g, " ($1)"))));
 }
 
 /** @type {(title: string, texts: string[]) => Content} */
@@ -201,6 +204,11 @@ export const SPACE_COLUMNS = [
   { title: "Capacity", cell: (row) => bytes(row.capacityBytes), order: (row) => row.capacityBytes, isNumber: true },
 ];
 
+/** @param {{isNumber?: boolean, isMinor?: boolean}} column */
+function classOf({ isNumber, isMinor }) {
+  return [isNumber && "number", isMinor && "minor"].filter(Boolean).join(" ") || false;
+}
+
 /**
  * @template Row
  * @param {string} name
@@ -213,9 +221,9 @@ export function table(name, columns, rows, sorted) {
     const first = rows[0];
     const direction = column === sorted && first && (typeof column.order?.(first) === "number" ? "descending" : "ascending");
     const title = sorted && column.order ? html("a", { href: here({ sort: column.title, page: "" }) }, column.title) : column.title;
-    return html("th", { scope: "col", class: column.isNumber && "number", "aria-sort": direction || false }, title);
+    return html("th", { scope: "col", class: classOf(column), "aria-sort": direction || false }, title);
   });
-  const cells = (/** @type {Row} */ row) => columns.map((column) => html("td", { class: column.isNumber && "number" }, column.cell(row)));
+  const cells = (/** @type {Row} */ row) => columns.map((column) => html("td", { class: classOf(column) }, column.cell(row)));
   const body = rows.map((row) => html("tr", {}, cells(row)));
   const element = html("table", {}, html("thead", {}, html("tr", {}, headers)), html("tbody", {}, body));
   return html("div", { class: "scroll", tabindex: 0, role: "group", "aria-label": name }, element);

@@ -100,7 +100,7 @@ impl Access {
         Ok((Visitor(Some(user)), added))
     }
 
-    /// The Ozone Manager of such a cluster denies nothing, so with S3 access control the console must.
+    /// The Ozone Manager of such a cluster believes any name and checks no ACLs, so with S3 access control the console must restrict it.
     async fn admit_without_security(
         &self,
         scope: Scope,
