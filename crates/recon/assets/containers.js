@@ -88,10 +88,10 @@ export async function containersPage({ cluster, query }) {
   const columns = [
     { title: "Container", cell: (row) => containerLink(row.id) },
     { title: "State", cell: (row) => state(row.state) },
-    { title: "Replication", cell: (row) => row.replication },
+    { title: "Replication", isMinor: true, cell: (row) => row.replication },
     { title: "Used", cell: (row) => bytes(row.usedBytes), isNumber: true },
     { title: "Blocks", cell: (row) => number(row.blocks), isNumber: true },
-    { title: "In this state", cell: (row) => inState(cluster, row), isNumber: true },
+    { title: "In this state", isMinor: true, cell: (row) => inState(cluster, row), isNumber: true },
   ];
   const none = wanted || start ? "No containers match." : "There are no containers yet. The first write creates one.";
   const content = [

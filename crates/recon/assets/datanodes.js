@@ -234,7 +234,7 @@ export async function disksPage({ cluster, query }) {
     heading("Disks", search("filter", "Host, directory or state", query)),
     unreachable.length > 0 &&
       html("p", { class: "notice warning" }, `Failed to read the disks of ${counted(unreachable.length, "datanode")}:`, examples),
-    balance("disk", rows, (disk) => datanodeLink(node(disk.datanode))),
+    balance("disk", rows, (disk) => [`${disk.path} on `, datanodeLink(node(disk.datanode))]),
     html("div", { class: "card" }, list("disks", columns, rows, query, "Full"), legend()),
   ];
   return { title: "Disks", content };

@@ -172,7 +172,7 @@ function members({ ozoneManagers, scms }) {
   const columns = [
     { title: "Member", cell: (row) => [`${row.service} `, html("span", { class: "id" }, row.id)] },
     { title: "Role", cell: (row) => [state(row.role), row.readiness?.ready === false && [" ", badge("warning", "Not ready")]] },
-    { title: "Address", cell: (row) => row.address },
+    { title: "Address", isMinor: true, cell: (row) => row.address },
     { title: "Lag (entries)", cell: (row) => row.lag, isNumber: true },
   ];
   return table("Ozone Managers and SCMs", columns, rows);
