@@ -148,7 +148,12 @@ describe("an administrator", () => {
     await link(page, "bob");
     await press(page, "Remove user");
     await rows(page, "users", 2);
-    for (const op of ["SET_USER_POLICY", "REVOKE_S3_SECRET"]) {
+    for (const op of [
+      "GET_S3_SECRET {accessId=bob}",
+      "SET_USER_POLICY {accessId=bob, group=[^,]+, change=join}",
+      "SET_USER_POLICY {(accessId|group)=[^,]+, policy=[^,]+, change=set}",
+      "REVOKE_S3_SECRET {accessId=bob}",
+    ]) {
       await eventually(() => assert.match(local.auditLog("om"), new RegExp(`user=${ADMIN} .*op=${op} .*SUCCESS`)));
     }
   });

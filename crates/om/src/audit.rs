@@ -94,7 +94,7 @@ fn parameters(request: &OmRequest) -> String {
     if let Some(extended) = Extended::from_request(r) {
         return extended.parameters();
     }
-    if let Some(text) = snapshot_parameters(r) {
+    if let Some(text) = snapshot_parameters(r).or_else(|| identity_parameters(r)) {
         return text;
     }
     let buckets = [
@@ -141,6 +141,36 @@ fn snapshot_parameters(r: &OmRequest) -> Option<String> {
         .or(of!(list_snapshot_request))
 }
 
+/// Whose secret, policy, group or tenant a request concerns. Secrets and policy documents stay out of the log.
+fn identity_parameters(r: &OmRequest) -> Option<String> {
+    if let Some(q) = &r.set_user_policy_request {
+        let (whose, name) = (&q.access_id, &q.name);
+        let kind = if q.of_group() { "group" } else { "accessId" };
+        let change = if q.document.is_some() { "set" } else { "remove" };
+        return Some(match q.joins {
+            Some(true) => format!("accessId={whose}, group={name}, change=join"),
+            Some(false) => format!("accessId={whose}, group={name}, change=leave"),
+            None => format!("{kind}={whose}, policy={name}, change={change}"),
+        });
+    }
+    macro_rules! of {
+        ($field:ident $(, $name:literal $value:ident)+) => {
+            r.$field.as_ref().map(|q| [$(format!(concat!($name, "={}"), q.$value())),+].join(", "))
+        };
+    }
+    let get = r.get_s3_secret_request.as_ref().map(|q| &q.kerberos_id);
+    let revoke = r.revoke_s3_secret_request.as_ref().map(|q| &q.kerberos_id);
+    get.or(revoke)
+        .map(|id| format!("accessId={id}"))
+        .or(of!(set_s3_secret_request, "accessId" access_id))
+        .or(of!(create_tenant_request, "tenant" tenant_id))
+        .or(of!(delete_tenant_request, "tenant" tenant_id))
+        .or(of!(tenant_assign_user_access_id_request, "tenant" tenant_id, "user" user_principal, "accessId" access_id))
+        .or(of!(tenant_revoke_user_access_id_request, "tenant" tenant_id, "accessId" access_id))
+        .or(of!(tenant_assign_admin_request, "tenant" tenant_id, "accessId" access_id))
+        .or(of!(tenant_revoke_admin_request, "tenant" tenant_id, "accessId" access_id))
+}
+
 fn key_args(request: &OmRequest) -> Option<&KeyArgs> {
     let r = request;
     let found = [
@@ -185,6 +215,15 @@ mod tests {
             request.delete_keys_request.get_or_insert_default().delete_keys.get_or_insert_default();
         args.keys = vec!["a".to_owned(), "d/b".to_owned()];
         assert!(parameters(&request).ends_with(", deletedKeysList=a,d/b"));
+    }
+
+    #[test]
+    fn a_new_secret_is_logged_with_its_user_only() {
+        let mut request = OmRequest::default();
+        let set = request.set_s3_secret_request.get_or_insert_default();
+        set.access_id = Some("bob".to_owned());
+        set.secret_key = Some("hidden".to_owned());
+        assert_eq!(parameters(&request), "accessId=bob");
     }
 
     #[test]
