@@ -402,7 +402,21 @@ impl<'a> PutBatch<'a> {
         let mut packed = Packed::default();
         if container.layout() == ChunkLayout::Packed {
             packed.before = stored.as_deref().and_then(Place::of_row);
-            packed.now = fresh.or(packed.before).filter(|place| place.size == length);
+            if let Some(row) = stored.as_deref().filter(|_| packed.before.is_some())
+                && is_incremental(&data)
+            {
+                // The row of a packed block lists all its chunks.
+                let mut chunks = decode(BLOCK_DATA, row)?.chunks;
+                append(&mut chunks, std::mem::take(&mut data.chunks))?;
+                (data.size, data.chunks) = (Some(sum(&chunks)), chunks);
+            }
+            // Chunks that were written since it was packed are in its file.
+            let has_file = |place: &Place| {
+                let file = container.host().metadata(&container.block_path(local_id));
+                file.is_ok_and(|file| file.len >= place.size.unsigned_abs())
+            };
+            let place = fresh.or(packed.before.filter(|place| !has_file(place)));
+            packed.now = place.filter(|place| Some(place.size) == data.size);
         }
         if !data.chunks.is_empty() && packed.now.is_none() {
             self.store.finish_block(container, &data, eof)?;
@@ -424,14 +438,9 @@ impl<'a> PutBatch<'a> {
     ) -> Result<bool, StoreError> {
         let local_id = data.block_id.local_id;
         let in_batch = !self.fresh.insert((rows.keys.container, local_id));
-        // A block that has just been packed is whole, in whichever way its one chunk is listed.
-        let is_whole = packed.now.is_some() && packed.now != packed.before;
+        // The list of a block that is or was packed is whole, in whichever way it came.
+        let is_whole = packed.now.or(packed.before).is_some();
         if is_incremental(data) && !is_whole {
-            if packed.before.is_some() {
-                let message =
-                    format!("block {local_id} is complete: send its whole list of chunks");
-                return Err(StoreError::new(Code::ChunkFileInconsistency, message));
-            }
             let stored = stored.map(|row| decode(BLOCK_DATA, row)).transpose()?;
             self.put_incremental(rows, data, stored, eof)?;
         } else {

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use hdds_proto::datanode::{BlockData, ChunkInfo};
+use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
 use prost::Message;
 
@@ -14,7 +15,7 @@ use crate::chunk::SyncPoint;
 use crate::pack::{self, PACKED_BYTES_MAX, Pack, Place};
 use crate::rows::{Rows, decode};
 use crate::tables::{self, BLOCK_DATA};
-use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, StoreError, destroy};
+use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, PutBlock, StoreError, destroy};
 
 /// Dead bytes that are worth no new pack.
 const DEAD_BYTES_MIN: i64 = 1 << 20;
@@ -28,7 +29,19 @@ struct Moving {
     place: Place,
 }
 
+impl Container {
+    /// Whether a block has a file of its own.
+    pub fn has_block_file(&self, local_id: i64) -> bool {
+        self.host().exists(&self.block_path(local_id))
+    }
+}
+
 impl ContainerStore {
+    /// Whether small blocks of a container are packed; it need not exist yet.
+    pub fn packs(&self, id: ContainerId) -> bool {
+        self.get(id).map_or(self.packs.load(Ordering::Relaxed), |it| self.packs_into(&it))
+    }
+
     /// Whether small blocks of a container belong into a pack.
     pub(crate) fn packs_into(&self, container: &Container) -> bool {
         let layout = container.layout();
@@ -47,9 +60,7 @@ impl ContainerStore {
             && !write.data.is_empty()
             && write.data.len() <= PACKED_BYTES_MAX;
         if !is_packed {
-            return self.write_with(container, write, |data| {
-                self.put_bytes(container, write.local_id, &write.info, data, SyncPoint::Snapshot)
-            });
+            return self.write_logged(container, write);
         }
         self.write_with(container, write, |data| {
             let volume = container.volume();
@@ -62,6 +73,57 @@ impl ContainerStore {
             volume.open_packs.keep_fresh(container.id(), write.local_id, write.data.clone());
             Ok(data.len() as i64)
         })
+    }
+
+    /// Writes a chunk whose data are in the Raft log to its file. The next snapshot syncs it.
+    ///
+    /// # Errors
+    /// Those of [`Self::write_chunk`].
+    pub fn write_logged(
+        &self,
+        container: &Container,
+        write: &ChunkWrite,
+    ) -> Result<(), StoreError> {
+        self.write_with(container, write, |data| {
+            self.put_bytes(container, write.local_id, &write.info, data, SyncPoint::Snapshot)
+        })
+    }
+
+    /// Whether `put` is no replay, ends its block with just this chunk, and can have it packed by [`Self::write_small`].
+    pub fn is_packable(&self, container: &Container, write: &ChunkWrite, put: &PutBlock) -> bool {
+        put.eof
+            && put.index > container.bcsid()
+            && put.data.chunks.iter().map(|it| (it.offset, it.len)).eq([(0, write.info.len)])
+            && self.packs_into(container)
+            && !container.has_block_file(write.local_id)
+    }
+
+    /// Comes before a chunk is written: if it continues a packed block, the block gets a file with what the pack has.
+    ///
+    /// # Errors
+    /// The container takes no writes; I/O failed.
+    pub fn unpack_before(
+        &self,
+        container: &Container,
+        write: &ChunkWrite,
+    ) -> Result<(), StoreError> {
+        let local_id = write.local_id;
+        if container.layout() != ChunkLayout::Packed
+            || !(1..=PACKED_BYTES_MAX as u64).contains(&write.info.offset)
+            || container.has_block_file(local_id)
+        {
+            return Ok(());
+        }
+        container.check_writable()?;
+        let Some(place) = container.rows()?.place(local_id)? else { return Ok(()) };
+        let (volume, path) = (container.volume(), container.block_path(local_id));
+        // By a rename, since nothing would tell a torn copy from a whole one.
+        let temporary = volume.scratch_dir().join(format!("{}-{local_id}.block", container.id()));
+        let copy = || {
+            container.host().create_dir_all(&volume.scratch_dir())?;
+            container.host().replace(&path, &temporary, &read_place(container, place)?)
+        };
+        volume.persist(copy).map_err(|error| self.write_failed(container, &path, &error))
     }
 
     /// Writes those of these blocks that wait for their commit, one write for each container. Says for each block where it is.
@@ -121,6 +183,35 @@ impl ContainerStore {
                 Ok(())
             }
         }
+    }
+
+    /// The same for a first chunk at `index`, whose PutBlock came later. Returns whether its block has been packed since and
+    /// has no file, so that the chunk needs no other place.
+    ///
+    /// # Errors
+    /// I/O failed.
+    pub fn restore_first_chunk(
+        &self,
+        container: &Container,
+        write: &ChunkWrite,
+        index: u64,
+    ) -> Result<bool, StoreError> {
+        if index >= container.bcsid() || container.layout() != ChunkLayout::Packed {
+            return Ok(false);
+        }
+        let (rows, ChunkWrite { local_id, data, .. }) = (container.rows()?, write);
+        let block = rows.block(*local_id)?;
+        let block = block.filter(|row| row.block_id.block_commit_sequence_id > Some(index));
+        let (Some(block), Some(place)) = (block, rows.place(*local_id)?) else { return Ok(false) };
+        // Otherwise a later entry has rewritten the chunk.
+        if place.size.unsigned_abs() == data.len() as u64 && has_checksums_of(&block, data) {
+            let volume = container.volume();
+            volume
+                .persist(|| volume.open_packs.rewrite(container, place, *local_id, data))
+                .map_err(|error| self.write_failed(container, &container.chunks_dir(), &error))?;
+        }
+        // The power cut may have torn that file too.
+        Ok(!container.has_block_file(*local_id))
     }
 
     /// Reads a stretch of a block that may be packed.
@@ -350,12 +441,16 @@ pub(crate) fn verify_record(
         }
     };
     let data = &record[len.saturating_sub(place.size.unsigned_abs() as usize)..];
+    Ok(record == pack::record(local_id, data) && has_checksums_of(&block, data))
+}
+
+fn has_checksums_of(block: &BlockData, data: &[u8]) -> bool {
     let matches = |chunk: &ChunkInfo| {
         let range = chunk.offset as usize..chunk.offset.saturating_add(chunk.len) as usize;
         data.get(range)
             .is_some_and(|it| chunk_checksum::verify(&chunk.checksum_data, 0, it).is_ok())
     };
-    Ok(record == pack::record(local_id, data) && block.chunks.iter().all(matches))
+    block.chunks.iter().all(matches)
 }
 
 /// A row of the block table without its pack offset, which means nothing on another datanode.

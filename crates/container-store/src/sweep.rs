@@ -1,5 +1,5 @@
-//! Small blocks that came with a file each go into the pack of their container once it is closed: those that Java clients
-//! write in two steps, those of a copy from another datanode, and those from before packs were turned on.
+//! Small blocks that came with a file each go into the pack of their container once it is closed: those that were
+//! hsynced or streamed, those of a copy from another datanode, and those from before packs were turned on.
 //!
 //! ```text
 //!  files of a closed container ─► held against their checksums ─► pack, synced ─► rows, synced ─► read back ─► files removed

@@ -65,6 +65,9 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
         chunks.push(chunk.clone());
         end += data_of_chunk.len();
         let is_last = end == data.len();
+        let (is_piggybacked, is_first) = (random.percent(40), chunks.len() == 1);
+        // A block may even grow after a PutBlock that ended it.
+        let is_ended_early = is_first && random.percent(30);
         let put = PutBlockRequestProto {
             block_data: commands.block_data(chunks.clone()),
             eof: Some(is_last),
@@ -84,14 +87,29 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
                 ..commands.get_block()
             };
             push(&request, data_of_chunk, commits);
-        } else if commits.is_some() && random.percent(60) {
+        } else if commits.is_some() && is_piggybacked {
             push(&commands.write_chunk(chunk, Some(put)), data_of_chunk, commits);
         } else {
-            push(&commands.write_chunk(chunk, None), data_of_chunk, None);
-            if commits.is_some() {
-                push(&commands.put_block(chunks.clone(), is_last), &[], commits);
+            if is_first && random.percent(15) {
+                // Other data, which the chunk then overwrites.
+                let draft: Vec<u8> = data_of_chunk.iter().map(|byte| !byte).collect();
+                let checksum_data = chunk_checksum::compute(Algorithm::Crc32c, 512, &draft);
+                let info = ChunkInfo { checksum_data, ..chunk.clone() };
+                push(&commands.write_chunk(info, None), &draft, None);
+            }
+            // A client that missed a reply repeats its requests.
+            for _ in 0..=u8::from(random.percent(15)) {
+                push(&commands.write_chunk(chunk.clone(), None), data_of_chunk, None);
+                if commits.is_some() {
+                    let eof = is_last || is_ended_early;
+                    push(&commands.put_block(chunks.clone(), eof), &[], commits);
+                }
             }
         }
+    }
+    if random.percent(8) {
+        // The writer vanishes after its first request.
+        steps.truncate(1);
     }
     steps
 }

@@ -134,6 +134,7 @@ impl Member {
     pub fn close(mut self, now: Millis) {
         self.apply(now);
         if !self.is_broken {
+            self.state.stopping();
             // A failure keeps the log.
             let _ = self.state.take_snapshot();
         }
@@ -341,6 +342,7 @@ impl Member {
                 self.held.retain(|held| held.entry.index < index);
                 self.durable = self.durable.min(index.checked_sub(1));
                 self.log.truncate(index);
+                self.state.truncate(index);
                 self.sync_log();
             }
             Effect::Append(entries) => self.append(entries),
@@ -383,8 +385,8 @@ impl Member {
                 && let Some(data) =
                     body.state_machine_entry.as_ref().map(|it| &it.state_machine_data)
             {
-                keeps_bulk = self.state.keeps_bulk(body);
                 let at = TermIndex::new(entry.term, entry.index);
+                keeps_bulk = self.state.keeps_bulk(at, body);
                 bulk = (!keeps_bulk).then(|| self.state.write_bulk(at, body, data.clone()));
             }
             self.held.push_back(Held { entry, bulk, keeps_bulk });

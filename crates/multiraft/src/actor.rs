@@ -23,6 +23,7 @@ use crate::clock::Clock;
 use crate::error::RaftError;
 use crate::gate::Gathering;
 use crate::group::{ChangeWaiter, Event, Group, PeerAnswer, PeerRequest, PendingWrite, Sink};
+use crate::linger::{Kind, Linger};
 use crate::links::Links;
 use crate::settings::RaftSettings;
 use crate::state_machine::StateMachineError;
@@ -167,6 +168,12 @@ impl Actor {
     pub async fn run(mut self) {
         let mut events = Vec::with_capacity(64);
         let mut gathering = Gathering::new(self.settings.gather_max);
+        let mut linger = Linger::new(|event: &Event| match event {
+            Event::Propose(proposal) if proposal.is_followed => Kind::Followed,
+            Event::Propose(_) => Kind::Write,
+            Event::Close { .. } => Kind::Close,
+            _ => Kind::Other,
+        });
         let closing = loop {
             self.settle();
             tokio::select! {
@@ -179,7 +186,9 @@ impl Actor {
                 Some((at, result)) = self.bulk_writes.next(), if !self.bulk_writes.is_empty() => {
                     self.bulk_written(at, result);
                 }
+                () = linger.expired() => {}
             }
+            linger.sort(&mut events);
             if self.settings.own_thread {
                 self.gather(&mut events, &mut gathering);
             }

@@ -214,6 +214,9 @@ impl Applier {
             }
             Job::Stop { snapshot, done } => {
                 self.snapshots.await_end();
+                if snapshot {
+                    group.machine.stopping();
+                }
                 if snapshot && let Begin::Take = self.snapshots.begin(worker.applied, 1, &mut None)
                 {
                     self.take_snapshot(group, worker.applied, None);

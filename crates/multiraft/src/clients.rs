@@ -17,7 +17,7 @@ use crate::watches::{LEVELS, LEVELS_OF_ALL};
 
 impl Actor {
     pub fn propose(&mut self, now: Millis, proposal: Proposal) {
-        let Proposal { key, kind, log, bulk, context, permit } = proposal;
+        let Proposal { key, kind, log, bulk, context, permit, .. } = proposal;
         let state_machine_entry = bulk.map(|data| StateMachineEntryProto {
             state_machine_data: data,
             log_entry_proto_serialized_size: 0,

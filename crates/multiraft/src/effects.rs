@@ -90,7 +90,7 @@ impl Actor {
                 Some(LogEntryBody::StateMachineLogEntry(body)) => {
                     let bulk = body.state_machine_entry.as_ref().map(|e| &e.state_machine_data);
                     let bulk = bulk.filter(|bulk| !bulk.is_empty());
-                    if bulk.is_some() && self.group.machine.keeps_bulk(body) {
+                    if bulk.is_some() && self.group.machine.keeps_bulk(at, body) {
                         self.bulk_kept.insert(at.index);
                     } else if let Some(bulk) = bulk {
                         let writing = self.group.machine.write_bulk(at, body, bulk.clone());

@@ -155,6 +155,7 @@ pub(crate) struct Proposal {
     pub bulk: Option<Bytes>,
     pub context: Option<Context>,
     pub permit: Permit,
+    pub is_followed: bool,
 }
 
 /// A client's write that has a place in the log.
@@ -371,9 +372,10 @@ impl Group {
                 return Ok(reply);
             }
         }
-        match self.machine.prepare(request.message, request.context) {
+        match self.machine.prepare(request.message.clone(), request.context) {
             Ok(transaction) => {
                 let proposal = Proposal {
+                    is_followed: self.machine.is_followed(&transaction),
                     key,
                     kind,
                     log: transaction.log,
@@ -387,7 +389,15 @@ impl Group {
                     self.gate.arrived();
                 }
             }
-            Err(refusal) => self.abort(key, &RaftError::StateMachine(refusal)),
+            Err(refusal) => match self.machine.reply_to_rejected(request.message) {
+                Some(message) => {
+                    let outcome =
+                        Outcome { index: self.applied().unwrap_or(0), result: Ok(message) };
+                    let waiters = self.retry.lock().abort(key);
+                    waiters.into_iter().for_each(|it| self.answer_again(outcome.clone(), it));
+                }
+                None => self.abort(key, &RaftError::StateMachine(refusal)),
+            },
         }
         Ok(reply)
     }

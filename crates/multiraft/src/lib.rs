@@ -41,6 +41,7 @@ mod group;
 mod handlers;
 mod info;
 mod lease;
+mod linger;
 mod links;
 mod look;
 mod metrics;

@@ -18,6 +18,7 @@ use crate::engine::Engine;
 use crate::error::RaftError;
 use crate::group::{Bounds, Group};
 use crate::links::Links;
+use crate::removal::read_transactions;
 use crate::retry_cache::RetryCache;
 use crate::snapshots::Snapshots;
 use crate::state_machine::{StateMachine, StateMachines};
@@ -85,6 +86,15 @@ pub fn open_stored(
             "the state machine is at {durable:?}, but the log starts at {first}; install a snapshot, or remove the group here and add it again"
         );
         return Err(log_error(message));
+    }
+    if wanted < next && machine.recovers_bulk() {
+        let recovered = read_transactions(log.reader(), wanted, |entries| {
+            entries.iter().for_each(|entry| machine.recover(entry.at, &entry.entry));
+        });
+        if let Err(error) = recovered {
+            log.close();
+            return Err(log_error(error.to_string()));
+        }
     }
     let last = terms.last().and_then(|(_, term)| Some(TermIndex::new(*term, next.checked_sub(1)?)));
     let configuration =

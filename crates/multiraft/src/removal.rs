@@ -56,24 +56,33 @@ impl FinalLog {
     ///
     /// # Errors
     /// The log cannot be read, or starts after `from`.
-    pub fn replay(&self, from: u64, mut visit: impl FnMut(Vec<Committed>)) -> Result<(), LogError> {
-        let (mut next, end) = (from, self.reader.next());
-        while next < end {
-            let entries = self.reader.read(next, end, BATCH_ENTRIES_MAX, BATCH_BYTES_MAX)?;
-            next += entries.len() as u64;
-            let transactions = entries.into_iter().filter_map(|entry| {
-                let at = TermIndex::new(entry.term, entry.index);
-                match entry.log_entry_body? {
-                    LogEntryBody::StateMachineLogEntry(entry) => {
-                        Some(Committed { at, entry, context: None })
-                    }
-                    _ => None,
-                }
-            });
-            visit(transactions.collect());
-        }
-        Ok(())
+    pub fn replay(&self, from: u64, visit: impl FnMut(Vec<Committed>)) -> Result<(), LogError> {
+        read_transactions(&self.reader, from, visit)
     }
+}
+
+/// Passes the transactions of a log from index `from` on to `visit`, in order and in batches.
+pub(crate) fn read_transactions(
+    reader: &LogReader,
+    from: u64,
+    mut visit: impl FnMut(Vec<Committed>),
+) -> Result<(), LogError> {
+    let (mut next, end) = (from, reader.next());
+    while next < end {
+        let entries = reader.read(next, end, BATCH_ENTRIES_MAX, BATCH_BYTES_MAX)?;
+        next += entries.len() as u64;
+        let transactions = entries.into_iter().filter_map(|entry| {
+            let at = TermIndex::new(entry.term, entry.index);
+            match entry.log_entry_body? {
+                LogEntryBody::StateMachineLogEntry(entry) => {
+                    Some(Committed { at, entry, context: None })
+                }
+                _ => None,
+            }
+        });
+        visit(transactions.collect());
+    }
+    Ok(())
 }
 
 /// Nothing is written to a final log.

@@ -88,6 +88,19 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(Transaction { log: message, bulk: None, context })
     }
 
+    /// Whether the client usually sends another write right after this one, without waiting for the reply. The leader then
+    /// waits a moment, and replicates both together.
+    fn is_followed(&self, transaction: &Transaction) -> bool {
+        let _ = transaction;
+        false
+    }
+
+    /// After [`Self::prepare`] has rejected `message`: a reply that the client gets instead of the exception.
+    fn reply_to_rejected(&self, message: Bytes) -> Option<Bytes> {
+        let _ = message;
+        None
+    }
+
     /// On every peer, when an entry with bulk bytes is appended: starts writing them. The entry
     /// goes to the log when the returned future is done, and counts as appended once that is synced. Calls come in
     /// log order; the work happens elsewhere (disk threads), the future only reports. An error stops
@@ -143,11 +156,25 @@ pub trait StateMachine: Send + Sync + 'static {
     }
 
     /// Whether the log is to keep the bulk bytes of an entry that is appended, 64 KB at most: they come with the entry to
-    /// [`Self::apply`] instead of to [`Self::write_bulk`]. Each member decides for itself.
-    fn keeps_bulk(&self, entry: &StateMachineLogEntryProto) -> bool {
-        let _ = entry;
+    /// [`Self::apply`] instead of to [`Self::write_bulk`]. Each member decides for itself, once for each entry and in log order.
+    fn keeps_bulk(&self, at: TermIndex, entry: &StateMachineLogEntryProto) -> bool {
+        let _ = (at, entry);
         false
     }
+
+    /// Whether the log is to be read for [`Self::recover`] when the group is opened.
+    fn recovers_bulk(&self) -> bool {
+        false
+    }
+
+    /// Shows each entry after [`Self::durable`], committed or not, with the bulk bytes that the log has kept. Calls come in log
+    /// order, before anything is appended or applied.
+    fn recover(&self, at: TermIndex, entry: &StateMachineLogEntryProto) {
+        let _ = (at, entry);
+    }
+
+    /// The group stops and will be opened again, perhaps by another version. Comes before the last snapshot; may block.
+    fn stopping(&self) {}
 
     /// Makes everything applied so far durable and says up to where; the log before it may then be
     /// purged. Called by entry count, before a stop, and on request. Blocks on the disk.

@@ -38,6 +38,7 @@ use parking_lot::Mutex;
 
 use crate::heartbeat::Outbox;
 use crate::metrics::{self, CommandMetrics};
+use crate::pipeline::first_chunk::HeldChunks;
 use crate::security::Security;
 use reply::Handled;
 use scans::Scans;
@@ -55,6 +56,8 @@ pub struct Dispatcher {
     pub metrics: CommandMetrics,
     /// Replicas that their pipelines must not make again.
     pub(crate) tombstones: Tombstones,
+    /// Chunks that are only in Raft logs and in memory.
+    pub(crate) held_chunks: HeldChunks,
     outbox: Arc<Outbox>,
     close_threshold: f64,
     /// Who did what, if wanted.
@@ -77,6 +80,7 @@ impl Dispatcher {
             store,
             metrics,
             tombstones,
+            held_chunks: HeldChunks::default(),
             outbox,
             close_threshold,
             audit,
@@ -186,6 +190,7 @@ impl Dispatcher {
         tracing::debug!(container = %container.id(), ?origin, "container command");
         let begun = Instant::now();
         if is_read(kind, request) {
+            self.held_chunks.before_read(&self.store, container, request)?;
             let mut result = read::run(&self.store, container, kind, request);
             self.metrics.done(kind, begun.elapsed(), metrics::bytes_of(request), result.is_err());
             match &mut result {

@@ -55,7 +55,13 @@ pub(super) fn drain(
             }
         }
         let apply = |entries: Vec<_>| entries.into_iter().for_each(|entry| drain.apply(entry));
-        match log.replay(snapshot.map_or(0, |index| index + 1), apply) {
+        let recover = |entries: Vec<Committed>| {
+            entries.iter().for_each(|entry| machine.recover(entry.at, &entry.entry));
+        };
+        let from = snapshot.map_or(0, |index| index + 1);
+        // What precedes an unreadable entry is still applied; that replay reports the error.
+        let recovered = log.replay(from, recover);
+        match log.replay(from, apply).and(recovered) {
             Ok(()) => {
                 last_term = Some(log.last_term().max(machine.durable().map_or(0, |at| at.term)))
             }

@@ -27,6 +27,7 @@ use prost::Message;
 use ratis_proto::common::StateMachineLogEntryProto;
 use rustc_hash::FxHashMap;
 
+use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
 use super::small::{Outline, is_small_block};
 use super::{io, message, not_open, refused, snapshot};
 use crate::dispatch::write::{self, Origin};
@@ -44,6 +45,9 @@ pub struct ContainerStateMachine {
     sound: AtomicBool,
     /// Containers of which an entry could not be applied. The next start tries it again, if they have not gone past it.
     behind: Mutex<FxHashMap<i64, StoreError>>,
+    first_chunks: Arc<FirstChunks>,
+    /// Locked while a batch is applied: a snapshot must not pass a first chunk that is on its way into a pack.
+    applying: Mutex<()>,
 }
 
 /// Replies of a batch: those that wait for the database write know where they belong.
@@ -65,7 +69,7 @@ struct Waiting {
 enum Step {
     /// With the other puts of its batch.
     Put(Type, Arc<Container>, PutBlock),
-    /// A chunk that is on disk already.
+    /// A chunk that is in its file already, or is held.
     Written,
     /// By itself, after the puts before it.
     Alone,
@@ -81,6 +85,8 @@ impl ContainerStateMachine {
         outbox: Arc<Outbox>,
     ) -> Self {
         Self {
+            first_chunks: dispatcher.held_chunks.add_pipeline(group.to_string()),
+            applying: Mutex::default(),
             group,
             directory,
             dispatcher,
@@ -117,18 +123,7 @@ impl ContainerStateMachine {
         if !open && !matches!(kind, Type::CreateContainer | Type::CloseContainer) {
             return Err(not_open(format!("Container {id} in {state} state")));
         }
-        let local_id = match kind {
-            Type::WriteChunk => request.write_chunk.as_ref().map(|write| write.block_id.local_id),
-            Type::PutBlock => {
-                request.put_block.as_ref().map(|put| put.block_data.block_id.local_id)
-            }
-            Type::PutSmallFile => {
-                let small = request.put_small_file.as_ref();
-                small.map(|small| small.block.block_data.block_id.local_id)
-            }
-            _ => None,
-        };
-        if let Some(local_id) = local_id {
+        if let Some((_, local_id)) = written_block(request) {
             store.check_not_finalized(&container, local_id).map_err(|error| refused(&error))?;
             self.dispatcher.admit(kind, request).map_err(|error| refused(&error))?;
         }
@@ -154,6 +149,11 @@ impl ContainerStateMachine {
         bulk: Bytes,
         replies: &mut Replies,
     ) {
+        let block = written_block(&request);
+        // A block that is written again must find the row that says where it was packed.
+        if replies.puts.iter().any(|it| it.put.eof && Some(it.block()) == block) {
+            self.commit(replies);
+        }
         match self.check_not_behind(&request).and_then(|()| self.step(index, &mut request, bulk)) {
             Ok(Step::Put(kind, container, put)) => {
                 replies.puts.push(Waiting { at, kind, request, container, put });
@@ -169,6 +169,9 @@ impl ContainerStateMachine {
                     Ok(()) => self.dispatcher.apply(&request, index),
                     Err(error) => reply::refusal(&request, &error),
                 };
+                if let Some(block) = block.filter(|_| response.result() == Code::Success) {
+                    self.first_chunks.release(block, index);
+                }
                 replies.set(at, self.judge(&request, response));
             }
             Err(error) => {
@@ -215,6 +218,11 @@ impl ContainerStateMachine {
             Type::WriteChunk => {
                 // One that was malformed when it was appended has made no container.
                 write::chunk_info(dispatch::need(&request.write_chunk, "WriteChunk")?)?;
+                let block = written_block(request).unwrap_or_default();
+                if let Some(chunk) = self.first_chunks.at(block, index) {
+                    self.apply_first_chunk(index, request, &chunk)?;
+                    return Ok(Step::Written);
+                }
                 self.dispatcher.locate_for_written(request)?.check_writable()?;
                 match request.write_chunk.as_mut().map(|chunk| chunk.block.take()) {
                     Some(None) => return Ok(Step::Written),
@@ -227,7 +235,69 @@ impl ContainerStateMachine {
         let put = put.ok_or_else(|| StoreError::malformed("the command has no block"))?;
         let replica_index = put.block_data.block_id.replica_index;
         let container = self.dispatcher.locate_for_block(request, replica_index)?;
-        Ok(Step::Put(kind, container, write::to_put(put, Origin::Applied(index), eof)))
+        let put = write::to_put(put, Origin::Applied(index), eof);
+        self.store_first_chunks(&container, &put)
+            .inspect_err(|error| self.dispatcher.doubt(&container, error))?;
+        Ok(Step::Put(kind, container, put))
+    }
+
+    /// Creates the container. The chunk stays held, unless this is a replay and its block was packed.
+    fn apply_first_chunk(
+        &self,
+        index: u64,
+        request: &Request,
+        chunk: &FirstChunk,
+    ) -> Result<(), StoreError> {
+        let (store, begun) = (&self.dispatcher.store, Instant::now());
+        let container = self.dispatcher.locate(Type::WriteChunk, request)?;
+        let is_packed = container.check_writable().and_then(|()| {
+            store.ensure_on_disk(&container)?;
+            store.restore_first_chunk(&container, &chunk.write, index)
+        });
+        let bytes = chunk.write.info.len;
+        self.dispatcher.metrics.done(Type::WriteChunk, begun.elapsed(), bytes, is_packed.is_err());
+        if is_packed.inspect_err(|error| self.dispatcher.doubt(&container, error))? {
+            self.first_chunks.release((request.container_id, chunk.write.local_id), index);
+        }
+        Ok(())
+    }
+
+    /// Hands the store what is held of the block that `put` commits. It is released when the commit has succeeded.
+    fn store_first_chunks(&self, container: &Container, put: &PutBlock) -> Result<(), StoreError> {
+        let block = (container.id().0.cast_signed(), put.data.block_id.local_id);
+        let (store, chunks) = (&self.dispatcher.store, self.first_chunks.up_to(block, put.index));
+        match chunks.last() {
+            Some(last) if store.is_packable(container, &last.write, put) => {
+                store.write_small(container, &last.write)
+            }
+            _ => chunks.iter().try_for_each(|chunk| chunk.spill(store, container)),
+        }
+    }
+
+    /// Writes the first chunks up to and including an index to their files, for the sync that follows.
+    fn spill_first_chunks(&self, index: u64, release: bool) -> Result<(), StoreError> {
+        for block in self.first_chunks.blocks_up_to(index) {
+            let _applying = self.applying.lock();
+            let chunks = self.first_chunks.up_to(block, index);
+            chunks.iter().try_for_each(|chunk| chunk.spill_uncommitted(&self.dispatcher))?;
+            if release {
+                self.first_chunks.release(block, index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes everything durable that was applied up to and including an index.
+    fn sync(&self, index: u64) -> Result<(), StoreError> {
+        let (store, pipeline) = (&self.dispatcher.store, self.group.to_string());
+        if !self.first_chunks.blocks_up_to(index).is_empty() {
+            // Most of their PutBlocks arrive during this sync, which saves them a file.
+            store.sync_pipeline(&pipeline)?;
+            self.spill_first_chunks(index, true)?;
+        }
+        // A batch may be releasing a chunk that a disk thread still writes.
+        drop(self.applying.lock());
+        store.sync_pipeline(&pipeline)
     }
 
     /// Writes the waiting puts as one and answers them.
@@ -238,19 +308,25 @@ impl ContainerStateMachine {
         }
         let mut puts = Vec::with_capacity(waiting.len());
         let mut asked = Vec::with_capacity(waiting.len());
-        for Waiting { at, kind, request, container, put } in waiting {
-            puts.push((container.clone(), put));
-            asked.push((at, kind, request, container));
+        for waiting in waiting {
+            let block = waiting.block();
+            let Waiting { at, kind, request, container, put } = waiting;
+            asked.push((at, kind, request, container.clone(), (block, put.index)));
+            puts.push((container, put));
         }
         let begun = Instant::now();
         let results = self.dispatcher.store.put_blocks(puts);
         let took = begun.elapsed();
-        for ((at, kind, request, container), result) in asked.into_iter().zip(results) {
+        for ((at, kind, request, container, (key, index)), result) in asked.into_iter().zip(results)
+        {
             self.dispatcher.metrics.done(Type::PutBlock, took, 0, result.is_err());
             let _traced = trace::enter(request.trace_id.as_deref(), "PutBlock");
             tracing::debug!(container = %container.id(), done = result.is_ok(), "block committed");
             let response = match result {
-                Ok(block) => committed(kind, &request, block),
+                Ok(block) => {
+                    self.first_chunks.release(key, index);
+                    committed(kind, &request, block)
+                }
                 Err(error) => {
                     self.dispatcher.doubt(&container, &error);
                     reply::refusal(&request, &error)
@@ -289,6 +365,12 @@ impl ContainerStateMachine {
     }
 }
 
+impl Waiting {
+    fn block(&self) -> BlockKey {
+        (self.request.container_id, self.put.data.block_id.local_id)
+    }
+}
+
 impl Replies {
     fn new(count: usize) -> Self {
         Self { done: (0..count).map(|_| None).collect(), puts: Vec::new() }
@@ -322,6 +404,25 @@ impl StateMachine for ContainerStateMachine {
         Ok(Transaction { log, bulk, context: Some(Box::new(request)) })
     }
 
+    /// Java clients send the PutBlock of a small block right after its chunk.
+    fn is_followed(&self, transaction: &Transaction) -> bool {
+        let request = transaction.context.as_ref().and_then(|it| it.downcast_ref::<Request>());
+        let bytes = transaction.bulk.as_ref().map_or(0, Bytes::len);
+        bytes <= PACKED_BYTES_MAX && request.is_some_and(|it| is_first_chunk(it, bytes))
+    }
+
+    /// Lease recovery tells by the result code that nothing was written. Java followers would fail on such an entry.
+    fn reply_to_rejected(&self, message: Bytes) -> Option<Bytes> {
+        let (request, _) = message::decode(message).ok()?;
+        if request.cmd_type() != Type::FinalizeBlock {
+            return None;
+        }
+        self.dispatcher.check_token_now(&request).ok()?;
+        let error = self.dispatcher.locate(Type::FinalizeBlock, &request).err()?;
+        let response = reply::refusal(&request, &error);
+        (error.code == Code::ContainerNotFound).then(|| response.encode_to_vec().into())
+    }
+
     fn write_bulk(
         &self,
         at: TermIndex,
@@ -335,11 +436,15 @@ impl StateMachine for ContainerStateMachine {
             let container = self.dispatcher.admit(Type::WriteChunk, &request)?;
             let dispatcher = self.dispatcher.clone();
             let volume = container.volume().clone();
+            let earlier = self.first_chunks.up_to((request.container_id, chunk.local_id), at.index);
             Ok(volume.threads.write(chunk.local_id.cast_unsigned(), move || {
                 let _traced = trace::enter(request.trace_id.as_deref(), "WriteChunk");
                 tracing::debug!(container = %container.id(), bytes = chunk.info.len, "writing chunk");
                 let (begun, bytes) = (Instant::now(), chunk.info.len);
-                let written = dispatcher.store.write_chunk(&container, &chunk);
+                let store = &dispatcher.store;
+                let written = earlier.iter().try_for_each(|it| it.spill(store, &container))
+                    .and_then(|()| store.unpack_before(&container, &chunk))
+                    .and_then(|()| store.write_chunk(&container, &chunk));
                 let (took, failed) = (begun.elapsed(), written.is_err());
                 dispatcher.metrics.done(Type::WriteChunk, took, bytes, failed);
                 written.inspect_err(|error| {
@@ -407,6 +512,7 @@ impl StateMachine for ContainerStateMachine {
     }
 
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>> {
+        let _applying = self.applying.lock();
         let mut replies = Replies::new(entries.len());
         let mut last = None;
         for (position, Committed { at, entry, context }) in entries.into_iter().enumerate() {
@@ -460,7 +566,7 @@ impl StateMachine for ContainerStateMachine {
         // Entries are applied meanwhile: no container may be named further than what is flushed.
         let pipeline = self.group.to_string();
         let map = store.bcsids_of(&pipeline).into_iter().collect();
-        store.sync_pipeline(&pipeline).map_err(|error| {
+        self.sync(at.index).map_err(|error| {
             // Only a replay of the log brings the data back.
             self.fail(error.message.clone());
             refused(&error)
@@ -471,19 +577,67 @@ impl StateMachine for ContainerStateMachine {
         Ok(Some(at))
     }
 
-    fn keeps_bulk(&self, entry: &StateMachineLogEntryProto) -> bool {
+    fn keeps_bulk(&self, at: TermIndex, entry: &StateMachineLogEntryProto) -> bool {
         let bulk = entry.state_machine_entry.as_ref();
-        let bytes = bulk.map_or(0, |bulk| bulk.state_machine_data.len());
+        let data = bulk.map_or(&[][..], |bulk| &bulk.state_machine_data[..]);
+        let bytes = data.len();
         if !(1..=PACKED_BYTES_MAX).contains(&bytes) {
             return false;
         }
         let Ok(request) = Outline::decode(entry.log_data.as_ref()) else { return false };
-        let is_kept = request.is_small_block(bytes);
+        // Without packs the chunk needs a file anyway, and Java Ozone can take over the log.
+        let holds = || {
+            let request = Request::decode(entry.log_data.as_ref()).ok()?;
+            let id = dispatch::container_id(&request).ok()?;
+            let chunk = self
+                .dispatcher
+                .store
+                .packs(id)
+                .then(|| FirstChunk::new(at.index, request, data))??;
+            self.first_chunks.hold(chunk);
+            Some(())
+        };
+        let is_kept = request.is_small_block(bytes) || holds().is_some();
         if is_kept {
             let _traced = trace::enter(request.trace_id.as_deref(), "WriteChunk");
             tracing::debug!(container = request.container_id, bytes, "writing chunk");
         }
         is_kept
+    }
+
+    fn recovers_bulk(&self) -> bool {
+        true
+    }
+
+    fn recover(&self, at: TermIndex, entry: &StateMachineLogEntryProto) {
+        let Some(bulk) = &entry.state_machine_entry else { return };
+        let Ok(request) = Request::decode(entry.log_data.as_ref()) else { return };
+        if !bulk.state_machine_data.is_empty() {
+            if let Some(chunk) = FirstChunk::new(at.index, request, &bulk.state_machine_data) {
+                self.first_chunks.hold(chunk);
+            }
+        } else if let Some(block) = written_block(&request)
+            && let Some(info) = request.write_chunk.and_then(|write| write.chunk_data)
+        {
+            self.first_chunks.note_written(block, info.offset);
+        }
+    }
+
+    fn truncate(&self, index: u64) {
+        self.first_chunks.truncate(index);
+    }
+
+    /// Java Ozone and earlier releases expect the chunk of every WriteChunk in its file.
+    fn stopping(&self) {
+        if self.first_chunks.blocks_up_to(u64::MAX).is_empty() {
+            return;
+        }
+        let synced = self
+            .spill_first_chunks(u64::MAX, false)
+            .and_then(|()| self.dispatcher.store.sync_pipeline(&self.group.to_string()));
+        if let Err(error) = synced {
+            self.fail(error.message);
+        }
     }
 
     fn snapshots_beside_apply(&self) -> bool {
@@ -524,6 +678,17 @@ impl StateMachine for ContainerStateMachine {
         };
         self.outbox.close_pipeline(PipelineId(self.group), Reason::PipelineFailed, message);
     }
+}
+
+/// The block that a command writes to or commits.
+fn written_block(request: &Request) -> Option<BlockKey> {
+    let id = match request.cmd_type() {
+        Type::WriteChunk => request.write_chunk.as_ref()?.block_id,
+        Type::PutBlock => request.put_block.as_ref()?.block_data.block_id,
+        Type::PutSmallFile => request.put_small_file.as_ref()?.block.block_data.block_id,
+        _ => return None,
+    };
+    Some((request.container_id, id.local_id))
 }
 
 fn committed(kind: Type, request: &Request, block: CommittedBlock) -> Response {

@@ -3,6 +3,7 @@
 //! ```text
 //!  prepare     leader: command checked, bulk split off            ─► log entry + bulk
 //!  write_bulk  everyone, when the entry is appended: chunk bytes into the block file, disk threads
+//!  keeps_bulk  instead, for small blocks and short first chunks: the log keeps the bytes
 //!  apply       everyone, in order: PutBlocks of the batch in one database write; BCSID = log index
 //!  snapshot    data and rows synced, then `snapshot.<term>_<index>`
 //!  drain       the pipeline has ended: the rest of the log is applied, the containers are quasi-closed
@@ -13,6 +14,7 @@
 //! (`ContainerStateMachine`). So a replica has every block up to its BCSID, which is all that SCM compares.
 
 mod drain;
+pub(crate) mod first_chunk;
 mod machine;
 pub mod message;
 mod small;

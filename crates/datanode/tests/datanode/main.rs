@@ -4,6 +4,7 @@
 mod cluster;
 mod commands;
 mod erasure_coded;
+mod first_chunks;
 mod gaps;
 mod identity;
 mod pipeline;

@@ -256,7 +256,7 @@ fn apply_small(machine: &Arc<dyn StateMachine>, local_id: i64, data: &[u8], mark
     let bulk =
         StateMachineEntryProto { state_machine_data: made.bulk.unwrap(), ..Default::default() };
     let entry = StateMachineLogEntryProto { state_machine_entry: Some(bulk), ..entry(&made.log) };
-    assert!(machine.keeps_bulk(&entry));
+    assert!(machine.keeps_bulk(at(local_id.unsigned_abs()), &entry));
     let committed = Committed { at: at(local_id.unsigned_abs()), entry, context: None };
     let reply = machine.apply(vec![committed]).remove(0).unwrap();
     assert_eq!(Response::decode(reply).unwrap().result(), Code::Success);

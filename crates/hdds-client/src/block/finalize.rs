@@ -54,7 +54,7 @@ pub async fn finalize_in_pipeline(
         .await
         .map_err(|_| failed(format!("timed out after {limit:?}")))?
         .map_err(|error| error.to_string());
-    // Nothing was written to the container yet. The leader rejects that before the log, by an exception without a result code.
+    // Nothing was written to the container yet. Java leaders and those of earlier releases answer that without a result code.
     let absent = format!("ContainerID {} does not exist", location.block.container.0);
     let reply = match reply {
         Err(message) if message.contains(&absent) => return Ok(None),
