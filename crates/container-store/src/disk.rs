@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use crossbeam_channel::{Receiver, Sender, bounded};
+use crossbeam_channel::{Receiver, Select, Sender, bounded};
 use ozone_host::{Host, Job};
 use ozone_metrics::{Record, Timer};
 use parking_lot::Mutex;
@@ -60,7 +60,10 @@ impl Queue {
         let handle = thread::Builder::new()
             .name(self.name.clone())
             .spawn(move || {
-                for job in jobs {
+                // Unlike `recv`, this sleeps at once. Spinning and yielding first costs more CPU than it saves.
+                let mut select = Select::new();
+                select.recv(&jobs);
+                while let Ok(job) = select.select().recv(&jobs) {
                     job();
                 }
             })
