@@ -54,7 +54,7 @@ describe("the console", () => {
       await page.locator(".chart.writtenBytes").getByText("0 B/s").first().waitFor({ state: "attached" });
       await put("second");
       await page.getByRole("img", { name: /^Data committed: at most [1-9]/ }).waitFor();
-      await page.locator(".tile", { hasText: "Keys" }).getByText("About 2", { exact: true }).waitFor();
+      await page.locator(".tile", { hasText: "Keys" }).getByText("2", { exact: true }).waitFor();
       await local.ozone("admin", "backup", path.join(local.home, "backup"));
       await page.locator(".tile", { hasText: "Newest backup" }).getByText(/ ago$/).waitFor();
       await inspect(page, "overview");
@@ -73,6 +73,9 @@ describe("the console", () => {
       await page.getByRole("link", { name: id }).click();
       await rows(page, "Disks", 1);
       await inspect(page, "datanode");
+      const command = await page.getByText(/^ozone admin datanode decommission /).textContent();
+      const address = command.split(" ").at(-1);
+      assert.match(await local.ozone("admin", "datanode", "recommission", address), /Started recommissioning/);
 
       await follow(page, "Disks");
       await rows(page, "disks", 3);
@@ -86,6 +89,26 @@ describe("the console", () => {
         .first()
         .waitFor();
       await inspect(page, "pipelines");
+    });
+
+    test("Disks and Activity show what is known while datanodes have yet to respond", async (t) => {
+      const page = await open(t, browser, local.url);
+      const pending = (await api("datanodes")).datanodes.map((node) => node.uuid);
+      const survey = { found: [], unreachable: [], pending };
+      await page.route("**/console/disks", (route) => route.fulfill({ json: survey }));
+      await page.route("**/console/activity", async (route) => {
+        const activity = await (await fetch(route.request().url())).json();
+        await route.fulfill({ json: { ...activity, scans: survey } });
+      });
+      await follow(page, "Activity");
+      await page.getByText("Containers to repair").waitFor();
+      await page.getByRole("progressbar", { name: "Waiting for 3 of 3 datanodes" }).waitFor();
+      await follow(page, "Disks");
+      await eventually(async () => assert.equal(await page.getByRole("row", { name: /All disks.*Loading.*iB/ }).count(), 3));
+      await inspect(page, "disks-loading");
+      await page.unrouteAll({ behavior: "wait" });
+      await page.getByText("Balanced", { exact: true }).waitFor();
+      await rows(page, "disks", 3);
     });
 
     test("Recon's calls agree with ozone admin", async () => {
@@ -117,7 +140,12 @@ describe("the console", () => {
       const page = await open(t, browser, local.url);
       await title(page, "No problems");
 
+      const early = await open(t, browser, `${local.url}#/containers/${container}`);
+      await rows(early, "Replicas", 3);
+
       await local.ozone("local", "stop", "dn3");
+      await early.getByText(/^(Heartbeats of 1 datanode are overdue|Replicas on dead datanodes)/).waitFor();
+      await early.close();
       const problem = page.locator(".problems li", { hasText: /datanode .*: (missed a heartbeat|STALE|DEAD)/ });
       await problem.getByText("start ozone datanode there").waitFor();
       await problem.getByText(/^for \d+ /).waitFor();

@@ -80,7 +80,8 @@ describe("the data pages", () => {
 
     await upload(page, [
       { name: HOSTILE, mimeType: "text/html", buffer: Buffer.from(SCRIPT) },
-      { name: "picture.png", mimeType: "image/png", buffer: await page.screenshot() },
+      // The preview goes by the name if the type says nothing.
+      { name: "picture.png", mimeType: "application/octet-stream", buffer: await page.screenshot() },
       { name: "empty", mimeType: "text/plain", buffer: Buffer.alloc(0) },
     ]);
     await rows(page, "Objects", 3);

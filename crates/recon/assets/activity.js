@@ -1,11 +1,25 @@
 // The cluster's background work, how far it is, and what holds it up.
 
 import { containerLink, reasons } from "./containers.js";
+import { overdueNote } from "./datanodes.js";
 import { html } from "./dom.js";
 import { bytes, counted, date, number, percent } from "./format.js";
 import { get } from "./server.js";
 import { volumesLink } from "./volumes.js";
-import { badge, blockLayer, card, datanodeLink, datanodesOf, failed, heading, lines, list, prose, state } from "./widgets.js";
+import {
+  badge,
+  blockLayer,
+  card,
+  datanodeLink,
+  datanodesOf,
+  failed,
+  heading,
+  lines,
+  list,
+  prose,
+  state,
+  surveyProgress,
+} from "./widgets.js";
 
 /** @type {(pairs: [string, string][]) => Element} */
 function figures(pairs) {
@@ -26,7 +40,7 @@ const item = (title, ...content) => html("li", {}, html("div", { class: "heading
 const itemList = (items) => items.length > 0 && html("ul", { class: "problems" }, items);
 
 /** @type {(storage: BlockLayer, activity: Activity) => Element} */
-function repair({ containers }, { repair, isInSafeMode }) {
+function repair({ containers, datanodes }, { repair, isInSafeMode }) {
   const count = (/** @type {RegExp} */ pattern) =>
     Object.entries(containers).reduce((sum, [name, n]) => sum + (pattern.test(name) ? n : 0), 0);
   const [missing, waiting] = [count(/MISSING/), count(/^(?!.*MISSING).*_REPLICATED|^UNHEALTHY$/)];
@@ -51,6 +65,7 @@ function repair({ containers }, { repair, isInSafeMode }) {
       ["Timed out", number(repair.timedOut)],
     ]),
     stopped && note(stopped),
+    overdueNote(datanodes).map(note),
     itemList(repair.examples.map(({ id, health, explanation }) => item([containerLink(id), state(health)], lines(reasons(explanation))))),
   );
 }
@@ -99,7 +114,8 @@ function conversion({ path, job: { replication, prefix, finished, converted, tot
 }
 
 /** @type {(visit: Visit, activity: Activity) => Element} */
-function scans({ cluster, query }, { scans, unreachable }) {
+function scans({ cluster, query }, { scans: survey }) {
+  const { found: scans, unreachable, pending } = survey;
   const node = datanodesOf(cluster);
   /** @type {(title: string, of: Exclude<keyof Scans, "datanode">, format?: (value: number) => string) => Column<Scans>} */
   const column = (title, of, format = number) => ({ title, cell: (row) => format(row[of]), order: (row) => row[of], isNumber: true });
@@ -114,14 +130,18 @@ function scans({ cluster, query }, { scans, unreachable }) {
   const corrupt = scans.reduce((sum, row) => sum + row.corrupt, 0);
   return card(
     "Scans",
-    corrupt > 0 ? badge("warning", `${counted(corrupt, "corrupt replica")} found`) : badge("neutral", "No corruption found"),
-    list(
-      "datanodes",
-      columns,
-      [...scans].sort((a, b) => a.datanode.localeCompare(b.datanode)),
-      query,
-      "Corrupt",
-    ),
+    corrupt > 0
+      ? badge("warning", `${counted(corrupt, "corrupt replica")} found`)
+      : badge("neutral", pending.length > 0 ? "Loading" : "No corruption found"),
+    surveyProgress(survey),
+    (scans.length > 0 || pending.length === 0) &&
+      list(
+        "datanodes",
+        columns,
+        [...scans].sort((a, b) => a.datanode.localeCompare(b.datanode)),
+        query,
+        "Corrupt",
+      ),
     note(
       `Datanodes verify the checksums of closed containers.${unreachable.length > 0 ? ` ${counted(unreachable.length, "datanode")} did not respond.` : ""}`,
     ),
@@ -146,5 +166,5 @@ export async function activityPage(visit) {
     card("Conversions", null, conversions),
     scans(visit, activity),
   ];
-  return { title: "Activity", content };
+  return { title: "Activity", content, isPartial: activity.scans.pending.length > 0 };
 }

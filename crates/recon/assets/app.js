@@ -17,6 +17,7 @@ import { volumesPage } from "./volumes.js";
 import { badge, here, toneOf } from "./widgets.js";
 
 const REFRESH_MS = 2500;
+const PARTIAL_REFRESH_MS = 400;
 const PAGES = new Map([
   ["", overviewPage],
   ["datanodes", datanodesPage],
@@ -112,7 +113,7 @@ async function refresh() {
   }
   shownPlace = place;
   isWaiting = waits ?? false;
-  if (!isWaiting && !document.hidden) timer = setTimeout(refresh, REFRESH_MS);
+  if (!isWaiting && !document.hidden) timer = setTimeout(refresh, page.isPartial ? PARTIAL_REFRESH_MS : REFRESH_MS);
 }
 
 main.addEventListener("submit", async (event) => {

@@ -2,7 +2,7 @@
 
 import { html } from "./dom.js";
 import { counted, messageOf } from "./format.js";
-import { children, field, request, xml } from "./s3.js";
+import { children, field, request, user, xml } from "./s3.js";
 import { badge, button, card, editor, empty, failed, form, table } from "./widgets.js";
 
 /**
@@ -123,12 +123,17 @@ async function lifecycle(bucket) {
 /** @param {string} bucket */
 async function policy(bucket) {
   const text = (await request("GET", bucket, { policy: "" }).catch(unset))?.responseText;
-  const statement = { Effect: "Allow", Principal: { AWS: "USER" }, Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` };
+  const statement = { Effect: "Allow", Principal: { AWS: user() }, Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` };
   const example = JSON.stringify({ Version: "2012-10-17", Statement: [statement] });
   return card(
     "Policy",
     text && button("Remove policy", "removeBucketPolicy", { bucket }, "Remove the bucket's policy?"),
-    !text && html("p", { class: "muted line" }, "The bucket has no policy. This example lets one user read its objects."),
+    !text &&
+      html(
+        "p",
+        { class: "muted line" },
+        "The bucket has no policy. This example lets you read its objects; put in the name of another user.",
+      ),
     editor("saveBucketPolicy", { bucket }, "Bucket policy", text ?? example, html("button", { class: "primary" }, "Save policy")),
   );
 }

@@ -1,5 +1,6 @@
 // Containers, their health and their replicas.
 
+import { conditionBadge, isOverdue, overdueNote } from "./datanodes.js";
 import { html } from "./dom.js";
 import { bytes, counted, duration, label, number } from "./format.js";
 import { get } from "./server.js";
@@ -16,6 +17,7 @@ import {
   heading,
   here,
   pager,
+  prose,
   search,
   state,
   switcher,
@@ -26,6 +28,9 @@ import {
 
 const LIFE_CYCLE = ["OPEN", "CLOSING", "QUASI_CLOSED", "CLOSED", "DELETING", "DELETED"];
 const SAMPLES_SHOWN = 20;
+
+/** @param {string} text */
+const legend = (text) => html("p", { class: "muted legend" }, prose(text));
 
 /** @param {string | number} id */
 export function containerLink(id) {
@@ -96,12 +101,13 @@ export async function containersPage({ cluster, query }) {
   const none = wanted || start ? "No containers match." : "There are no containers yet. The first write creates one.";
   const content = [
     heading("Containers", search("start", "From container id", query)),
-    card("Health", null, unhealthy(storage)),
+    card("Health", null, unhealthy(storage), overdueNote(storage.datanodes).map(legend)),
     card(
       "Containers by id",
       switcher("State", states),
       containers.length > 0 ? table("Containers", columns, containers) : empty(none),
       pager("start", start, next),
+      containers.some((row) => row.state === "OPEN") && legend("The size of an open container lags behind its writes."),
     ),
   ];
   return { title: "Containers", content };
@@ -126,7 +132,7 @@ async function keysOf(id, page) {
   return [
     keys.length > 0 ? table("Keys", columns, keys) : empty(page || next ? "There are no keys on this page." : "No key has blocks here."),
     pager("page", page, next),
-    html("p", { class: "muted legend" }, "Open keys, incomplete uploads and keys that only snapshots have are not listed."),
+    legend("Open keys, incomplete uploads and keys that only snapshots have are not listed."),
   ];
 }
 
@@ -138,10 +144,16 @@ export async function containerPage({ cluster, id, query }) {
   const view = await get(`containers/${encodeURIComponent(id)}`);
   const { container, replicas } = view;
   const node = datanodesOf(cluster);
+  const holders = blockLayer(cluster).datanodes.filter((it) => replicas.some((replica) => replica.datanode === it.id));
+  const overdue = holders.filter(isOverdue);
+  const warning = (/** @type {Replica} */ row) => overdue.filter((it) => it.id === row.datanode).map((it) => [" ", conditionBadge(it)]);
+  // SCM's own figure for an open container follows the replica that reported least.
+  const [size = container] =
+    container.state === "OPEN" && !container.replication.startsWith("EC") ? [...replicas].sort((a, b) => b.usedBytes - a.usedBytes) : [];
   replicas.sort((a, b) => (a.index ?? 0) - (b.index ?? 0) || a.datanode.localeCompare(b.datanode));
   /** @type {Column<Replica>[]} */
   const columns = [
-    { title: "Datanode", cell: (row) => datanodeLink(node(row.datanode)) },
+    { title: "Datanode", cell: (row) => [datanodeLink(node(row.datanode)), warning(row)] },
     { title: "State", cell: (row) => state(row.state) },
     { title: "Used", cell: (row) => bytes(row.usedBytes), isNumber: true },
     { title: "Blocks", cell: (row) => number(row.blocks), isNumber: true },
@@ -154,13 +166,22 @@ export async function containerPage({ cluster, id, query }) {
     html(
       "div",
       { class: "tiles" },
-      tile("Replicas", `${replicas.length} of ${container.expectedReplicas}`, container.replication),
-      tile("Used", bytes(container.usedBytes), `in ${counted(container.blocks, "block")}`),
+      tile(
+        "Replicas",
+        `${replicas.length} of ${container.expectedReplicas}`,
+        container.replication,
+        overdue.length > 0 && badge("warning", `${overdue.length} not responding`),
+      ),
+      tile("Used", bytes(size.usedBytes), `in ${counted(size.blocks, "block")}`),
       tile("In this state", inState(cluster, container)),
     ),
     explanation(
       replicas.length === container.expectedReplicas ? "What SCM does with it" : `Why it has ${counted(replicas.length, "replica")}`,
-      [...(replicas.length < container.expectedReplicas ? deadDatanodes(cluster) : []), ...reasons(view.explanation)],
+      [
+        ...(replicas.length < container.expectedReplicas ? deadDatanodes(cluster) : []),
+        ...overdueNote(holders),
+        ...reasons(view.explanation),
+      ],
     ),
     card(
       "Replicas by datanode",

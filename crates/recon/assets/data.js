@@ -12,6 +12,9 @@ const IMAGE_PREVIEW_BYTES = 16 * 2 ** 20;
 /** SVG can hold scripts, so it is shown as text. */
 const IMAGE = /^image\/(png|jpeg|gif|webp|avif)$/;
 const TEXT = /^text\/|json|xml|yaml|javascript/;
+/** Many clients store objects without a type. */
+const UNTYPED = /^$|\/octet-stream$/;
+const TEXT_EXTENSION = /^(txt|log|csv|tsv|md|json|xml|ya?ml)$/;
 
 /** @typedef {{name: string, isFolder?: boolean, isDeleted?: boolean, size?: string, modified?: string}} Entry */
 
@@ -166,8 +169,11 @@ async function folderPage(bucket, query) {
   return { title, content };
 }
 
-/** @type {(path: string, type: string, size: number) => Promise<Content>} */
-async function preview(path, type, size) {
+/** @type {(path: string, storedType: string, size: number) => Promise<Content>} */
+async function preview(path, storedType, size) {
+  const extension = path.match(/\.(\w+)$/)?.[1]?.toLowerCase() ?? "";
+  const guessed = TEXT_EXTENSION.test(extension) ? "text/plain" : `image/${extension.replace("jpg", "jpeg")}`;
+  const type = UNTYPED.test(storedType) && (TEXT_EXTENSION.test(extension) || IMAGE.test(guessed)) ? guessed : storedType;
   if (size === 0) return empty("The object is empty.");
   if (IMAGE.test(type) && size <= IMAGE_PREVIEW_BYTES) {
     const { response } = await request("GET", path, {}, { isData: true });

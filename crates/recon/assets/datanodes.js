@@ -20,6 +20,7 @@ import {
   SPACE_COLUMNS,
   search,
   state,
+  surveyProgress,
   table,
   tile,
   toneOf,
@@ -29,6 +30,7 @@ import {
 const NAMED_MAX = 12;
 /** The default threshold of Ozone's balancers. */
 const IMBALANCE = 0.1;
+const ALL_DISKS = "All disks";
 
 /**
  * The one thing to know about its state.
@@ -43,8 +45,26 @@ export function condition({ health, operationalState, isSilent, failedVolumes })
   return failedVolumes.length > 0 ? { tone: "warning", text: counted(failedVolumes.length, "failed volume") } : named(health);
 }
 
+/**
+ * It sends no heartbeats, but SCM still counts its replicas.
+ * @param {Datanode} node
+ */
+export function isOverdue({ health, isSilent }) {
+  return health === "STALE" || (isSilent && health !== "DEAD");
+}
+
+/**
+ * Why no container lacks a replica yet, although some of these datanodes are down.
+ * @type {(datanodes: Datanode[]) => string[]}
+ */
+export function overdueNote(datanodes) {
+  const count = datanodes.filter((node) => isOverdue(node) && condition(node).tone !== "neutral").length;
+  const rule = "SCM counts the replicas there until `ozone.scm.dead.node.interval` has passed, by default 10 minutes.";
+  return count > 0 ? [`Heartbeats of ${counted(count, "datanode")} are overdue. ${rule}`] : [];
+}
+
 /** @param {Datanode} node */
-function conditionBadge(node) {
+export function conditionBadge(node) {
   const { tone, text } = condition(node);
   return badge(tone, text);
 }
@@ -129,11 +149,12 @@ function balance(noun, all, name) {
   );
 }
 
-function legend() {
+/** @param {string} source */
+function legend(source) {
   return html(
     "p",
     { class: "muted legend" },
-    "Used counts only containers. Full includes other files on the same disks, which are the pale part of a bar.",
+    `Used counts only containers. Full includes other files on the same disks, which are the pale part of a bar. ${source}`,
   );
 }
 
@@ -162,7 +183,12 @@ export async function datanodesPage({ cluster, query }) {
       rows.filter((node) => node.health !== "DEAD" && node.operationalState === "IN_SERVICE"),
       datanodeLink,
     ),
-    html("div", { class: "card" }, list("datanodes", columns, rows, query, "State"), legend()),
+    html(
+      "div",
+      { class: "card" },
+      list("datanodes", columns, rows, query, "State"),
+      legend("Datanodes report their usage once a minute by default."),
+    ),
   ];
   return { title: "Datanodes", content };
 }
@@ -170,8 +196,9 @@ export async function datanodesPage({ cluster, query }) {
 /** @type {Column<Disk>[]} */
 const DISK_COLUMNS = [
   { title: "Directory", cell: (disk) => html("span", { class: "path" }, disk.path), order: (disk) => disk.path },
+  ...SPACE_COLUMNS.slice(0, 1),
   { title: "State", cell: (disk) => state(disk.state), order: (disk) => disk.state },
-  ...SPACE_COLUMNS,
+  ...SPACE_COLUMNS.slice(1),
 ];
 
 /**
@@ -187,6 +214,20 @@ function withFailed(disks, datanodes) {
       .map((path) => ({ datanode: node.id, path, state: "FAILED", capacityBytes: 0, usedBytes: 0, remainingBytes: 0 })),
   );
   return [...disks, ...failed].sort((a, b) => a.path.localeCompare(b.path) || a.datanode.localeCompare(b.datanode));
+}
+
+/**
+ * These commands accept no id, and need a port where datanodes share a host.
+ * @param {Datanode} node
+ */
+function commands({ address, host, operationalState }) {
+  const choices =
+    operationalState === "IN_SERVICE"
+      ? { decommission: "To remove it", maintenance: "To stop it for a while" }
+      : { recommission: "To return it to service" };
+  const line = (/** @type {string[]} */ [verb, purpose]) =>
+    html("p", { class: "line commands" }, `${purpose}: `, html("code", {}, `ozone admin datanode ${verb} ${address ?? host}`));
+  return card("Commands", null, Object.entries(choices).map(line));
 }
 
 /** @type {(visit: Visit) => Promise<Page>} */
@@ -207,23 +248,36 @@ export async function datanodePage({ cluster, id }) {
       tile("Storage", `${bytes(node.usedBytes)} used`, meter(node), `${bytes(node.remainingBytes)} free of ${bytes(node.capacityBytes)}`),
       tile("Containers", number(node.containers ?? 0), `in ${counted(view.pipelines.length, "pipeline")}`),
       tile("Last heartbeat", heartbeat(node), `${label(node.health)}, ${label(node.operationalState).toLowerCase()}`),
-      tile("Rack", node.rack ?? "Unknown", html("span", { class: "id" }, node.id)),
+      tile("Rack", node.rack ?? "Unknown", node.address && `Address ${node.address}`, ["Id ", html("span", { class: "id" }, node.id)]),
     ),
     node.operationalState !== "IN_SERVICE" && explanation("Progress", view.explanation),
     card("Disks", null, disks),
     card("Pipelines", null, pipelines),
+    commands(node),
   ];
   return { title: `Datanode ${node.host}`, content };
 }
 
+/**
+ * One row for each of these datanodes, in place of its disks.
+ * @type {(datanodes: Datanode[], ids: string[], state: string) => Disk[]}
+ */
+function totals(datanodes, ids, state) {
+  const wanted = new Set(ids);
+  return datanodes.filter((node) => wanted.has(node.id)).map((node) => ({ ...node, datanode: node.id, path: ALL_DISKS, state }));
+}
+
 /** @type {(visit: Visit) => Promise<Page>} */
 export async function disksPage({ cluster, query }) {
-  /** @type {{disks: Disk[], unreachable: string[]}} */
-  const { disks, unreachable } = await get("disks");
+  /** @type {Survey<Disk[]>} */
+  const survey = await get("disks");
+  const { found, unreachable, pending } = survey;
+  const { datanodes } = blockLayer(cluster);
   const node = datanodesOf(cluster);
-  const rows = withFailed(disks, blockLayer(cluster).datanodes).filter((disk) =>
-    matches(query, node(disk.datanode).host, disk.datanode, disk.path, disk.state),
-  );
+  const isWanted = (/** @type {Disk} */ disk) => matches(query, node(disk.datanode).host, disk.datanode, disk.path, disk.state);
+  const disks = withFailed(found.flat(), datanodes).filter(isWanted);
+  const rows = [...disks, ...[...totals(datanodes, pending, "LOADING"), ...totals(datanodes, unreachable, "UNKNOWN")].filter(isWanted)];
+  const source = pending.length + unreachable.length > 0 ? `“${ALL_DISKS}” is the last total that a datanode reported to SCM.` : "";
   /** @type {Column<Disk>[]} */
   const columns = [
     { title: "Datanode", cell: (disk) => datanodeLink(node(disk.datanode)), order: (disk) => node(disk.datanode).host },
@@ -234,8 +288,10 @@ export async function disksPage({ cluster, query }) {
     heading("Disks", search("filter", "Host, directory or state", query)),
     unreachable.length > 0 &&
       html("p", { class: "notice warning" }, `Failed to read the disks of ${counted(unreachable.length, "datanode")}:`, examples),
-    balance("disk", rows, (disk) => [`${disk.path} on `, datanodeLink(node(disk.datanode))]),
-    html("div", { class: "card" }, list("disks", columns, rows, query, "Full"), legend()),
+    pending.length > 0
+      ? card("Balance", null, surveyProgress(survey))
+      : balance("disk", disks, (disk) => [`${disk.path} on `, datanodeLink(node(disk.datanode))]),
+    html("div", { class: "card" }, list("disks", columns, rows, query, "Full"), legend(source)),
   ];
-  return { title: "Disks", content };
+  return { title: "Disks", content, isPartial: pending.length > 0 };
 }

@@ -96,16 +96,11 @@ function problem({ severity, subject, message, forSeconds, clusterAction, advice
 }
 
 /** @type {(cluster: Cluster) => Content} */
-function tiles({ storage, estimatedKeys, forecast }) {
+function tiles({ storage, keys: count, forecast }) {
   const keys =
-    estimatedKeys === null
+    count === null
       ? tile("Keys", UNKNOWN, "No Ozone Manager leader reports its metrics.")
-      : tile(
-          "Keys",
-          `About ${number(estimatedKeys)}`,
-          "an estimate of the OM's database",
-          html("a", { href: "#/volumes" }, "What takes the space"),
-        );
+      : tile("Keys", number(count), "objects and files", html("a", { href: "#/volumes" }, "What takes the space"));
   if (!storage) return [tile("Storage", UNKNOWN, "No SCM leader responds."), keys];
   const { datanodes, containers, pendingDeletionBytes } = storage;
   const healthy = datanodes.filter((node) => condition(node).tone === "ok").length;
@@ -117,6 +112,7 @@ function tiles({ storage, estimatedKeys, forecast }) {
       meter(storage),
       `${bytes(storage.remainingBytes)} free of ${bytes(storage.capacityBytes)}`,
       otherBytes(storage) > storage.capacityBytes / 100 && `${bytes(otherBytes(storage))} in other files`,
+      storage.usedBytes === 0 && Boolean(count) && "New data counts after the datanodes' next report.",
       pendingDeletionBytes ? `${bytes(pendingDeletionBytes)} pending deletion` : null,
     ),
     fullIn(forecast),

@@ -14,9 +14,9 @@ export function pipelineColumns(cluster) {
   return [
     { title: "Pipeline", cell: (row) => html("span", { class: "id long" }, row.id), order: (row) => row.id },
     { title: "State", cell: (row) => state(row.state), order: (row) => row.state },
-    { title: "Replication", cell: (row) => row.replication, order: (row) => row.members.length },
+    { title: "Replication", isMinor: true, cell: (row) => row.replication, order: (row) => row.members.length },
     { title: "Datanodes", cell: members },
-    { title: "Age", cell: (row) => duration(age(row)), order: age, isNumber: true },
+    { title: "Age", isMinor: true, cell: (row) => duration(age(row)), order: age, isNumber: true },
   ];
 }
 

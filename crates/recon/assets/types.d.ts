@@ -13,6 +13,15 @@ interface Visit {
 interface Page {
   title: string;
   content: Content;
+  /** More is about to arrive, so the next refresh comes sooner. */
+  isPartial?: boolean;
+}
+
+/** The responses of the datanodes so far, and the ids of those without one. */
+interface Survey<Found> {
+  found: Found[];
+  unreachable: string[];
+  pending: string[];
 }
 
 interface Column<Row> {
@@ -33,7 +42,7 @@ interface Cluster {
   notDiagnosed: number;
   ozoneManagers: Member[];
   scms: Member[];
-  estimatedKeys: number | null;
+  keys: number | null;
   forecast: { observedSeconds: number; bytesPerDay: number; secondsUntilFull: number | null } | null;
   storage: BlockLayer | null;
   storageError: string | null;
@@ -77,6 +86,7 @@ interface BlockLayer extends Space {
 interface Datanode extends Space {
   id: string;
   host: string;
+  address: string | null;
   rack: string | null;
   health: string;
   operationalState: string;
@@ -230,8 +240,7 @@ interface Activity {
     "pendingBlocks" | "pendingBytes" | "pendingTransactions" | "completedTransactions",
     number
   >;
-  scans: Scans[];
-  unreachable: string[];
+  scans: Survey<Scans>;
   isInSafeMode: boolean;
 }
 

@@ -1,7 +1,7 @@
 // The parts that pages are made of. Sorting, filters and paging are links, so the address holds the whole state of a page.
 
 import { html, svg } from "./dom.js";
-import { bytes, label, messageOf, number, percent } from "./format.js";
+import { bytes, counted, label, messageOf, number, percent } from "./format.js";
 
 const ROWS_PER_PAGE = 50;
 const FULL_WARNING = 0.85;
@@ -78,11 +78,25 @@ export function failed(what) {
 }
 
 /**
- * The lines of an explanation, with datanode ids as short as in the tables.
+ * The lines of an explanation, with datanode ids and sizes as in the tables.
  * @param {string[]} texts
  */
 export function lines(texts) {
-  return texts.map((text) => html("p", { class: "line" }, prose(text.replace(/ \(([0-9a-f]{8})-[0-9a-f-]{27}\)/g, " ($1)"))));
+  const shortened = (/** @type {string} */ text) =>
+    text
+      .replace(/ \(([0-9a-f]{8})-[0-9a-f-]{27}\)/g, " ($1)")
+      .replace(/\b(?:(\d+) of )?(\d+) bytes\b/g, (_, part, all) => `${part ? `${bytes(Number(part))} of ` : ""}${bytes(Number(all))}`);
+  return texts.map((text) => html("p", { class: "line" }, prose(shortened(text))));
+}
+
+/**
+ * How many datanodes have responded, while some have not.
+ * @type {(survey: Survey<unknown>) => Content}
+ */
+export function surveyProgress({ found, unreachable, pending }) {
+  const value = found.length + unreachable.length;
+  const text = `Waiting for ${number(pending.length)} of ${counted(value + pending.length, "datanode")}…`;
+  return pending.length > 0 && html("label", { class: "survey muted" }, text, html("progress", { value, max: value + pending.length }));
 }
 
 /** @type {(title: string, texts: string[]) => Content} */

@@ -35,7 +35,7 @@ async fn activity(State(cluster): State<Arc<Cluster>>) -> Reply {
         leaving(storage, inventory),
         inventory.bean("SCMBlockDeletingService"),
         purged_keys(&cluster, &snapshot),
-        cluster.scans(Arc::clone(&snapshot)),
+        cluster.scans(&storage.datanodes),
     )
     .await;
     let pending = inventory.deletions.unwrap_or_default();
@@ -49,8 +49,7 @@ async fn activity(State(cluster): State<Arc<Cluster>>) -> Reply {
             "pendingTransactions": pending.total_transaction_count(),
             "completedTransactions": count(&sent?, "NumBlockDeletionTransactionCompleted"),
         },
-        "scans": scans.found,
-        "unreachable": scans.unreachable,
+        "scans": scans,
         "isInSafeMode": storage.safe_mode.is_some(),
     })))
 }

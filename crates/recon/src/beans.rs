@@ -28,7 +28,7 @@ pub fn count(bean: &Value, name: &str) -> u64 {
 pub struct OmMetrics {
     /// Whose they are.
     pub om: String,
-    /// RocksDB's estimate. That of buckets is useless, because it counts every update of a bucket's usage until a compaction.
+    /// An estimate while the OM rebuilds its sizes.
     pub keys: u64,
     /// Without requests for the service list, which include the console's own probes.
     pub requests: u64,

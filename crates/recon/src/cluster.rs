@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use cluster_status::{Datanode, Member, Prober, Report, Role, Storage};
 use futures_util::future::join;
-use futures_util::{StreamExt, stream};
 use hadoop_auth::Login;
 use ozone_config::Configuration;
 use ozone_http::PageClient;
@@ -20,10 +19,10 @@ use crate::forecast::{Growth, Space};
 use crate::inventory::{self, Inventory};
 use crate::manager::Manager;
 use crate::reply::Failure;
+use crate::survey::{Results, Survey};
 use crate::traffic::Traffic;
 
 const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
-const CONNECTIONS_MAX: usize = 128;
 
 pub struct Cluster {
     pub conf: Configuration,
@@ -33,8 +32,8 @@ pub struct Cluster {
     pub growth: Mutex<Growth>,
     pub manager: Manager,
     snapshot: Cache<Result<Arc<Snapshot>, Failure>>,
-    disks: Cache<Arc<Survey<Vec<Disk>>>>,
-    scans: Cache<Arc<Survey<Scans>>>,
+    disks: Survey<Vec<Disk>>,
+    scans: Survey<Scans>,
     visited: Notify,
 }
 
@@ -47,23 +46,12 @@ pub struct Snapshot {
     inventory: Result<Inventory, Failure>,
 }
 
-/// What all datanodes that are not dead have returned.
-pub struct Survey<T> {
-    pub found: Vec<T>,
-    /// The ids of the datanodes that did not respond.
-    pub unreachable: Vec<String>,
-}
-
 impl Snapshot {
     /// What the leading SCM returned.
     pub fn block_layer(&self) -> Result<(&Storage, &Inventory), Failure> {
         let inventory = self.inventory.as_ref().map_err(Failure::clone)?;
         let storage = self.report.storage.as_ref();
         Ok((storage.context("failed to list datanodes and containers")?, inventory))
-    }
-
-    pub fn datanodes(&self) -> &[Datanode] {
-        self.report.storage.as_ref().map(|it| it.datanodes.as_slice()).unwrap_or_default()
     }
 }
 
@@ -78,8 +66,8 @@ impl Cluster {
             traffic: Mutex::default(),
             growth: Mutex::default(),
             snapshot: Cache::new(Duration::from_secs(2), Duration::from_secs(10)),
-            disks: Cache::new(Duration::from_secs(10), Duration::from_secs(30)),
-            scans: Cache::new(Duration::from_secs(10), Duration::from_secs(30)),
+            disks: Survey::new(),
+            scans: Survey::new(),
             visited: Notify::new(),
         })
     }
@@ -156,35 +144,15 @@ impl Cluster {
         Ok(())
     }
 
-    pub async fn disks(&self, snapshot: Arc<Snapshot>) -> Arc<Survey<Vec<Disk>>> {
+    pub async fn disks(&self, nodes: &[Datanode]) -> Results<Vec<Disk>> {
         let fetch = |http, node| async move { Disk::fetch(&http, &node).await };
-        self.disks.get(survey(self.http.clone(), snapshot, fetch)).await
+        self.disks.get(nodes, |node| fetch(self.http.clone(), node)).await
     }
 
-    pub async fn scans(&self, snapshot: Arc<Snapshot>) -> Arc<Survey<Scans>> {
+    pub async fn scans(&self, nodes: &[Datanode]) -> Results<Scans> {
         let fetch = |http, node| async move { Scans::fetch(&http, &node).await };
-        self.scans.get(survey(self.http.clone(), snapshot, fetch)).await
+        self.scans.get(nodes, |node| fetch(self.http.clone(), node)).await
     }
-}
-
-async fn survey<T, F: Future<Output = anyhow::Result<T>>>(
-    http: PageClient,
-    snapshot: Arc<Snapshot>,
-    fetch: impl Fn(PageClient, Datanode) -> F,
-) -> Arc<Survey<T>> {
-    let mut fetches = Vec::new();
-    for node in snapshot.datanodes().iter().filter(|node| node.health != "DEAD") {
-        fetches.push(join(std::future::ready(node.id.clone()), fetch(http.clone(), node.clone())));
-    }
-    let mut fetches = stream::iter(fetches).buffer_unordered(CONNECTIONS_MAX);
-    let mut survey = Survey { found: Vec::new(), unreachable: Vec::new() };
-    while let Some((id, fetched)) = fetches.next().await {
-        match fetched {
-            Ok(found) => survey.found.push(found),
-            Err(_) => survey.unreachable.push(id),
-        }
-    }
-    Arc::new(survey)
 }
 
 pub fn leader(members: &[Member]) -> Option<&Member> {

@@ -3,7 +3,7 @@
 //! ```text
 //!  browser ─► assets (HTML, CSS, ES modules)
 //!          └► access ─► views, activity (/console/…) ─┬─► cluster: a cached snapshot ─► cluster-status, inventory (SCM), beans (/jmx)
-//!  program ─► access ─► api (/api/v1/…) ──────────────┤            └─► traffic, forecast: histories
+//!  program ─► access ─► api (/api/v1/…) ──────────────┤            └─► traffic, forecast: histories; survey: all datanodes
 //!                                                     └─► manager: the OM, as the console's user
 //!  browser ─► access ─► volumes, permissions, users ────► manager: the OM, as the visitor
 //!  browser ─► objects (/console/s3/…) ─► gateway: S3 requests under the visitor's access key
@@ -27,6 +27,7 @@ mod permissions;
 mod reply;
 mod sessions;
 mod settings;
+mod survey;
 mod traffic;
 mod users;
 mod views;

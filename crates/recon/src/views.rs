@@ -43,7 +43,7 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
         "notDiagnosed": report.not_diagnosed.len(),
         "ozoneManagers": report.members.ozone_managers,
         "scms": report.members.scms,
-        "estimatedKeys": snapshot.om_metrics.as_ref().map(|it| it.keys),
+        "keys": snapshot.om_metrics.as_ref().map(|it| it.keys),
         "forecast": cluster.growth.lock().forecast(),
         "storage": storage.as_ref().ok(),
         "storageError": storage.as_ref().err().map(|failure| &failure.1),
@@ -69,6 +69,7 @@ fn of_datanode(node: &Datanode, inventory: &Inventory) -> Value {
     json!({
         "id": node.id,
         "host": node.host,
+        "address": node.http.as_ref().map(ToString::to_string),
         "rack": node.rack,
         "health": node.health,
         "operationalState": node.operational_state,
@@ -110,10 +111,8 @@ async fn datanode(State(cluster): State<Arc<Cluster>>, Path(id): Path<String>) -
 
 async fn disks(State(cluster): State<Arc<Cluster>>) -> Reply {
     let snapshot = cluster.snapshot().await?;
-    snapshot.block_layer()?;
-    let disks = cluster.disks(snapshot).await;
-    let found: Vec<_> = disks.found.iter().flatten().collect();
-    Ok(reply::json(&json!({ "disks": found, "unreachable": disks.unreachable })))
+    let (storage, _) = snapshot.block_layer()?;
+    Ok(reply::json(&json!(cluster.disks(&storage.datanodes).await)))
 }
 
 async fn pipelines(State(cluster): State<Arc<Cluster>>) -> Reply {
