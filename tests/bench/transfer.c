@@ -22,7 +22,7 @@
 #define CHUNKS (OBJECTS * 8)
 
 static char *chunk;
-static int sender, direct, cached;
+static int sender, direct, cached, pipe_ends[2];
 
 static long check(long result, const char *what) {
   if (result < 0) {
@@ -64,6 +64,15 @@ static void send_file(int file, off_t at) {
     check(sendfile(sender, file, &at, end - at), "sendfile");
 }
 
+static void splice_chunk(void) {
+  for (long sent = 0; sent < CHUNK;) {
+    struct iovec frame = {chunk + sent, CHUNK - sent < FRAME ? CHUNK - sent : FRAME};
+    long piped = check(vmsplice(pipe_ends[1], &frame, 1, 0), "vmsplice");
+    for (sent += piped; piped > 0;)
+      piped -= check(splice(pipe_ends[0], NULL, sender, NULL, piped, 0), "splice");
+  }
+}
+
 static void small_pages(off_t at) { munmap(fresh(MADV_NOHUGEPAGE), CHUNK); }
 static void huge_pages(off_t at) { munmap(fresh(MADV_HUGEPAGE), CHUNK); }
 static void copying_send(off_t at) { send_chunk(0); }
@@ -87,6 +96,17 @@ static void direct_write(off_t at) {
 static void read_and_send(off_t at) {
   direct_read(at);
   send_chunk(0);
+}
+
+/* The kernel does not say when it has let go of spliced pages, so this overwrites data that are still on their way. */
+static void read_and_splice(off_t at) {
+  direct_read(at);
+  splice_chunk();
+}
+
+static void read_and_give_away(off_t at) {
+  read_and_splice(at);
+  check(madvise(chunk, CHUNK, MADV_DONTNEED), "madvise");
 }
 
 static void measure(const char *name, void (*move)(off_t)) {
@@ -117,6 +137,8 @@ int main(int count, char **words) {
   direct = check(open(words[1], O_RDWR | O_CREAT | O_EXCL | O_DIRECT, 0600), words[1]);
   cached = check(open(words[1], O_RDONLY), words[1]);
   unlink(words[1]);
+  check(pipe(pipe_ends), "pipe");
+  check(fcntl(pipe_ends[0], F_SETPIPE_SZ, FRAME), "F_SETPIPE_SZ");
   chunk = fresh(MADV_HUGEPAGE);
   measure("fresh memory, small pages", small_pages);
   measure("fresh memory, huge pages", huge_pages);
@@ -125,7 +147,12 @@ int main(int count, char **words) {
   measure("direct write and sync", direct_write);
   measure("direct read", direct_read);
   measure("direct read, send and receive", read_and_send);
+  measure("direct read, vmsplice and receive", read_and_splice);
+  measure("the same with fresh pages for each chunk", read_and_give_away);
   measure("sendfile with direct I/O, and receive", direct_sendfile);
   measure("sendfile through the page cache, and receive", buffered_sendfile);
   measure("the same once it is cached", buffered_sendfile);
+  chunk = fresh(MADV_NOHUGEPAGE);
+  measure("direct write and sync, small pages", direct_write);
+  measure("direct read, send and receive, small pages", read_and_send);
 }

@@ -9,6 +9,8 @@
 //! disk reads and writes past the page cache only from aligned memory. Invariant: the stock keeps at
 //! most `kept_bytes_max`, and nothing that is not needed for some seconds. What is in use is bounded by the users.
 
+mod map;
+
 use std::fmt;
 use std::io;
 use std::ops::{Deref, DerefMut, Range};
@@ -17,8 +19,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use memmap2::MmapMut;
 use parking_lot::Mutex;
+
+use crate::map::Map;
 
 /// Alignment of the end of every buffer, in bytes.
 pub const PAGE_BYTES: usize = 4 << 10;
@@ -26,8 +29,6 @@ pub const PAGE_BYTES: usize = 4 << 10;
 const STEP_BYTES: usize = 1 << 20;
 /// What a buffer has beyond such a multiple, so that a chunk with a header shares it with one without, in bytes.
 const HEADROOM_BYTES: usize = 64 << 10;
-/// A huge page takes one fault instead of 512, and is pinned at once for direct I/O, in bytes.
-const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// The most that the stock of a process keeps: what some large transfers have in flight, in bytes.
 const SHARED_KEPT_BYTES_MAX: usize = 256 << 20;
 
@@ -52,6 +53,8 @@ struct Stock {
 struct Free {
     maps: Vec<Map>,
     bytes: usize,
+    /// The rest of the last slab. It takes no memory, except for the end of a huge page.
+    untouched: Vec<Map>,
     /// Least `bytes` since the last trim: that much was not needed.
     spare_bytes: usize,
     /// A buffer was asked for in this [`IDLE_INTERVAL`].
@@ -80,8 +83,8 @@ impl Buffers {
         let size = len.saturating_sub(HEADROOM_BYTES).max(1).checked_next_multiple_of(STEP_BYTES);
         let size = size.ok_or(io::ErrorKind::OutOfMemory)?;
         let kept = self.stock.free.lock().take(size);
-        let map = kept.map_or_else(|| Map::new(size), Ok)?;
-        let end = map.start + len.next_multiple_of(PAGE_BYTES).min(size);
+        let map = kept.map_or_else(|| self.stock.map(size), Ok)?;
+        let end = HEADROOM_BYTES + len.next_multiple_of(PAGE_BYTES).min(size);
         Ok(Buffer { map: Some(map), range: end - len..end, stock: self.stock.clone() })
     }
 
@@ -115,28 +118,6 @@ fn tend(stock: &Weak<Stock>) {
     }
 }
 
-/// `size` bytes from `start`, which is the boundary of a huge page, with [`HEADROOM_BYTES`] before them.
-struct Map {
-    memory: MmapMut,
-    start: usize,
-    size: usize,
-}
-
-impl Map {
-    fn new(size: usize) -> io::Result<Self> {
-        let padded = size.checked_add(HEADROOM_BYTES + HUGE_PAGE_BYTES);
-        let memory = MmapMut::map_anon(padded.ok_or(io::ErrorKind::OutOfMemory)?)?;
-        let base = memory.as_ptr().addr();
-        let start = (base + HEADROOM_BYTES).next_multiple_of(HUGE_PAGE_BYTES) - base;
-        #[cfg(target_os = "linux")]
-        if size >= HUGE_PAGE_BYTES {
-            // Where the system has none to give, small pages do.
-            let _ = memory.advise_range(memmap2::Advice::HugePage, start, size);
-        }
-        Ok(Self { memory, start, size })
-    }
-}
-
 impl fmt::Debug for Buffers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Buffers").field("kept_bytes", &self.kept_bytes()).finish()
@@ -146,7 +127,7 @@ impl fmt::Debug for Buffers {
 impl Free {
     fn take(&mut self, size: usize) -> Option<Map> {
         self.is_busy = true;
-        let at = self.maps.iter().rposition(|map| map.size == size)?;
+        let at = self.maps.iter().rposition(|map| map.size() == size)?;
         let map = self.maps.remove(at);
         self.bytes -= size;
         self.spare_bytes = self.spare_bytes.min(self.bytes);
@@ -157,24 +138,36 @@ impl Free {
         let mut left = self.spare_bytes;
         let mut count = 0;
         for map in &self.maps {
-            match left.checked_sub(map.size) {
+            match left.checked_sub(map.size()) {
                 Some(rest) => left = rest,
                 None => break,
             }
             count += 1;
         }
         let spare: Vec<_> = self.maps.drain(..count).collect();
-        self.bytes -= spare.iter().map(|map| map.size).sum::<usize>();
+        self.bytes -= spare.iter().map(|map| map.size()).sum::<usize>();
         self.spare_bytes = self.bytes;
         spare
     }
 }
 
 impl Stock {
+    /// Memory that was never used.
+    fn map(&self, size: usize) -> io::Result<Map> {
+        if size > STEP_BYTES {
+            return Map::new(size);
+        }
+        let mut free = self.free.lock();
+        if free.untouched.is_empty() {
+            free.untouched = Map::slab()?;
+        }
+        free.untouched.pop().ok_or_else(|| io::ErrorKind::OutOfMemory.into())
+    }
+
     fn put_back(self: &Arc<Self>, map: Map) {
         let mut free = self.free.lock();
-        if free.bytes + map.size <= self.kept_bytes_max {
-            free.bytes += map.size;
+        if free.bytes + map.size() <= self.kept_bytes_max {
+            free.bytes += map.size();
             free.maps.push(map);
             if !free.is_tended {
                 let (stock, thread) = (Arc::downgrade(self), thread::Builder::new());
@@ -207,14 +200,14 @@ impl Deref for Buffer {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        self.map.as_ref().and_then(|map| map.memory.get(self.range.clone())).unwrap_or_default()
+        self.map.as_ref().and_then(|map| map.bytes().get(self.range.clone())).unwrap_or_default()
     }
 }
 
 impl DerefMut for Buffer {
     fn deref_mut(&mut self) -> &mut [u8] {
         let range = self.range.clone();
-        self.map.as_mut().and_then(|map| map.memory.get_mut(range)).unwrap_or_default()
+        self.map.as_mut().and_then(|map| map.bytes_mut().get_mut(range)).unwrap_or_default()
     }
 }
 
@@ -240,6 +233,7 @@ pub fn is_aligned(data: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::map::HUGE_PAGE_BYTES;
 
     #[test]
     fn a_stock_that_nobody_uses_empties_itself() {
@@ -288,6 +282,23 @@ mod tests {
         let place = buffers.take(4 << 20).unwrap().as_ptr();
         assert!(place.addr().is_multiple_of(HUGE_PAGE_BYTES));
         assert_eq!(buffers.take((4 << 20) + 300).unwrap()[300..].as_ptr(), place);
+    }
+
+    #[test]
+    fn neighbors_in_a_slab_keep_their_bytes_when_others_are_written_or_given_back() {
+        let buffers = Buffers::new(0);
+        let filled = |number| {
+            let mut buffer = buffers.take(STEP_BYTES + HEADROOM_BYTES).unwrap();
+            buffer.fill(number);
+            (number, buffer)
+        };
+        let mut taken: Vec<_> = (1..=20).map(filled).collect();
+        assert!(taken[0].1.as_ptr().addr().is_multiple_of(HUGE_PAGE_BYTES));
+        assert_eq!(taken[0].1.as_ptr_range().end, taken[1].1.as_ptr());
+        taken.retain(|(number, _)| number % 2 == 0);
+        for (number, buffer) in taken {
+            assert!(buffer[..] == vec![number; STEP_BYTES + HEADROOM_BYTES], "{number}");
+        }
     }
 
     #[test]
