@@ -3,6 +3,7 @@
 import os
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from botocore.exceptions import ClientError
 from cases import Case, client, ozone
@@ -121,9 +122,72 @@ class Deletion(Directories):
         self.put("a/b/c/1", "a/d/2")
         self.delete("a/b/c/1")
         self.refused("BucketNotEmpty", 409, self.s3.delete_bucket, Bucket=self.bucket)
-        self.assertEqual(self.keys(), ["a/b/c/", "a/d/2"])
+        self.assertEqual(self.keys(), ["a/d/2"])
         self.delete(*self.keys())
         self.s3.delete_bucket(Bucket=self.bucket)
+
+
+class ImplicitDirectories(Directories):
+    def path(self, name: str = "") -> str:
+        return f"ofs://{os.environ['OM']}/s3v/{self.bucket}/{name}"
+
+    def stored(self) -> list[str]:
+        """What the file system sees."""
+        lines = ozone("fs", "-ls", "-R", self.path()).decode().splitlines()
+        return [line.split(f"/{self.bucket}/")[1] for line in lines]
+
+    def test_one_recursive_delete_leaves_nothing(self) -> None:
+        self.put("t/1", "t/a/b/c/1", "t/a/b/c/2", "t/d/3")
+        self.assertEqual(self.names(size=2), (["t/1", "t/a/b/c/1", "t/a/b/c/2", "t/d/3"], []))
+        self.delete(*self.keys())
+        self.assertEqual((self.names(Delimiter="/"), self.stored()), (([], []), []))
+        self.put("t/a")
+
+    def test_a_directory_that_was_created_on_purpose_stays(self) -> None:
+        ozone("fs", "-mkdir", "-p", self.path("made"))
+        self.put("made/x/1", "put/x/1", "shared/1")
+        self.s3.put_object(Bucket=self.bucket, Key="put/", IfNoneMatch="*")
+        ozone("sh", "key", "addacl", "-a", "user:bob:r", f"/s3v/{self.bucket}/shared")
+        self.delete("made/x/1", "put/x/1", "shared/1")
+        self.assertEqual(self.keys(), ["made/", "put/", "shared/"])
+
+    def test_an_unfinished_upload_shows_no_directory_and_leaves_none(self) -> None:
+        self.put("d/e/1")
+        upload = {"Bucket": self.bucket, "Key": "d/e/2"}
+        upload["UploadId"] = self.s3.create_multipart_upload(**upload)["UploadId"]
+        self.s3.upload_part(**upload, PartNumber=1, Body=b"x")
+        self.delete("d/e/1")
+        self.assertEqual([self.names(), self.names(Delimiter="/"), self.names(Prefix="d/e/")], [([], [])] * 3)
+        self.refused("NoSuchKey", 404, self.s3.get_object, Bucket=self.bucket, Key="d/e/")
+        self.s3.abort_multipart_upload(**upload)
+        self.assertEqual(self.stored(), [])
+
+    def test_what_another_api_has_emptied_is_hidden_and_gives_way(self) -> None:
+        keys = [f"{name}/x/1" for name in "abcde"]
+        self.put(*keys, "f")
+        ozone("fs", "-rm", "-skipTrash", *map(self.path, keys))
+        self.assertEqual(self.names(Delimiter="/"), (["f"], []))
+        self.put("a")
+        self.delete(*self.keys())
+        self.s3.delete_bucket(Bucket=self.bucket)
+
+    def test_no_write_fails_beside_deletions_in_its_directory(self) -> None:
+        def churn(name: int) -> None:
+            for size in [1, 100_000] * 8:
+                self.s3.put_object(Bucket=self.bucket, Key=f"a/b/{name}", Body=bytes(size))
+                self.assertEqual(len(self.get(f"a/b/{name}")), size)
+                self.s3.delete_object(Bucket=self.bucket, Key=f"a/b/{name}")
+
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(churn, range(3)))
+        self.assertEqual(self.stored(), [])
+
+    def test_a_snapshot_keeps_the_directories_of_its_keys(self) -> None:
+        self.put("a/b/1")
+        ozone("sh", "snapshot", "create", f"/s3v/{self.bucket}", "before")
+        self.delete("a/b/1")
+        self.assertEqual((self.stored(), self.names(Prefix=".snapshot/before/")[0]), ([], [".snapshot/before/a/b/1"]))
+        self.assertEqual(self.get(".snapshot/before/a/b/1"), b"a/b/1")
 
 
 class DirectoryObjects(Directories):

@@ -28,9 +28,11 @@ use crate::tracking::Tracking;
 
 mod compared;
 mod derived;
+mod known_rows;
 mod resident;
 mod vacancies;
 mod version_floors;
+pub(crate) use known_rows::KnownRows;
 pub(crate) use resident::Resident;
 pub(crate) use vacancies::Vacancies;
 pub(crate) use version_floors::VersionFloors;
@@ -197,6 +199,7 @@ pub struct TableCache {
     /// Decoded: who names a file in a tree names the folders above it.
     pub(crate) directories: Resident<DirectoryInfo>,
     pub(crate) vacancies: Vacancies,
+    pub(crate) known_rows: KnownRows,
     pub(crate) version_floors: VersionFloors,
     /// Whether any prefix may have ACLs: most clusters have none, and no key pays for looking.
     prefixes: AtomicBool,
@@ -233,6 +236,7 @@ impl TableCache {
             buckets: Resident::default(),
             directories: Resident::default(),
             vacancies: Vacancies::default(),
+            known_rows: KnownRows::default(),
             version_floors: VersionFloors::default(),
         }
     }

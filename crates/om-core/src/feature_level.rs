@@ -14,7 +14,8 @@ impl FeatureLevel {
     pub const BASE: Self = Self(1);
     /// The rules of the object model, retention in calendar years, parts in rows of their own, and conversions.
     pub const OBJECT_MODEL: Self = Self(2);
-    /// Snapshots as copy-on-write rows, the requests of [`om_proto::extended`], and hsync in a conditional write.
+    /// Snapshots as copy-on-write rows, the requests of [`om_proto::extended`], hsync in a conditional write, and
+    /// implicit directories.
     pub const SNAPSHOTS: Self = Self(3);
     /// The highest level that this release applies.
     pub const CURRENT: Self = Self::SNAPSHOTS;

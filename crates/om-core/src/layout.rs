@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hdds_proto::hdds::KeyValue;
 use om_proto::{BucketInfo, BucketLayoutProto, DirectoryInfo, KeyArgs, KeyInfo, OzoneAclInfo};
 
 use crate::acl;
@@ -349,6 +350,16 @@ impl Bucket {
             && ns.has(&tables::KEY, &self.flat_row(&format!("{name}/")))?)
     }
 
+    /// Prepares a folder of a tree for a response: it has the replication of its bucket, and no internal mark.
+    pub(crate) fn show_folder(&self, folder: &mut KeyInfo) {
+        crate::implicit_directories::unmark(&mut folder.metadata);
+        if let Some(default) = &self.info.default_replication_config
+            && let Ok(Some(default)) = replication::of_default(default)
+        {
+            replication::write_to(default, folder);
+        }
+    }
+
     fn path_text(&self, path: &str) -> String {
         let (volume, bucket) = self.names();
         format!("/{volume}/{bucket}/{path}")
@@ -454,7 +465,7 @@ impl Walk {
         }
     }
 
-    /// Writes the missing folders.
+    /// Writes the missing folders, each with this metadata.
     ///
     /// # Errors
     /// The store failed.
@@ -464,6 +475,7 @@ impl Walk {
         bucket: &mut Bucket,
         user: &str,
         args: &KeyArgs,
+        metadata: &[KeyValue],
         at: At,
     ) -> Result<(), Failure> {
         let acls = acl::of_folder(user, args, self.parent_acls(bucket));
@@ -474,6 +486,7 @@ impl Walk {
                     name: name.clone(),
                     object_id: at.object_id(position as u64 + 1),
                     parent_id: parent,
+                    metadata: metadata.to_vec(),
                     ..new_folder(args, acls.clone(), at)
                 };
                 let row = tables::path_key(bucket.volume_id, bucket.id(), parent, name);
@@ -484,6 +497,7 @@ impl Walk {
                 let n = (self.missing.len() - position) as u64;
                 let marker =
                     marker(bucket, name, args, acls.clone(), at.object_id(n), at, ns.agreed);
+                let marker = KeyInfo { metadata: metadata.to_vec(), ..marker };
                 key_table::put_directory_key(ns, bucket, marker, at)?;
             }
         }

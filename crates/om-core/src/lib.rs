@@ -21,6 +21,7 @@ pub mod encryption;
 pub mod error;
 mod extension;
 pub mod feature_level;
+mod implicit_directories;
 pub mod key;
 mod key_table;
 pub mod layout;

@@ -270,6 +270,36 @@ impl<'a> Namespace<'a> {
         Ok(found)
     }
 
+    /// Whether a row's key begins with `prefix` and is longer. Edits of this transaction are seen.
+    pub(crate) fn has_row_below(&self, slot: usize, prefix: &[u8]) -> Result<bool, DbError> {
+        let is_removed = |row: &[u8]| self.edit_of(slot, row).is_some_and(|it| it.value.is_none());
+        let first_from = |start: Option<&[u8]>| {
+            let mut first = None;
+            self.scan_prefix(slot, prefix, start, &mut |row, _| {
+                if row == prefix || is_removed(row) {
+                    return ControlFlow::Continue(());
+                }
+                first = Some(row.to_vec());
+                ControlFlow::Break(())
+            })?;
+            Ok::<_, DbError>(first)
+        };
+        let mut found = None;
+        if let Some(known) = self.cache.known_rows.take(slot, prefix) {
+            found = first_from(Some(&known))?;
+        }
+        if found.is_none() {
+            found = first_from(None)?;
+        }
+        if let Some(row) = found {
+            self.cache.known_rows.keep(slot, prefix, row);
+            return Ok(true);
+        }
+        let mut edited = self.edits.iter().filter(|edit| edit.slot == slot).map(|edit| &edit.key);
+        Ok(edited
+            .any(|row| row.len() > prefix.len() && row.starts_with(prefix) && !is_removed(row)))
+    }
+
     /// All rows of a small table that begin so, with their keys.
     pub(crate) fn rows_with_prefix<V: Message + Default>(
         &self,

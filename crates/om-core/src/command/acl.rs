@@ -13,6 +13,7 @@ use om_proto::{
 };
 
 use crate::error::{Failure, OmError};
+use crate::implicit_directories;
 use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::names;
 use crate::namespace::{At, Namespace};
@@ -238,6 +239,10 @@ impl Owner {
             Self::Key { bucket, mut key, is_folder } => {
                 key.update_id = Some(index);
                 key.modification_time = now.unwrap_or(key.modification_time);
+                // The ACL must outlive the keys in the directory.
+                if is_folder && implicit_directories::apply_to(ns, &bucket) {
+                    implicit_directories::unmark(&mut key.metadata);
+                }
                 let row = bucket.row_of(&key);
                 if bucket.layout.is_tree() && is_folder {
                     ns.put(&tables::DIRECTORY, row, &key_as_folder(&key));

@@ -22,6 +22,7 @@ use om_proto::{KeyArgs, KeyInfo, MultipartKeyInfo, Status};
 
 use crate::command::Caller;
 use crate::error::{Failure, OmError};
+use crate::implicit_directories::{self, Scope};
 use crate::key;
 use crate::layout::Bucket;
 use crate::names;
@@ -144,5 +145,5 @@ fn abort_upload(
         quota::charge(bucket.info_mut(), -size, 0);
         give_up(ns, bucket, name, &upload.upload_id, part.part_key_info, at)?;
     }
-    Ok(())
+    implicit_directories::prune(ns, bucket, name, Scope::CreatedByS3, (upload.creation_time, at))
 }

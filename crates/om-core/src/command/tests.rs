@@ -9,6 +9,7 @@ mod costs;
 mod encryption;
 mod files;
 mod golden;
+mod implicit_directories;
 mod java_entries;
 mod java_snapshots;
 mod keys;

@@ -38,11 +38,20 @@ struct Children {
     is_end: bool,
 }
 
+/// Which directories a listing has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum View {
+    Files,
+    /// Without those that only existed for deleted or unfinished keys.
+    Objects,
+}
+
 struct Walk<'a> {
     client: &'a OzoneClient,
     bucket: &'a Bucket,
     query: Query<'a>,
     rows: u32,
+    view: View,
     /// Directories with children that were not listed yet.
     levels: Vec<Level>,
     /// Listed and not shown, by full name; directories with a slash at the end.
@@ -61,7 +70,7 @@ pub(super) async fn page(
     count_max: u32,
 ) -> Result<(Vec<KeySummary>, bool), ClientError> {
     let query = Query::new(prefix, "", count_max).after(start.unwrap_or(""), "");
-    let mut walk = Walk::begin(client, bucket, query).await?;
+    let mut walk = Walk::begin(client, bucket, query, View::Files).await?;
     let mut keys = Vec::new();
     while let Some(key) = walk.next().await? {
         if keys.len() == count_max as usize {
@@ -83,7 +92,7 @@ pub(super) async fn objects(
     query: Query<'_>,
 ) -> Result<Listing<ListedKey>, ClientError> {
     let mut collector = Collector::new(query);
-    let mut walk = Walk::begin(client, bucket, query).await?;
+    let mut walk = Walk::begin(client, bucket, query, View::Objects).await?;
     let mut next = walk.next().await?;
     while let Some(key) = next {
         next = walk.next().await?;
@@ -102,11 +111,12 @@ impl<'a> Walk<'a> {
         client: &'a OzoneClient,
         bucket: &'a Bucket,
         query: Query<'a>,
+        view: View,
     ) -> Result<Self, ClientError> {
         let Query { prefix, marker, count_max, .. } = query;
         let rows = client.settings.list_page.min(count_max.saturating_add(3)).max(2);
         let (levels, waiting, included) = Default::default();
-        let mut walk = Self { client, bucket, query, rows, levels, waiting, included };
+        let mut walk = Self { client, bucket, query, rows, view, levels, waiting, included };
         if marker > prefix && !marker.starts_with(prefix) {
             return Ok(walk);
         }
@@ -228,7 +238,7 @@ impl<'a> Walk<'a> {
         delimiter: Option<&str>,
     ) -> Result<Children, ClientError> {
         let bucket = (&*self.bucket.volume, &*self.bucket.name);
-        self.client.listed_children(bucket, path, start, rows, delimiter).await
+        self.client.listed_children(bucket, path, start, rows, delimiter, self.view).await
     }
 }
 
@@ -241,12 +251,15 @@ impl OzoneClient {
         start: &str,
         rows: u32,
         delimiter: Option<&str>,
+        view: View,
     ) -> Result<Children, ClientError> {
         let request = |rows: u32| {
+            // As in a lookup, an empty version id asks for the view of S3.
+            let version_id = (view == View::Objects).then(String::new);
             let mut request = OmRequest {
                 cmd_type: Type::ListStatusLight.into(),
                 list_status_request: Some(Box::new(ListStatusRequest {
-                    key_args: key_args(volume, bucket, path),
+                    key_args: KeyArgs { version_id, ..key_args(volume, bucket, path) },
                     recursive: false,
                     start_key: start.to_owned(),
                     num_entries: rows.into(),
@@ -278,7 +291,7 @@ impl OzoneClient {
         Ok(children)
     }
 
-    /// Whether a directory holds a file or another directory.
+    /// Whether a directory holds a file or another directory that [`Self::object_listing`] shows.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -288,7 +301,8 @@ impl OzoneClient {
         bucket: &str,
         path: &str,
     ) -> Result<bool, ClientError> {
-        Ok(!self.listed_children((volume, bucket), path, "", 1, None).await?.keys.is_empty())
+        let children = self.listed_children((volume, bucket), path, "", 1, None, View::Objects);
+        Ok(!children.await?.keys.is_empty())
     }
 
     /// As [`Self::create_directory`], for a directory that must not exist yet.

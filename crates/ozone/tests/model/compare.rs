@@ -38,7 +38,7 @@ fn agree_on_access(expected: Access, actual: &Result<(), String>) -> anyhow::Res
 /// The names and sizes that S3 lists.
 fn listed(model: &Model) -> Vec<(&'static str, usize)> {
     let names =
-        model.below("").filter(|it| model.current(it).is_some() || model.is_empty_directory(it));
+        model.below("").filter(|it| model.current(it).is_some() || model.is_directory_object(it));
     let names: BTreeSet<_> = names.collect();
     names
         .into_iter()
@@ -69,7 +69,7 @@ impl Session<'_> {
         let mut reads = Vec::new();
         let used = before.objects.keys().chain(model.objects.keys()).copied();
         let names: BTreeSet<_> = used.chain(FILES).chain(DIRECTORIES).collect();
-        for name in names.into_iter().filter(|it| !model.is_empty_directory(it)) {
+        for name in names.into_iter().filter(|it| !model.is_directory_object(it)) {
             // Everybody tries what has changed, and somebody the rest.
             let has_changed =
                 !before.has_rights_of(model) || before.objects.get(name) != model.objects.get(name);

@@ -12,6 +12,7 @@
 mod access;
 mod cluster;
 mod compare;
+mod directories;
 mod execute;
 mod generate;
 mod model;

@@ -53,6 +53,10 @@ pub struct Model {
     pub objects: BTreeMap<&'static str, Vec<Version>>,
     /// Of a `FILE_SYSTEM_OPTIMIZED` bucket, with their slash. Elsewhere they are objects.
     pub directories: BTreeSet<&'static str>,
+    /// Those that were only created as parents, and whether by S3.
+    pub implicit: BTreeMap<&'static str, bool>,
+    /// The uploads whose directory is still the one that they began in.
+    pub anchored_uploads: BTreeSet<&'static str>,
     /// What each multipart upload will be.
     pub uploads: BTreeMap<&'static str, Object>,
     /// The Ozone ACL of the bucket, by user.
@@ -80,6 +84,8 @@ impl Model {
             versioning: if run.has_object_lock { Versioning::Enabled } else { Versioning::Off },
             objects: BTreeMap::new(),
             directories: BTreeSet::new(),
+            implicit: BTreeMap::new(),
+            anchored_uploads: BTreeSet::new(),
             uploads: BTreeMap::new(),
             bucket_rights: ["a", "", ""],
             bucket_acl: BucketAcl::Private,
@@ -160,6 +166,7 @@ impl Model {
             self.directories.extend(parents(name));
             if name.ends_with('/') {
                 self.directories.insert(name);
+                self.implicit.remove(name);
                 return true;
             }
         }
@@ -170,7 +177,7 @@ impl Model {
     /// Deletes a name: with versioning it gets a delete marker, whether it has an object or not.
     pub fn delete(&mut self, name: &'static str) {
         if self.is_empty_directory(name) {
-            self.directories.remove(name);
+            self.remove_directory(name);
         } else if self.versioning == Versioning::Off {
             self.objects.remove(name);
         } else {

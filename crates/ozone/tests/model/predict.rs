@@ -224,7 +224,19 @@ impl Request {
         if self.caller.api == Api::FileSystem && self.next.current(name).is_none() {
             self.make_parents(name);
         }
+        self.prepare_path(name);
         Some(self.can_store(properties) && self.next.write(name, object))
+    }
+
+    /// What a write does to the directories of a tree.
+    fn prepare_path(&mut self, name: &'static str) {
+        let is_s3 = self.caller.api == Api::S3;
+        if is_s3 {
+            self.next.free_name(name);
+        }
+        if self.next.is_tree() {
+            self.next.add_parents(name, is_s3);
+        }
     }
 
     /// In a LEGACY bucket, the file system adds an object for each directory of a path behind the last one that has one.
@@ -276,11 +288,12 @@ impl Request {
         }
         let object = self.create(name, content, properties);
         self.next.uploads.insert(name, object);
+        self.prepare_path(name);
         if self.next.is_tree() {
             if name.ends_with('/') || self.next.is_obstructed(name) {
                 return Some(false);
             }
-            self.next.directories.extend(parents(name));
+            self.next.anchored_uploads.insert(name);
         }
         Some(self.can_store(properties))
     }
@@ -288,12 +301,16 @@ impl Request {
     fn complete_upload(&mut self, name: &'static str) -> Outcome {
         let object = self.next.uploads.remove(name)?;
         self.create(name, object.content, Properties::default());
+        self.next.anchored_uploads.remove(name);
+        self.prepare_path(name);
         Some(self.next.write(name, object))
     }
 
     /// Who else may abort an upload is not modelled.
     fn abort_upload(&mut self, name: &'static str) -> Outcome {
         let initiator = self.next.uploads.remove(name)?.owner;
+        self.next.anchored_uploads.remove(name);
+        self.next.prune(name, true);
         [Some(User::Alice), Some(initiator)].contains(&self.caller.user).then_some(true)
     }
 
@@ -347,7 +364,16 @@ impl Request {
             // Nothing changes, whether this is denied or not.
             self.access = Access::Unspecified;
         }
+        let was_directory = self.next.directories.contains(name);
         self.next.delete(name);
+        if self.caller.api == Api::S3 && self.next.directories.contains(name) {
+            self.next.remove_if_unused(name);
+        }
+        if self.caller.api == Api::S3
+            && (exists || was_directory && !self.next.directories.contains(name))
+        {
+            self.next.prune(name, false);
+        }
         self.keep_parent(name)?;
         Some(exists || self.caller.api == Api::S3)
     }
@@ -374,7 +400,9 @@ impl Request {
         self.needs(actions, name, Some(age));
         let resource = self.next.resource(name, Some(age));
         let bypass = bypass && self.next.runs_as_owner(self.caller, actions, resource);
-        Some(self.next.remove_version(name, age).object.is_none_or(|it| !it.is_locked(bypass)))
+        let removed = self.next.remove_version(name, age);
+        self.next.prune(name, false);
+        Some(removed.object.is_none_or(|it| !it.is_locked(bypass)))
     }
 
     fn delete_objects(mut self, entries: &[(&'static str, Option<Age>)]) -> Option<Prediction> {
@@ -417,7 +445,7 @@ impl Request {
         }
         self.touches_directory()?;
         for name in &names {
-            self.next.directories.remove(name);
+            self.next.remove_directory(name);
             self.next.delete(name);
         }
         if !names.is_empty() {
@@ -457,6 +485,8 @@ impl Request {
         for (name, new_name) in moves {
             if self.next.directories.remove(name) {
                 self.next.directories.insert(new_name);
+                let by_s3 = self.next.implicit.remove(name);
+                self.next.implicit.extend(by_s3.map(|by_s3| (new_name, by_s3)));
                 continue;
             }
             self.moves(name, new_name);

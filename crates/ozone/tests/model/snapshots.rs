@@ -10,7 +10,7 @@ use rand::seq::IteratorRandom;
 use crate::cluster::Session;
 use crate::compare::{READ_BYTES_MAX, agree};
 use crate::execute::with_customer_key;
-use crate::model::{Model, Object, Versioning};
+use crate::model::{Model, Object, Versioning, parents};
 use crate::step::Caller;
 
 /// The current versions at one moment.
@@ -18,6 +18,7 @@ use crate::step::Caller;
 pub struct Snapshot {
     objects: BTreeMap<&'static str, Object>,
     directories: BTreeSet<&'static str>,
+    implicit: BTreeMap<&'static str, bool>,
 }
 
 impl Model {
@@ -25,7 +26,11 @@ impl Model {
     pub fn create_snapshot(&mut self, name: &'static str) -> bool {
         let current = |key: &&'static str| Some((*key, self.current(key)?.clone()));
         let objects = self.objects.keys().filter_map(current).collect();
-        let snapshot = Snapshot { objects, directories: self.directories.clone() };
+        let snapshot = Snapshot {
+            objects,
+            directories: self.directories.clone(),
+            implicit: self.implicit.clone(),
+        };
         self.snapshots.insert(name, snapshot).is_none()
     }
 
@@ -40,6 +45,7 @@ impl Model {
             // Which keys count as changed, and so get a version, is not specified; nor is the fate of an upload's directory.
             (self.versioning == Versioning::Off && self.uploads.is_empty()).then_some(())?;
             (self.objects, self.directories) = (BTreeMap::new(), snapshot.directories);
+            self.implicit = snapshot.implicit;
             return Some(
                 snapshot.objects.into_iter().all(|(key, it)| self.write(key, unlocked(it))),
             );
@@ -49,6 +55,9 @@ impl Model {
         let is_unchanged = self.current(key).is_some_and(|it| it.content == object.content);
         if key.ends_with('/') || is_directory || is_unchanged || self.is_obstructed(key) {
             return None;
+        }
+        for parent in parents(key).filter(|it| !self.directories.contains(it)) {
+            self.implicit.extend(snapshot.implicit.get_key_value(parent));
         }
         Some(self.write(key, unlocked(object)))
     }

@@ -1,6 +1,6 @@
 //! Directories as objects.
 //!
-//! `a/` is an object while its directory is empty. A directory with user metadata can also be read while it has
+//! `a/` is an object while its directory is empty, unless that was only created as a parent. A directory with user metadata can also be read while it has
 //! children: file systems such as s3fs-fuse keep its mode and owner there.
 
 use std::collections::BTreeMap;

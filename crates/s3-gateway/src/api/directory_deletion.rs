@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashSet};
 use futures_util::future::join_all;
 use om_proto::{BucketLayoutProto, Status};
 use ozone_client::OzoneClient;
+use ozone_client::key::listing::Query;
 use s3s::S3Result;
 
 use crate::api::deletion::{DELETIONS_AT_ONCE, Deleted};
@@ -116,15 +117,21 @@ impl Service {
         client.is_directory(self.volume(), bucket, path(name)).await.ok()
     }
 
-    /// The directories of a FILE_SYSTEM_OPTIMIZED bucket, if it holds no file. They are what remains after a client
-    /// has deleted every object that it listed.
+    /// The directories of a bucket, if it holds no file. They are what remains after a client has deleted every object
+    /// that it listed.
     pub(crate) async fn leftover_directories(
         &self,
         client: &OzoneClient,
         bucket: &str,
     ) -> Option<Vec<String>> {
         let bucket = client.bucket(self.volume(), bucket).await.ok()?;
-        if bucket.layout != BucketLayoutProto::FileSystemOptimized || bucket.is_link() {
+        if !self.has_directories(&bucket) || bucket.is_link() {
+            return None;
+        }
+        // In a flat bucket, a directory that is listed is an object like any other.
+        if bucket.layout != BucketLayoutProto::FileSystemOptimized
+            && !client.object_listing(&bucket, Query::new("", "", 1)).await.ok()?.items.is_empty()
+        {
             return None;
         }
         let (mut directories, mut is_truncated) = (Vec::<String>::new(), true);

@@ -9,6 +9,7 @@ use om_proto::{CreateDirectoryRequest, CreateDirectoryResponse, KeyArgs, KeyInfo
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::implicit_directories;
 use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
@@ -29,6 +30,10 @@ fn set_metadata(
     directory.metadata.retain(|pair| !is_stored(pair));
     directory.metadata.extend_from_slice(&args.metadata);
     directory.modification_time = args.modification_time();
+    put_back(tx, bucket, directory);
+}
+
+fn put_back(tx: &mut Transaction<'_, '_>, bucket: &Bucket, mut directory: KeyInfo) {
     directory.update_id = Some(tx.at.index);
     let row = bucket.row_of(&directory);
     if bucket.layout.is_tree() {
@@ -80,6 +85,7 @@ impl Write for CreateDirectoryRequest {
         args.modification_time = Some(caller.now);
         args.owner_name.get_or_insert_default();
         args.metadata.retain(is_stored);
+        implicit_directories::unmark(&mut args.metadata);
         args.acls = caller.acls().chain(std::mem::take(&mut args.acls)).collect();
         Ok(None)
     }
@@ -97,7 +103,10 @@ impl Write for CreateDirectoryRequest {
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = bucket.walk(tx.ns, name, true)?;
         let is_object = tx.is_s3 && tx.ns.has_object_model();
-        let replaces = is_object && replaces_metadata(&args, &walk.leaf)?;
+        let is_implicit = implicit_directories::apply_to(tx.ns, &bucket)
+            && matches!(&walk.leaf, Leaf::Folder(it) if implicit_directories::is_marked(&it.metadata));
+        // An implicit directory is no object, so that a request that expects none succeeds. Its mark is replaced, too.
+        let replaces = is_object && (replaces_metadata(&args, &walk.leaf)? || is_implicit);
         let file = match &walk.leaf {
             Leaf::File(_) => Some(format!("/{}/{}/{name}", args.volume_name, args.bucket_name)),
             Leaf::BelowFile(file) => Some(file.clone()),
@@ -111,7 +120,12 @@ impl Write for CreateDirectoryRequest {
                 set_metadata(tx, &bucket, directory.clone(), &args);
                 return Ok(());
             }
-            Leaf::Folder(_) => {
+            Leaf::Folder(directory) => {
+                if is_implicit {
+                    let mut directory = directory.clone();
+                    implicit_directories::unmark(&mut directory.metadata);
+                    put_back(tx, &bucket, directory);
+                }
                 // The client takes this status for success.
                 tx.reply.status = Status::DirectoryAlreadyExists.into();
                 return Ok(());
@@ -133,7 +147,9 @@ impl Write for CreateDirectoryRequest {
         quota::check(tx.ns, &bucket.info, more, Amount::default())?;
 
         quota::charge(bucket.info_mut(), 0, created);
-        walk.put_missing(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
+        // `mkdir -p` asks for the parents, too.
+        let metadata = if is_object { implicit_directories::mark(tx, &bucket) } else { Vec::new() };
+        walk.put_missing(tx.ns, &mut bucket, tx.user, &args, &metadata, tx.at)?;
         walk.put_folder(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
         if is_object
             && !args.metadata.is_empty()

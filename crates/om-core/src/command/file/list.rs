@@ -19,16 +19,22 @@ use super::{light, status, subtree};
 use crate::command::key::lookup;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
+use crate::implicit_directories;
 use crate::layout::{Bucket, Leaf, folder_as_key};
 use crate::limits::{Page, Room};
 use crate::names;
 use crate::namespace::Namespace;
-use crate::replication;
 use crate::tables::{self, Table};
 
 /// A page has room for the start, which it may hold again, and for one more, or clients that ask for one
 /// entry at a time would never get on (`OzoneConfigUtil.limitValue`).
 const PAGE_ROWS_MIN: usize = 2;
+
+/// Rows of the directory table that a listing of S3 examines after each scan.
+const FOLDERS_AT_ONCE: usize = 128;
+
+/// Receives a row and its value, and returns whether it wants more.
+type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, DbError>;
 
 /// One child, and whether it is a folder.
 pub(crate) type Child = (KeyInfo, bool);
@@ -140,7 +146,13 @@ fn find(
     let partial = request.allow_partial_prefix.unwrap_or(false);
     if bucket.layout.is_tree() {
         let start = bucket.key_name(&request.start_key);
-        in_tree(ns, bucket, &name, &start, max, partial)
+        // As in a lookup, only S3 names a version.
+        let hides = args.version_id.is_some() && implicit_directories::apply_to(ns, &bucket);
+        let mut found = in_tree(ns, bucket, &name, &start, max, partial)?;
+        if let Found::Level(level) = &mut found {
+            level.hides_implicit = hides;
+        }
+        Ok(found)
     } else {
         // As it is: its slash tells a folder from a file of the same name.
         let page = Page::new(max);
@@ -190,7 +202,15 @@ fn in_tree(
     let row = |name: &str| [below.as_slice(), name.as_bytes()].concat();
     let (prefix, from) = (row(prefix), row(first));
     let folder = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-    Ok(Found::Level(Box::new(Level { bucket, folder, below, prefix, from, max })))
+    Ok(Found::Level(Box::new(Level {
+        bucket,
+        folder,
+        below,
+        prefix,
+        from,
+        max,
+        hides_implicit: false,
+    })))
 }
 
 /// Whether `start` lies in the folder `name`, or beside it.
@@ -221,6 +241,8 @@ pub(super) struct Level {
     from: Vec<u8>,
     /// Children returned at most.
     pub max: usize,
+    /// Whether implicit directories without files are left out.
+    hides_implicit: bool,
 }
 
 /// A row of a level.
@@ -237,7 +259,7 @@ impl Level {
         let below = self.bucket.rows_below(info.object_id);
         let (prefix, from) = (below.clone(), below.clone());
         let folder = self.name_of(folder.key) + "/";
-        Ok(Self { bucket: self.bucket.clone(), folder, below, prefix, from, max })
+        Ok(Self { bucket: self.bucket.clone(), folder, below, prefix, from, max, ..*self })
     }
 
     /// Shows the first rows of both tables in one order, as many as a page of this form takes. Returns true only if
@@ -253,7 +275,7 @@ impl Level {
         let mut folders = VecDeque::new();
         // No page takes more folders than one of folders only.
         let mut page = Page::new(self.max);
-        self.scan(ns, &tables::DIRECTORY, &mut |key, value| {
+        self.scan_folders(ns, &mut |key, value| {
             let room = page.offer(key == self.from, bytes_of(key, value));
             if room != Room::Skip {
                 folders.push_back((key.to_vec(), value.to_vec()));
@@ -269,7 +291,7 @@ impl Level {
             Ok::<bool, DbError>(room != Room::Full && !page.is_full())
         };
         let mut goes_on = true;
-        self.scan(ns, &tables::FILE, &mut |key, value| {
+        self.scan(ns, &tables::FILE, &self.from, &mut |key, value| {
             while goes_on && let Some((folder, value)) = folders.pop_front_if(|(f, _)| **f < *key) {
                 goes_on = offer(Row { key: &folder, value: &value, is_folder: true }, take)?;
             }
@@ -282,15 +304,43 @@ impl Level {
         Ok(goes_on)
     }
 
+    /// Shows the folders that are not hidden until `visit` says false.
+    fn scan_folders(&self, ns: &Namespace<'_>, visit: Visitor<'_>) -> Result<(), DbError> {
+        if !self.hides_implicit {
+            return self.scan(ns, &tables::DIRECTORY, &self.from, visit);
+        }
+        let mut from = self.from.clone();
+        loop {
+            // Copied out of the scan, so that others can run.
+            let mut rows = Vec::new();
+            self.scan(ns, &tables::DIRECTORY, &from, &mut |key, value| {
+                rows.push((key.to_vec(), value.to_vec()));
+                Ok(rows.len() < self.max.min(FOLDERS_AT_ONCE))
+            })?;
+            for (key, value) in &rows {
+                if !implicit_directories::is_hidden(ns, &self.bucket, key, value)?
+                    && !visit(key, value)?
+                {
+                    return Ok(());
+                }
+            }
+            match rows.last().filter(|_| rows.len() >= self.max.min(FOLDERS_AT_ONCE)) {
+                Some((last, _)) => from = [&last[..], &[0]].concat(),
+                None => return Ok(()),
+            }
+        }
+    }
+
     /// Shows the rows of one table until `visit` says false.
     fn scan(
         &self,
         ns: &Namespace<'_>,
         table: &Table<impl Message + Default>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<bool, DbError>,
+        from: &[u8],
+        visit: Visitor<'_>,
     ) -> Result<(), DbError> {
         let mut broken = None;
-        let from = Some(self.from.as_slice());
+        let from = Some(from);
         ns.scan_prefix(
             table.slot,
             &self.prefix,
@@ -320,12 +370,7 @@ impl Level {
         let folder = tables::DIRECTORY.decode(row.key, Bytes::copy_from_slice(row.value))?;
         let mut folder =
             folder_as_key(self.bucket.names(), folder, &self.name_of(row.key), ns.agreed);
-        // Listed, a folder has the replication of its bucket; asked for by its name, the server's.
-        if let Some(default) = &self.bucket.info.default_replication_config
-            && let Ok(Some(default)) = replication::of_default(default)
-        {
-            replication::write_to(default, &mut folder);
-        }
+        self.bucket.show_folder(&mut folder);
         Ok(folder)
     }
 

@@ -59,7 +59,12 @@ pub(crate) fn find(
             }
             Ok(Some((key, false)))
         }
-        Leaf::Folder(folder) => Ok(Some((folder, true))),
+        Leaf::Folder(mut folder) => {
+            if bucket.layout.is_tree() {
+                bucket.show_folder(&mut folder);
+            }
+            Ok(Some((folder, true)))
+        }
         Leaf::BelowFile(_) if bucket.layout.is_tree() => Ok(None),
         Leaf::Free if bucket.layout.is_tree() => Ok(None),
         Leaf::Free | Leaf::BelowFile(_) => {

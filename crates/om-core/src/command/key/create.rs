@@ -5,6 +5,7 @@ use om_proto::{CreateKeyRequest, CreateKeyResponse, KeyLocation, Status};
 use super::open;
 use crate::command::{BlocksWanted, Caller, Transaction, Write, multipart};
 use crate::error::Failure;
+use crate::implicit_directories;
 use crate::layout::Leaf;
 use crate::namespace::Namespace;
 
@@ -27,7 +28,12 @@ impl Write for CreateKeyRequest {
         let args = self.key_args;
         let client = self.client_id.unwrap_or(0);
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let walk = bucket.walk(tx.ns, &args.key_name, false)?;
+        let walk = implicit_directories::walk_to_new_key(
+            tx,
+            &mut bucket,
+            &args.key_name,
+            args.modification_time(),
+        )?;
         // What the client expects is judged before what is in its way.
         if !matches!(walk.leaf, Leaf::File(_)) {
             open::check_expectations(&args, None)?;

@@ -7,6 +7,7 @@ use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, KeyVersion, Status}
 use crate::command::file::status;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::implicit_directories::{self, Scope};
 use crate::key_table::{put_marker, remove_key};
 use crate::layout::{Bucket, Leaf};
 use crate::names;
@@ -63,14 +64,27 @@ impl Write for DeleteKeyRequest {
             Leaf::Free | Leaf::BelowFile(_) => None,
         };
         super::check_etag(args.delete_if_etag.as_deref(), existing)?;
+        let is_object = tx.is_s3 && implicit_directories::apply_to(tx.ns, &bucket);
+        let not_empty = || {
+            let message = format!("Directory is not empty. Key:{}", args.key_name);
+            Failure::new(Status::DirectoryNotEmpty, message)
+        };
         let marker = match leaf {
             Leaf::File(key) => remove_key(tx.ns, &mut bucket, key, when)?,
             Leaf::Folder(folder) => {
-                if !args.recursive.unwrap_or(false) && has_children(tx.ns, &bucket, &folder)? {
-                    let message = format!("Directory is not empty. Key:{}", args.key_name);
-                    return Err(Failure::new(Status::DirectoryNotEmpty, message));
+                let has_children = !args.recursive() && has_children(tx.ns, &bucket, &folder)?;
+                let is_implicit_marker =
+                    !bucket.layout.is_tree() && implicit_directories::is_marked(&folder.metadata);
+                if is_object && (has_children || is_implicit_marker) {
+                    if !implicit_directories::delete_if_unused(tx.ns, &mut bucket, folder, when)? {
+                        return Err(not_empty());
+                    }
+                    None
+                } else if has_children {
+                    return Err(not_empty());
+                } else {
+                    delete_folder(tx.ns, &mut bucket, folder, when)?
                 }
-                delete_folder(tx.ns, &mut bucket, folder, when)?
             }
             Leaf::Free if leaves_marker(&bucket, args.leave_marker) => {
                 put_marker(tx.ns, &mut bucket, &args.key_name, when)?
@@ -84,6 +98,9 @@ impl Write for DeleteKeyRequest {
                 return Err(Failure::new(Status::KeyNotFound, message));
             }
         };
+        if is_object {
+            implicit_directories::prune(tx.ns, &mut bucket, &args.key_name, Scope::All, when)?;
+        }
         tx.ns.keep_bucket(&bucket.info);
         let response = DeleteKeyResponse { marker, ..DeleteKeyResponse::default() };
         tx.reply.delete_key_response = Some(Box::new(response));

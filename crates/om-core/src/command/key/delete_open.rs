@@ -7,6 +7,7 @@ use om_proto::{BucketLayoutProto, DeleteOpenKeysRequest, KeyInfo, OpenKeyBucket}
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::implicit_directories::{self, Scope};
 use crate::key::{self, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
@@ -41,7 +42,7 @@ fn delete(
     group: OpenKeyBucket,
 ) -> Result<(), Failure> {
     let open_keys = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
-    let bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
+    let mut bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
         Ok(bucket) => Some(bucket),
         Err(Failure::Refused(_)) => None,
         Err(failure) => return Err(failure),
@@ -58,6 +59,10 @@ fn delete(
             None => Vec::new(),
         };
         tx.ns.remove(open_keys, row.into_bytes());
+        if let Some(bucket) = &mut bucket {
+            let when = (open.modification_time, tx.at);
+            implicit_directories::prune(tx.ns, bucket, &open.key_name, Scope::CreatedByS3, when)?;
+        }
         let open = uncommitted(open, &visible);
         if !key::is_empty(&open) {
             let writers = by_name.entry(open.key_name.clone()).or_default();

@@ -8,6 +8,7 @@ use om_proto::{
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
+use crate::implicit_directories::{self, Scope};
 use crate::key_table::{remove_key, remove_version};
 use crate::layout::{Bucket, Leaf};
 use crate::lifecycle;
@@ -77,12 +78,20 @@ impl Write for DeleteVersionsRequest {
             .rules_digest
             .is_none_or(|digest| lifecycle::has_rules(&bucket.info, &digest));
         let mut removal = Removal::new(false, now);
+        let mut names = Vec::new();
+        if implicit_directories::apply_to(tx.ns, &bucket) {
+            names.extend(self.versions.into_iter().map(|version| version.key));
+            names.extend(self.expired.iter().map(|version| version.key.clone()));
+        }
         for version in self.expired.into_iter().filter(|_| are_rules_current) {
             match expire(tx, &mut bucket, version, &mut removal, now) {
                 // It is locked.
                 Ok(()) | Err(Failure::Refused(_)) => {}
                 Err(failure) => return Err(failure),
             }
+        }
+        for name in names {
+            implicit_directories::prune(tx.ns, &mut bucket, &name, Scope::All, (now, tx.at))?;
         }
         tx.ns.keep_bucket(&bucket.info);
         tx.reply.delete_versions_response = Some(Box::new(DeleteVersionsResponse { deleted }));

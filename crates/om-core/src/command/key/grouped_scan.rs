@@ -1,5 +1,5 @@
 //! Scans the keys of a flat bucket as S3 lists them: in the order of their names, and only the first of each
-//! common prefix.
+//! common prefix. The markers of implicit directories are left out.
 //!
 //! The key `/` needs care: Java Ozone stores it under the empty name, so its rows come before all others.
 
@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use om_proto::listing::common_prefix;
 use ozone_db::{DbError, prefix_end};
 
+use crate::implicit_directories;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 
@@ -85,6 +86,7 @@ impl GroupedScan<'_> {
         let is_slash = matches!(segment, Segment::Slash);
         let rows = row_of(if is_slash { "" } else { self.prefix }.as_bytes());
         let (mut seek, mut flow) = (Some(row_of(from)), ControlFlow::Continue(()));
+        let has_implicit = implicit_directories::apply_to(ns, self.bucket);
         while let Some(from) = seek.take() {
             ns.scan_prefix(self.slot, &rows, Some(&from), &mut |row, value| {
                 let stored = row.get(front.len()..row.len().saturating_sub(self.suffix_bytes));
@@ -106,6 +108,9 @@ impl GroupedScan<'_> {
                     group.steps_max = 1;
                     seek = prefix_end(&row_of(current));
                     return ControlFlow::Break(());
+                }
+                if has_implicit && implicit_directories::is_marker(name, value) {
+                    return ControlFlow::Continue(());
                 }
                 (group.prefix, group.steps) = (self.common_prefix(name), 0);
                 flow = visit(row, value);

@@ -7,6 +7,7 @@ use prost::Message;
 use super::stored::{Place, StoredKey};
 use crate::command::Read;
 use crate::error::Failure;
+use crate::implicit_directories;
 use crate::layout::Leaf;
 use crate::namespace::Namespace;
 use crate::versions::{self, Versioning};
@@ -62,7 +63,15 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
             key.is_file = Some(true);
             key
         }
+        Leaf::Folder(folder)
+            if args.version_id.is_some()
+                && implicit_directories::apply_to(ns, &bucket)
+                && implicit_directories::is_marked(&folder.metadata) =>
+        {
+            return Err(super::not_found(&name));
+        }
         Leaf::Folder(mut folder) if bucket.layout.is_tree() => {
+            bucket.show_folder(&mut folder);
             folder.key_name.push('/');
             folder
         }

@@ -8,6 +8,7 @@ use crate::acl;
 use crate::command::{BlocksWanted, Caller, Transaction, multipart};
 use crate::encryption;
 use crate::error::{Failure, OmError};
+use crate::implicit_directories;
 use crate::key::{self, location_list};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
@@ -119,6 +120,8 @@ pub(crate) fn apply(
     let operation = existing.map(|existing| Operation::replacing(existing, &args, bucket, tx));
     let owner = operation.and_then(|_| object_model::new_owner(&args, tx));
     let is_new_version = object_model::is_new_version(bucket, tx);
+    let parent_metadata =
+        if walk.missing.is_empty() { Vec::new() } else { implicit_directories::mark(tx, bucket) };
     let (at, user, ns) = (tx.at, tx.user, &mut *tx.ns);
     // An expected ETag becomes an expected generation.
     if args.expected_e_tag.take().is_some() && args.expected_data_generation.is_none() {
@@ -143,7 +146,7 @@ pub(crate) fn apply(
     check_encrypted(&bucket.info, &args)?;
 
     if !walk.missing.is_empty() {
-        walk.put_missing(ns, bucket, user, &args, at)?;
+        walk.put_missing(ns, bucket, user, &args, &parent_metadata, at)?;
         quota::charge(bucket.info_mut(), 0, walk.missing.len());
         ns.keep_bucket(&bucket.info);
     }

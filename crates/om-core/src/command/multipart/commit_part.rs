@@ -8,6 +8,7 @@ use om_proto::{
 use crate::command::key::commit;
 use crate::command::{self, BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::implicit_directories::{self, Scope};
 use crate::key;
 use crate::namespace::Namespace;
 use crate::parts;
@@ -51,6 +52,8 @@ impl Write for MultipartCommitUploadPartRequest {
         let Some(upload) = tx.ns.get(&tables::MULTIPART_INFO, &row)? else {
             // The upload was aborted or completed meanwhile: its blocks would stay for ever.
             tx.ns.remove(bucket.layout.open_keys(), open_row);
+            let when = (part.modification_time, tx.at);
+            implicit_directories::prune(tx.ns, &mut bucket, &name, Scope::CreatedByS3, when)?;
             if !key::is_empty(&part) {
                 super::give_up(tx.ns, &bucket, &name, &upload_id, part, tx.at)?;
             }

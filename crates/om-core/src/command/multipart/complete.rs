@@ -12,6 +12,7 @@ use om_proto::{
 use crate::command::key::{check_etag, open};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
+use crate::implicit_directories;
 use crate::key::{self, location_list};
 use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
@@ -38,7 +39,7 @@ impl Write for MultipartUploadCompleteRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let mut args = self.key_args;
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let walk = walk(tx.ns, &bucket, &args)?;
+        let walk = walk(tx, &mut bucket, &args)?;
         let failure = Refusal { args: &args.clone() };
         let upload_id = args.multipart_upload_id.clone().unwrap_or_default();
         let upload_row = super::row_of(&bucket, &args.key_name, &upload_id);
@@ -65,7 +66,7 @@ impl Write for MultipartUploadCompleteRequest {
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
         }
 
-        put_folders(tx.ns, &mut bucket, &walk, tx.user, &args, tx.at)?;
+        put_folders(tx, &mut bucket, &walk, &args)?;
         let hash = hash(&self.parts_list, &parts);
         args.data_size = Some(size);
         let last = parts.last().map(|part| &part.part_key_info);
@@ -125,11 +126,20 @@ fn replacing(
     existing.map(|existing| Operation::replacing(existing, args, bucket, tx))
 }
 
-fn walk(ns: &Namespace<'_>, bucket: &Bucket, args: &KeyArgs) -> Result<Walk, Failure> {
-    let walk = bucket.walk(ns, &args.key_name, false)?;
+fn walk(
+    tx: &mut Transaction<'_, '_>,
+    bucket: &mut Bucket,
+    args: &KeyArgs,
+) -> Result<Walk, Failure> {
+    let walk = implicit_directories::walk_to_new_key(
+        tx,
+        bucket,
+        &args.key_name,
+        args.modification_time(),
+    )?;
     walk.check_depth()?;
     let is_file = matches!(walk.leaf, Leaf::File(_));
-    if is_file && !bucket.has_marker(ns, &args.key_name)? {
+    if is_file && !bucket.has_marker(tx.ns, &args.key_name)? {
         return Ok(walk);
     }
     match &walk.leaf {
@@ -158,16 +168,15 @@ fn made_on_the_way(bucket: &Bucket, walk: &Walk) -> usize {
 }
 
 fn put_folders(
-    ns: &mut Namespace<'_>,
+    tx: &mut Transaction<'_, '_>,
     bucket: &mut Bucket,
     walk: &Walk,
-    user: &str,
     args: &KeyArgs,
-    at: At,
 ) -> Result<(), Failure> {
     let count = made_on_the_way(bucket, walk);
     if count > 0 {
-        walk.put_missing(ns, bucket, user, args, at)?;
+        let metadata = implicit_directories::mark(tx, bucket);
+        walk.put_missing(tx.ns, bucket, tx.user, args, &metadata, tx.at)?;
         quota::charge(bucket.info_mut(), 0, count);
     }
     Ok(())

@@ -9,6 +9,7 @@ use uuid::Builder;
 use crate::acl;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
+use crate::implicit_directories;
 use crate::key::location_list;
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::namespace::Namespace;
@@ -33,13 +34,14 @@ impl Write for MultipartInfoInitiateRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.key_args;
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let walk = walk(tx.ns, &bucket, &args)?;
+        let walk = walk(tx, &mut bucket, &args)?;
         let replication = replication::of_key(&args, &bucket.info, tx.ns.agreed)?;
         // In flat layouts the folders come with the finished key or never.
         if bucket.layout.is_tree() && !walk.missing.is_empty() {
             let more = Amount { names: walk.missing.len() as i64, ..Amount::default() };
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
-            walk.put_missing(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
+            let metadata = implicit_directories::mark(tx, &bucket);
+            walk.put_missing(tx.ns, &mut bucket, tx.user, &args, &metadata, tx.at)?;
             quota::charge(bucket.info_mut(), 0, walk.missing.len());
             tx.ns.put_bucket(&bucket.info);
         }
@@ -97,8 +99,17 @@ impl Write for MultipartInfoInitiateRequest {
     }
 }
 
-fn walk(ns: &Namespace<'_>, bucket: &Bucket, args: &KeyArgs) -> Result<Walk, Failure> {
-    let walk = bucket.walk(ns, &args.key_name, false)?;
+fn walk(
+    tx: &mut Transaction<'_, '_>,
+    bucket: &mut Bucket,
+    args: &KeyArgs,
+) -> Result<Walk, Failure> {
+    let walk = implicit_directories::walk_to_new_key(
+        tx,
+        bucket,
+        &args.key_name,
+        args.modification_time(),
+    )?;
     walk.check_depth()?;
     match &walk.leaf {
         Leaf::Folder(_) if bucket.layout.is_tree() => Err(Failure::new(
