@@ -83,7 +83,7 @@ class Fixture:
 
     def upload(self, *sizes, key="k"):
         upload = self.b | {"Key": key}
-        upload["UploadId"] = self.s3.create_multipart_upload(**upload, ChecksumAlgorithm="CRC32")["UploadId"]
+        upload["UploadId"] = self.s3.create_multipart_upload(**upload, ChecksumAlgorithm="CRC32", ChecksumType="FULL_OBJECT")["UploadId"]
         self.parts = []
         for number, size in enumerate(sizes, 1):
             part = self.s3.upload_part(**upload, PartNumber=number, Body=bytes(size), ChecksumAlgorithm="CRC32")

@@ -12,6 +12,7 @@ import unittest
 import urllib.parse
 import uuid
 import zlib
+from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 from access import client, secret
@@ -150,7 +151,7 @@ class IllegalCharacters(Case):
             listed = self.s3.list_multipart_uploads(**self.b, EncodingType="url", UploadIdMarker="\x01")["Uploads"]
             self.assertEqual([urllib.parse.unquote(found["Key"]) for found in listed], [key])
             location = self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})["Location"]
-            self.assertEqual(urllib.parse.unquote(location), f"/{self.bucket}/{key}")
+            self.assertEqual(urllib.parse.unquote(location), f"{ENDPOINT}/{self.bucket}/{key}")
             with self.assertRaises(self.s3.exceptions.NoSuchKey):
                 self.s3.get_object(**self.b, Key=key + key)
         self.assertEqual(self.keys(), [*self.KEYS, "k"])
@@ -225,6 +226,19 @@ class Presigned(Case):
         self.s3.put_bucket_acl(**self.b, ACL="public-read-write")
         url = f"/{self.bucket}/p?X-Amz-Content-Sha256={hashlib.sha256(b'data').hexdigest()}"
         self.assertEqual([send("PUT", url, body).outcome for body in (b"other", b"data")], [(400, "XAmzContentSHA256Mismatch"), (200, "")])
+
+    def test_of_concurrent_large_bodies_only_those_with_their_payload_hash_are_stored(self):
+        self.s3.put_bucket_acl(**self.b, ACL="public-read-write")
+
+        def put(number):
+            body = bytes([number]) * (1_000_000 + 77 * number)
+            headers = {"x-amz-content-sha256": hashlib.sha256(body).hexdigest()}
+            return send("PUT", f"/{self.bucket}/large{number}", body[:-1] + b"x" if number % 2 else body, headers).outcome
+
+        with ThreadPoolExecutor(6) as pool:
+            self.assertEqual(list(pool.map(put, range(6))), [(200, ""), (400, "XAmzContentSHA256Mismatch")] * 3)
+        listed = self.s3.list_objects_v2(**self.b, Prefix="large")["Contents"]
+        self.assertEqual([it["Key"] for it in listed], ["large0", "large2", "large4"])
 
     def test_a_malformed_signature_is_a_400(self):
         url = client("alice", signature_version="s3v4").generate_presigned_url("get_object", Params=self.b | {"Key": "k"})

@@ -35,6 +35,8 @@ pub struct Settings {
     pub access_control: bool,
     /// Signatures are checked: with access control, and in a secure cluster, where the rights of Ozone hold.
     pub signatures: bool,
+    /// Every user has an S3 secret under their name: there is access control, and neither Kerberos nor Ozone's ACLs.
+    pub knows_all_users: bool,
     /// How objects are replicated that ask for nothing; `None`: as their bucket says.
     pub replication: Option<ReplicationConfig>,
     /// `ozone.server.default.replication.type` is EC.
@@ -106,6 +108,9 @@ impl Settings {
             filesystem_paths: conf.boolean("ozone.om.enable.filesystem.paths", false)?,
             list_max: conf.integer("ozone.s3g.list.max.keys.limit", 1000)?,
             access_control,
+            knows_all_users: access_control
+                && SecuritySettings::read(conf)?.is_none()
+                && !conf.boolean("ozone.acl.enabled", false)?,
             signatures: access_control || SecuritySettings::read(conf)?.is_some(),
             replication: of_file_systems(conf)?,
             defaults_to_ec: conf.string("ozone.server.default.replication.type", "RATIS")? == "EC",

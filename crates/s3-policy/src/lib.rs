@@ -22,7 +22,7 @@ pub use dialect::document;
 pub use keys::{Context, condition_key, context};
 pub use pattern::fits;
 pub use policy::Policy;
-pub use validate::{validate_bucket_policy, validate_user_policy};
+pub use validate::{named_users, validate_bucket_policy, validate_user_policy};
 
 /// The size limit of a policy, as at AWS.
 pub const POLICY_BYTES_MAX: usize = 20 << 10;

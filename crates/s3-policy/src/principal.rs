@@ -39,7 +39,7 @@ pub(crate) fn entries(element: &Value) -> Result<Vec<(&str, String)>, String> {
 }
 
 /// `arn:aws:iam::…:user/alice`, `arn:aws:iam::alice:root` and `alice` are alice. A role or a group is no user.
-fn user_name(principal: &str, dialect: Dialect) -> Option<&str> {
+pub(crate) fn user_name(principal: &str, dialect: Dialect) -> Option<&str> {
     let Some(rest) = principal.strip_prefix(IAM_ARN) else { return Some(principal) };
     match rest.split_once(':') {
         Some((account, "root")) => Some(account),

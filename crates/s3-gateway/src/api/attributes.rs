@@ -9,7 +9,7 @@ use s3s::{S3Request, S3Response, S3Result};
 
 use crate::api::storage;
 use crate::api::versions;
-use crate::http::checksums;
+use crate::http::checksum_elements;
 use crate::http::part_checksums;
 use crate::service::{Service, time};
 use crate::sse::customer_keys::{self, CustomerKey};
@@ -73,17 +73,16 @@ impl Service {
 }
 
 fn checksum(key: &Key) -> Option<Checksum> {
-    let [crc32, crc32c, crc64nvme, sha1, sha256] =
-        checksums::NAMES.map(|name| key.metadata.get(name).cloned());
-    let sums = Checksum {
+    part_checksums::algorithm_of(&key.metadata)?;
+    let [crc32, crc32c, crc64nvme, sha1, sha256] = checksum_elements::to_fields(&key.metadata);
+    Some(Checksum {
         checksum_crc32: crc32,
         checksum_crc32c: crc32c,
         checksum_crc64nvme: crc64nvme,
         checksum_sha1: sha1,
         checksum_sha256: sha256,
         checksum_type: Some(part_checksums::kind(&key.metadata)),
-    };
-    checksums::values(&sums).iter().any(Option::is_some).then_some(sums)
+    })
 }
 
 fn page(
@@ -100,8 +99,9 @@ fn page(
         .zip(of_parts)
         .filter(|(part, _)| signed(part.number) > after)
         .map(|(part, sum)| {
-            let sum = |asked| sum.filter(|_| name == Some(asked)).map(str::to_owned);
-            let [crc32, crc32c, crc64nvme, sha1, sha256] = checksums::NAMES.map(sum);
+            let sum = name.zip(sum).map(|(name, sum)| (name.to_owned(), sum.to_owned()));
+            let [crc32, crc32c, crc64nvme, sha1, sha256] =
+                checksum_elements::to_fields(&sum.into_iter().collect());
             ObjectPart {
                 part_number: Some(signed(part.number)),
                 size: Some(part.size.cast_signed()),

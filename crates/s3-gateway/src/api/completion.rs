@@ -12,11 +12,12 @@ use ozone_client::key::upload::{PartOf, UploadedPart, UploadedParts};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::api::listing::NameEncoding;
 use crate::api::uploads::{ALGORITHM_HEADER, check_algorithm, number, plaintext_size};
 use crate::authn::caller::Caller;
-use crate::http::checksums;
+use crate::http::checksum_elements;
+use crate::http::checksums::Checksums;
 use crate::http::errors;
+use crate::http::location;
 use crate::http::part_checksums::{self, Wanted};
 use crate::service::Service;
 use crate::sse::customer_keys::{self, CustomerKey};
@@ -32,8 +33,7 @@ type Properties = BTreeMap<String, String>;
 struct NamedPart {
     number: u32,
     etag: String,
-    /// In the order of [`checksums::NAMES`].
-    checksums: [Option<String>; 5],
+    checksums: Checksums,
 }
 
 /// The object of a completed upload.
@@ -48,16 +48,19 @@ struct Completed {
 fn named_parts(parts: Vec<CompletedPart>) -> S3Result<Vec<NamedPart>> {
     let mut named: Vec<NamedPart> = Vec::with_capacity(parts.len());
     for part in parts {
-        let number = number(part.part_number.unwrap_or(0))?;
+        let (Some(part_number), Some(etag)) = (part.part_number, part.e_tag) else {
+            let text = "a Part must have a PartNumber and an ETag";
+            return Err(S3Error::with_message(S3ErrorCode::MalformedXML, text));
+        };
+        let (number, etag) = (number(part_number)?, etag.into_value());
         named.pop_if(|before| before.number == number);
-        let etag = part.e_tag.map(ETag::into_value).unwrap_or_default();
-        let checksums = [
+        let checksums = checksum_elements::from_fields([
             part.checksum_crc32,
             part.checksum_crc32c,
             part.checksum_crc64nvme,
             part.checksum_sha1,
             part.checksum_sha256,
-        ];
+        ]);
         named.push(NamedPart { number, etag, checksums });
     }
     Ok(named)
@@ -140,14 +143,15 @@ fn verify_checksums(
         wanted = Wanted::of_request(&implied)?;
     }
     for (part, named) in parts.iter().zip(named) {
-        for (name, sent) in checksums::NAMES.iter().zip(&named.checksums) {
-            if sent.is_some() && part.checksums.get(*name) != sent.as_ref() {
+        for (name, sent) in &named.checksums {
+            if part.checksums.get(name) != Some(sent) {
                 let text = format!("part {} was not uploaded with this {name}", part.number);
                 return Err(S3Error::with_message(S3ErrorCode::InvalidPart, text));
             }
         }
     }
-    let Some(wanted) = wanted else { return Ok(Properties::new()) };
+    let parts: Vec<_> = parts.iter().collect();
+    let Some(wanted) = wanted else { return Ok(part_checksums::by_default(&parts)) };
     check_algorithm(headers, wanted)?;
     let kind = wanted.kind();
     if let Some(sent) =
@@ -156,7 +160,7 @@ fn verify_checksums(
         let kind = kind.as_str();
         return Err(invalid(format!("the upload has the checksum type {kind}, got {sent}")));
     }
-    wanted.complete(&parts.iter().collect::<Vec<_>>(), header(wanted.name))
+    wanted.complete(&parts, header(wanted.name))
 }
 
 impl Service {
@@ -277,7 +281,8 @@ impl Service {
             }
             Err(error) => return Err(errors::of(error)),
         };
-        let sums = checksums::NAMES.map(|name| done.properties.get(name).cloned());
+        let sums = checksum_elements::to_fields(&done.properties);
+        let origin = location::origin(&request.uri, &request.headers, &request.extensions);
         let has_sum = sums.iter().any(Option::is_some);
         let [checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_sha1, checksum_sha256] =
             sums;
@@ -289,7 +294,7 @@ impl Service {
             checksum_sha1,
             checksum_sha256,
             checksum_type: has_sum.then(|| part_checksums::kind(&done.properties)),
-            location: Some(format!("/{}/{}", input.bucket, NameEncoding::Url.encode(&input.key))),
+            location: Some(origin + request.uri.path()),
             version_id: done.version_id.filter(|id| id != NULL_VERSION),
             bucket: Some(input.bucket.clone()),
             key: Some(input.key.clone()),

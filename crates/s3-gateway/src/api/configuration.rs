@@ -149,6 +149,15 @@ impl Service {
         }
         let found = self.find_bucket(&request, bucket).await?;
         Openness::of(&found.metadata)?.check_policy(&read)?;
+        if self.settings.knows_all_users {
+            for user in s3_policy::named_users(&stored) {
+                if self.is_unknown_user(&user).await {
+                    return Err(malformed(format!(
+                        "Invalid principal in policy: user {user} does not exist"
+                    )));
+                }
+            }
+        }
         self.configure(&request, bucket, POLICY, stored).await?;
         let output = PutBucketPolicyOutput::default();
         Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))

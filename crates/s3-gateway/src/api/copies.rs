@@ -17,7 +17,8 @@ use crate::api::properties;
 use crate::api::tags::tags_of;
 use crate::api::{storage, uploads, versions};
 use crate::authz::admission::OBJECT_ACL;
-use crate::http::checksums::{self, Summed, Sums};
+use crate::http::checksum_elements;
+use crate::http::checksums::{self, Checksums, Summed, Sums};
 use crate::http::conditions::{Conditions, in_header};
 use crate::http::errors;
 use crate::http::keep_alive::{self, KeepAlive};
@@ -86,6 +87,7 @@ fn describes_data(name: &str) -> bool {
 fn inherited(source: &Key) -> BTreeMap<String, String> {
     let mut metadata = source.metadata.clone();
     gdpr::forget_secret(&mut metadata);
+    metadata.remove(properties::REDIRECT);
     metadata.retain(|name, _| {
         !describes_data(name) && name != OBJECT_ACL && !properties::OF_VERSION.contains(&&**name)
     });
@@ -141,16 +143,8 @@ async fn replace_metadata(client: &OzoneClient, key: &Key, target: &Target) -> O
         tracing::debug!(%error, "failed to replace metadata in place; copying the data");
         return None;
     }
-    let [checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_sha1, checksum_sha256] =
-        checksums::NAMES.map(|name| key.metadata.get(name).cloned());
-    let checksums = Checksum {
-        checksum_crc32,
-        checksum_crc32c,
-        checksum_crc64nvme,
-        checksum_sha1,
-        checksum_sha256,
-        checksum_type: None,
-    };
+    let mut checksums = key.metadata.clone();
+    checksums.retain(|name, _| name == part_checksums::TYPE || checksums::named(name).is_some());
     Some((Summed { etag: key.summary.etag.clone().unwrap_or_default(), checksums }, None))
 }
 
@@ -158,16 +152,18 @@ fn copy_response(
     (summed, version_id): Written,
     headers: HeaderMap,
 ) -> S3Response<CopyObjectOutput> {
-    let sums = summed.checksums;
+    let [checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_sha1, checksum_sha256] =
+        checksum_elements::to_fields(&summed.checksums);
+    let has_checksum = part_checksums::algorithm_of(&summed.checksums).is_some();
     let result = CopyObjectResult {
+        checksum_type: has_checksum.then(|| part_checksums::kind(&summed.checksums)),
         e_tag: Some(ETag::Strong(summed.etag)),
         last_modified: Some(Timestamp::from(SystemTime::now())),
-        checksum_crc32: sums.checksum_crc32,
-        checksum_crc32c: sums.checksum_crc32c,
-        checksum_crc64nvme: sums.checksum_crc64nvme,
-        checksum_sha1: sums.checksum_sha1,
-        checksum_sha256: sums.checksum_sha256,
-        ..CopyObjectResult::default()
+        checksum_crc32,
+        checksum_crc32c,
+        checksum_crc64nvme,
+        checksum_sha1,
+        checksum_sha256,
     };
     let output = CopyObjectOutput {
         copy_object_result: Some(result),
@@ -211,7 +207,7 @@ impl Service {
         let given = properties::of_request(headers)?;
         let mut metadata = if replaces_metadata(input) { given } else { inherited(&source.key) };
         if let Some(location) = &input.website_redirect_location {
-            metadata.insert("Website-Redirect-Location".to_owned(), location.clone());
+            metadata.insert(properties::REDIRECT.to_owned(), location.clone());
         }
         self.open_object(request, &input.bucket, &mut metadata).await?;
         self.lock_of(request, &input.bucket, &mut metadata).await?;
@@ -269,11 +265,11 @@ impl Service {
             let Target { new, tags, condition, .. } = &target;
             let place = (&*input.bucket, &*input.key);
             let etag = Box::pin(self.put_directory(&client, place, new, tags, condition)).await?;
-            let summed = Summed { etag, checksums: Checksum::default() };
+            let summed = Summed { etag, checksums: Checksums::new() };
             return Ok(copy_response((summed, None), HeaderMap::new()));
         }
         let checksum = target.checksum.or_else(|| part_checksums::algorithm_of(&key.metadata));
-        let sums = checksum.map_or_else(|| Sums::new(&HeaderMap::new(), None), Sums::of);
+        let sums = Sums::of(checksum.unwrap_or(checksums::DEFAULT));
         let blocks = &client.settings().blocks;
         let share = self.room.for_copying(blocks, size).await?;
         let reader = source.object.read(&source.client.verifying(), 0..size).await?;
@@ -332,22 +328,25 @@ impl Service {
         let _share = self.room.for_replication(share, blocks, replication, declared).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let headers = source.headers(writer.upload_properties(), customer.as_ref());
-        let sums = Wanted::of_upload(writer.upload_properties())
-            .map_or_else(|| Sums::new(&HeaderMap::new(), None), |wanted| Sums::of(wanted.name));
+        let wanted = Wanted::of_upload(writer.upload_properties());
+        let sums =
+            uploads::checksum_of_part(wanted, customer.as_ref()).map(Sums::of).unwrap_or_default();
         let writer = self.object_writer(writer, sums, secret, number)?;
         let reader = source.object.read(&source.client.verifying(), range).await?;
         keep_alive(&request.extensions, length, keep_alive::INTERVAL, &headers);
-        let (summed, _) = Box::pin(writer.copy(reader)).await?;
+        let (mut summed, _) = Box::pin(writer.copy(reader)).await?;
+        summed.checksums.retain(|_, _| wanted.is_some());
         self.metrics.copies.bytes.add(length);
-        let sums = summed.checksums;
+        let [checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_sha1, checksum_sha256] =
+            checksum_elements::to_fields(&summed.checksums);
         let result = CopyPartResult {
             e_tag: Some(ETag::Strong(summed.etag)),
             last_modified: Some(Timestamp::from(SystemTime::now())),
-            checksum_crc32: sums.checksum_crc32,
-            checksum_crc32c: sums.checksum_crc32c,
-            checksum_crc64nvme: sums.checksum_crc64nvme,
-            checksum_sha1: sums.checksum_sha1,
-            checksum_sha256: sums.checksum_sha256,
+            checksum_crc32,
+            checksum_crc32c,
+            checksum_crc64nvme,
+            checksum_sha1,
+            checksum_sha256,
         };
         let output = UploadPartCopyOutput {
             copy_part_result: Some(result),

@@ -1,10 +1,10 @@
 //! The data of objects: reading and writing them through encryption and checksums.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use hash_lanes::{Hasher, Md5State};
 use md5::{Digest, Md5};
 use om_proto::object::ETAG;
 use om_proto::object::{self, OF_UPLOAD};
@@ -16,7 +16,8 @@ use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::api::summary;
-use crate::http::checksums::{self, Summed, Sums};
+use crate::http::body_sum::{BodySum, Postponed};
+use crate::http::checksums::{Summed, Sums};
 use crate::http::errors;
 use crate::service::Service;
 use crate::sse::counter_mode::{Cipher, EtagCheck};
@@ -207,7 +208,8 @@ impl CounterMode {
 pub(crate) struct ObjectWriter {
     writer: KeyWriter,
     sums: Sums,
-    md5: md5_lanes::Hasher,
+    md5: Hasher<Md5State>,
+    body_sum: Option<Postponed>,
     /// 0 for an object that is written in one piece.
     part: u32,
     encryption: Option<(Secret, Encryptor)>,
@@ -226,8 +228,12 @@ impl Service {
     ) -> S3Result<ObjectWriter> {
         let encryptor = secret.as_ref().map(|secret| secret.encryptor(part)).transpose()?;
         let (md5, encryption) = (self.md5_lanes.hasher(), secret.zip(encryptor));
-        Ok(ObjectWriter { writer, sums, md5, part, encryption })
+        Ok(ObjectWriter { writer, sums, md5, body_sum: None, part, encryption })
     }
+}
+
+fn incomplete(error: impl ToString) -> S3Error {
+    S3Error::with_message(S3ErrorCode::IncompleteBody, error.to_string())
 }
 
 impl ObjectWriter {
@@ -240,10 +246,9 @@ impl ObjectWriter {
     ) -> S3Result<Written> {
         let mut written = 0;
         if let Some(mut body) = body {
+            self.body_sum = self.sums.body_sum.take().map(BodySum::postpone);
             while let Some(piece) = body.next().await {
-                let piece = piece.map_err(|error| {
-                    S3Error::with_message(S3ErrorCode::IncompleteBody, error.to_string())
-                })?;
+                let piece = piece.map_err(incomplete)?;
                 written += piece.len() as u64;
                 // Its share of the memory follows from its length.
                 if let Some(length) = length.filter(|length| length.cast_unsigned() < written) {
@@ -287,10 +292,11 @@ impl ObjectWriter {
         if self.md5.is_deferred() {
             self.writer.finish_blocks().await.map_err(errors::of)?;
         }
+        if let Some(sum) = self.body_sum {
+            sum.verify().await.map_err(incomplete)?;
+        }
         let mut summed = self.sums.finish_with(self.md5.finish().await)?;
-        let sums = checksums::NAMES.iter().zip(checksums::values(&summed.checksums));
-        let mut properties: BTreeMap<String, String> =
-            sums.filter_map(|(name, sum)| Some(((*name).to_owned(), sum?.clone()))).collect();
+        let mut properties = summed.checksums.clone();
         if let Some(secret) = secret {
             summed.etag = secret.etag(self.part, summed.etag);
             secret.encrypt_checksums(&mut properties)?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use om_proto::s3::CHECKSUM;
 use ozone_client::OzoneClient;
 use ozone_client::key::listing::{ListedKey, Listing, Query};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -64,7 +63,7 @@ impl Checksums {
     pub(crate) fn of(properties: &BTreeMap<String, String>) -> Self {
         let names = checksums::NAMES.iter().filter(|name| properties.contains_key(**name));
         let algorithms: Vec<ChecksumAlgorithm> =
-            names.map(|name| name.trim_start_matches(CHECKSUM).to_uppercase().into()).collect();
+            names.map(|name| checksums::algorithm(name).into()).collect();
         let kind = (!algorithms.is_empty()).then(|| part_checksums::kind(properties));
         Self { algorithms: kind.is_some().then_some(algorithms), kind }
     }

@@ -11,7 +11,6 @@ use ozone_client::key::versions::Changes;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::http::errors;
 use crate::service::{self, Service};
 
 /// Begins the names of the headers that lock a new version.
@@ -225,7 +224,10 @@ impl Service {
         let changes = Changes { properties, bypass_governance, ..Changes::default() };
         let id = version.unwrap_or_default();
         let changed = client.change_key(self.volume(), bucket, key, id, changes).await;
-        changed.map(drop).map_err(errors::of)
+        match changed {
+            Ok(_) => Ok(()),
+            Err(error) => Err(self.failed_change(client, (bucket, key), version, error).await),
+        }
     }
 
     /// The properties of a version, and whether its bucket has locks.
@@ -235,7 +237,7 @@ impl Service {
         (bucket, key, version): (&str, &str, Option<&str>),
     ) -> S3Result<(BTreeMap<String, String>, bool)> {
         let client = self.client(request)?;
-        let (found, _) = self.find_version(&client, (bucket, key), version).await?;
+        let found = self.find_properties(&client, (bucket, key), version).await?;
         let has_lock = lock_in(&found.key.metadata) != Lock::default();
         let can =
             has_lock || self.find_bucket(request, bucket).await?.metadata.contains_key(OBJECT_LOCK);

@@ -11,8 +11,9 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::properties;
 use crate::api::tags::tags_of;
-use crate::http::checksums::Sums;
+use crate::http::checksums::{self, Sums};
 use crate::http::errors;
+use crate::http::part_checksums;
 use crate::service::Service;
 use crate::sse::customer_keys::{self, ALGORITHM, CustomerKey};
 use crate::sse::encryption;
@@ -47,7 +48,7 @@ impl Service {
     ) -> S3Result<S3Response<PutObjectOutput>> {
         let client = self.client(&request)?;
         let key = CustomerKey::of(&request.headers, customer_keys::OWN)?;
-        let sums = Sums::of_request(&request);
+        let sums = Sums::of_request(&request).or_default();
         let mut metadata = properties::of_request(&request.headers)?;
         self.open_object(&request, &request.input.bucket, &mut metadata).await?;
         self.lock_of(&request, &request.input.bucket, &mut metadata).await?;
@@ -90,14 +91,9 @@ impl Service {
         let writer = self.object_writer(writer, sums, secret, 0)?;
         let (summed, version_id) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
-        let sums = summed.checksums;
-        Ok(S3Response::new(PutObjectOutput {
+        let output = PutObjectOutput {
+            checksum_type: Some(part_checksums::kind(&summed.checksums)),
             e_tag: Some(ETag::Strong(summed.etag)),
-            checksum_crc32: sums.checksum_crc32,
-            checksum_crc32c: sums.checksum_crc32c,
-            checksum_crc64nvme: sums.checksum_crc64nvme,
-            checksum_sha1: sums.checksum_sha1,
-            checksum_sha256: sums.checksum_sha256,
             sse_customer_algorithm: key.as_ref().map(|_| ALGORITHM.to_owned()),
             sse_customer_key_md5: key.map(|key| key.md5),
             version_id,
@@ -106,6 +102,7 @@ impl Service {
             bucket_key_enabled,
             expiration,
             ..PutObjectOutput::default()
-        }))
+        };
+        Ok(S3Response::with_headers(output, checksums::headers(&summed.checksums)))
     }
 }

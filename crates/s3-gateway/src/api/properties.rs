@@ -27,8 +27,10 @@ const KEPT: [(&str, &str); 7] = [
     ("content-encoding", "Content-Encoding"),
     ("content-language", "Content-Language"),
     ("expires", "Expires"),
-    ("x-amz-website-redirect-location", "Website-Redirect-Location"),
+    ("x-amz-website-redirect-location", REDIRECT),
 ];
+/// The property with the website redirect, which a copy does not inherit.
+pub const REDIRECT: &str = "Website-Redirect-Location";
 /// Before the names that users give.
 const OWN: &str = "x-amz-meta-";
 /// Before the name of user metadata that the gateway or Ozone uses for a property. Names of users have no capitals.

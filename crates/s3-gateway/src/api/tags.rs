@@ -69,13 +69,19 @@ impl Service {
         version: Option<String>,
         tags: BTreeMap<String, String>,
     ) -> S3Result<Option<String>> {
-        let Some(id) = version else {
-            let set = client.set_key_tags(self.volume(), bucket, key, tags).await;
-            return set.map(|()| None).map_err(errors::of);
+        let changed = match &version {
+            None => client.set_key_tags(self.volume(), bucket, key, tags).await.map(|()| None),
+            Some(id) => {
+                let changes = Changes { tags: Some(tags), ..Changes::default() };
+                client.change_key(self.volume(), bucket, key, id, changes).await.map(Some)
+            }
         };
-        let changes = Changes { tags: Some(tags), ..Changes::default() };
-        let changed = client.change_key(self.volume(), bucket, key, &id, changes).await;
-        changed.map(Some).map_err(errors::of)
+        match changed {
+            Ok(id) => Ok(id),
+            Err(error) => {
+                Err(self.failed_change(client, (bucket, key), version.as_deref(), error).await)
+            }
+        }
     }
 
     pub(crate) async fn get_object_tagging(
@@ -85,7 +91,7 @@ impl Service {
         let client = self.client(&request)?;
         let GetObjectTaggingInput { bucket, key, version_id, .. } = request.input;
         let asked = version_id.as_deref();
-        let (version, _) = self.find_version(&client, (&bucket, &key), asked).await?;
+        let version = self.find_properties(&client, (&bucket, &key), asked).await?;
         let version_id = versions::shown(&version, asked);
         let tags = version.key.tags.into_iter();
         let tags = tags.map(|(key, value)| Tag { key: Some(key), value: Some(value) });

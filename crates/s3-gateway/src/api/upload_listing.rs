@@ -17,7 +17,7 @@ impl Service {
         let client = self.client(&request)?;
         let input = request.input;
         let encoding = NameEncoding::new(input.encoding_type.as_ref())?;
-        let (max_uploads, count) = page_size("max-uploads", input.max_uploads, 1000)?;
+        let (_, count) = page_size("max-uploads", input.max_uploads, 1000)?;
         let [prefix, delimiter, marker, id_marker] =
             [&input.prefix, &input.delimiter, &input.key_marker, &input.upload_id_marker]
                 .map(|text| text.as_deref().unwrap_or_default());
@@ -29,7 +29,13 @@ impl Service {
         let page = page.map_err(errors::of)?;
         let last = page.items.last().map(|(upload, _)| upload);
         let last = last.filter(|last| page.next_marker.as_ref() == Some(&last.key));
-        let next_upload_id_marker = last.map(|last| last.id.clone());
+        let mut next_upload_id_marker = last.map(|last| last.id.clone());
+        if let Some(group) = page.next_marker.as_ref().filter(|_| last.is_none()) {
+            // The page ends with a common prefix, for which its first upload stands.
+            let first =
+                client.upload_listing(self.volume(), &input.bucket, Query::new(group, "", 1));
+            next_upload_id_marker = first.await.map_err(errors::of)?.items.pop().map(|it| it.id);
+        }
         let uploads = page.items.into_iter().map(|(upload, replication)| {
             let name = upload.owner.unwrap_or_else(|| client.writer());
             MultipartUpload {
@@ -50,7 +56,7 @@ impl Service {
             next_upload_id_marker,
             key_marker: input.key_marker.map(|name| encoding.encode(&name)),
             upload_id_marker: input.upload_id_marker,
-            max_uploads: Some(max_uploads),
+            max_uploads: Some(count.cast_signed()),
             prefix: input.prefix.map(|name| encoding.encode(&name)),
             delimiter: encoding.delimiter(input.delimiter),
             encoding_type: input.encoding_type,

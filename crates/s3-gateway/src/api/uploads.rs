@@ -14,6 +14,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::api::properties;
 use crate::api::storage;
 use crate::api::tags::tags_of;
+use crate::http::checksum_elements;
 use crate::http::checksums::{self, Sums};
 use crate::http::context::RequestContext;
 use crate::http::errors;
@@ -53,6 +54,23 @@ pub(crate) fn plaintext_size(upload: &BTreeMap<String, String>, stored: u64) -> 
     object::plaintext_size(stored).filter(|_| is_segmented).unwrap_or(stored)
 }
 
+/// The checksum that each part of an upload gets. SSE-C gets none by default: its completion would need the key.
+pub(crate) fn checksum_of_part(
+    wanted: Option<Wanted>,
+    customer: Option<&CustomerKey>,
+) -> Option<&'static str> {
+    wanted.map(|wanted| wanted.name).or(customer.is_none().then_some(checksums::DEFAULT))
+}
+
+fn mismatch(wanted: Wanted, sent: &str) -> S3Error {
+    let text = format!(
+        "Checksum Type mismatch occurred, expected checksum Type: {}, actual checksum Type: {}",
+        &wanted.name[CHECKSUM.len()..],
+        sent.to_ascii_lowercase()
+    );
+    S3Error::with_message(S3ErrorCode::InvalidRequest, text)
+}
+
 /// Rejects a request that sends or announces a checksum of another algorithm than its upload's.
 pub(crate) fn check_algorithm(headers: &HeaderMap, wanted: Wanted) -> S3Result<()> {
     let expected = &wanted.name[CHECKSUM.len()..];
@@ -67,11 +85,7 @@ pub(crate) fn check_algorithm(headers: &HeaderMap, wanted: Wanted) -> S3Result<(
             name => name.strip_prefix(CHECKSUM).into_iter().collect(),
         };
         if let Some(sent) = sent.iter().find(|sent| !sent.eq_ignore_ascii_case(expected)) {
-            let text = format!(
-                "Checksum Type mismatch occurred, expected checksum Type: {expected}, actual checksum Type: {}",
-                sent.to_ascii_lowercase()
-            );
-            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+            return Err(mismatch(wanted, sent));
         }
     }
     Ok(())
@@ -150,30 +164,35 @@ impl Service {
         self.metrics.puts.metadata.took(start.elapsed());
         let _share = self.room.for_replication(share, blocks, writer.replication(), length).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
-        if let Some(wanted) = Wanted::of_upload(writer.upload_properties()) {
+        let (wanted, sent) = (
+            Wanted::of_upload(writer.upload_properties()),
+            checksums::of_request(&request.headers),
+        );
+        if let Some(wanted) = wanted {
             check_algorithm(&request.headers, wanted)?;
-            sums.want(wanted.name);
+            if wanted.is_composite && sent.is_empty() {
+                return Err(mismatch(wanted, "null"));
+            }
+        }
+        if let Some(name) = checksum_of_part(wanted, customer.as_ref()) {
+            sums.want(name);
         }
         let (server_side_encryption, ssekms_key_id) = encryption::told(writer.upload_properties());
         let bucket_key_enabled = encryption::bucket_key_enabled(writer.upload_properties());
         let writer = self.object_writer(writer, sums, secret, number)?;
-        let (summed, _) =
+        let (mut summed, _) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
-        let sums = summed.checksums;
-        Ok(S3Response::new(UploadPartOutput {
+        summed.checksums.retain(|name, _| wanted.is_some() || sent.contains(&name.as_str()));
+        let output = UploadPartOutput {
             e_tag: Some(ETag::Strong(summed.etag)),
-            checksum_crc32: sums.checksum_crc32,
-            checksum_crc32c: sums.checksum_crc32c,
-            checksum_crc64nvme: sums.checksum_crc64nvme,
-            checksum_sha1: sums.checksum_sha1,
-            checksum_sha256: sums.checksum_sha256,
             server_side_encryption,
             ssekms_key_id,
             bucket_key_enabled,
             sse_customer_algorithm: customer.as_ref().map(|_| ALGORITHM.to_owned()),
             sse_customer_key_md5: customer.map(|customer| customer.md5),
             ..UploadPartOutput::default()
-        }))
+        };
+        Ok(S3Response::with_headers(output, checksums::headers(&summed.checksums)))
     }
 
     pub(crate) async fn abort_multipart_upload(
@@ -211,8 +230,12 @@ impl Service {
         };
         let shown = found.parts.into_iter().map(|mut part| {
             decrypt_checksums(secret.as_ref(), &mut part.checksums);
+            // Beside the client's checksum, the default one serves only the completion.
+            if part.checksums.len() > 1 {
+                part.checksums.remove(checksums::DEFAULT);
+            }
             let [crc32, crc32c, crc64nvme, sha1, sha256] =
-                checksums::NAMES.map(|name| part.checksums.get(name).cloned());
+                checksum_elements::to_fields(&part.checksums);
             Part {
                 e_tag: Some(ETag::Strong(part.etag)),
                 last_modified: Some(time(part.modification_time)),
@@ -236,7 +259,7 @@ impl Service {
             checksum_type: wanted.map(Wanted::kind),
             next_part_number_marker: next,
             part_number_marker: signed(after),
-            max_parts: Some(max_parts.unwrap_or(1000)),
+            max_parts: signed(most(max_parts)?),
             initiator: Some(initiator(found.properties.get(INITIATOR).unwrap_or(&name))),
             owner: Some(owner(&name)),
             storage_class: Some(StorageClass::from_static(storage::class(replication))),

@@ -46,10 +46,12 @@ fn deleted(marker: &Version, is_asked_for: bool) -> S3Error {
     error
 }
 
-/// Rejects what cannot be the id of a version.
+/// Rejects what cannot be the id of a version. The longer ids of other stores are valid, and name no version.
 pub(crate) fn check_version_id(id: &str) -> S3Result<()> {
     let is_digit = |c: u8| matches!(c, b'0'..=b'9' | b'a'..=b'f');
-    if id == NULL_VERSION || id.len() == 16 && id.bytes().all(is_digit) {
+    let is_foreign = (26..=64).contains(&id.len())
+        && id.bytes().all(|c| c.is_ascii_alphanumeric() || b"._-+".contains(&c));
+    if id == NULL_VERSION || id.len() == 16 && id.bytes().all(is_digit) || is_foreign {
         return Ok(());
     }
     let text = format!("Invalid version id specified: {id:?}");
@@ -67,6 +69,41 @@ impl Service {
         let found =
             client.key_version(self.volume(), bucket, name, asked.unwrap_or_default()).await;
         self.existing(client, (bucket, name), asked, found).await
+    }
+
+    /// The version whose tags or lock a request is about. A delete marker has none, even if it is not named.
+    pub(crate) async fn find_properties(
+        &self,
+        client: &OzoneClient,
+        (bucket, name): (&str, &str),
+        asked: Option<&str>,
+    ) -> S3Result<Version> {
+        let found =
+            client.key_version(self.volume(), bucket, name, asked.unwrap_or_default()).await;
+        match found {
+            Ok((marker, _)) if marker.is_marker && has_name(&marker.key.summary, name) => {
+                Err(deleted(&marker, true))
+            }
+            found => Ok(self.existing(client, (bucket, name), asked, found).await?.0),
+        }
+    }
+
+    /// Why tags or a lock could not be changed: the Ozone Manager reports a missing version or a delete marker as a
+    /// missing key.
+    pub(crate) async fn failed_change(
+        &self,
+        client: &OzoneClient,
+        place: (&str, &str),
+        asked: Option<&str>,
+        error: ClientError,
+    ) -> S3Error {
+        if error.status() == Some(Status::KeyNotFound)
+            && let Err(reason) = Box::pin(self.find_properties(client, place, asked)).await
+            && *reason.code() != S3ErrorCode::AccessDenied
+        {
+            return reason;
+        }
+        errors::of(error)
     }
 
     /// What the Ozone Manager found for a name, if that is the object of this name ([`super::object_names`]).

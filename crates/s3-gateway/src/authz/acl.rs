@@ -60,6 +60,12 @@ impl Service {
         Ok(())
     }
 
+    /// Whether the Ozone Manager has no secret for this access key.
+    pub(crate) async fn is_unknown_user(&self, user: &str) -> bool {
+        let known = self.own_client().sign_for_s3(user, SignFor::Text(String::new())).await;
+        known.is_err_and(|error| error.status() == Some(Status::AccessIdNotFound))
+    }
+
     /// An ACL names users that have a key, where it is known who has one.
     async fn check_users(&self, acl: &str) -> S3Result<()> {
         if !self.settings.access_control || !acl.starts_with('<') {
@@ -68,8 +74,7 @@ impl Service {
         let grants = grants::of_text(acl, Owners { owner: "", bucket_owner: "" })?;
         let users: BTreeSet<&str> = grants::users(&grants).collect();
         for user in users {
-            let known = self.own_client().sign_for_s3(user, SignFor::Text(String::new())).await;
-            if known.is_err_and(|error| error.status() == Some(Status::AccessIdNotFound)) {
+            if self.is_unknown_user(user).await {
                 let text = format!("user {user} does not exist");
                 return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, text));
             }

@@ -149,10 +149,11 @@ fn check(grants: &[Grant]) -> S3Result<()> {
         let groups = [ALL_USERS, AUTHENTICATED, LOG_DELIVERY];
         let is_group = grantee.uri.as_deref().is_some_and(|uri| groups.contains(&uri));
         if !is_group && grantee.id.as_ref().is_none_or(String::is_empty) {
-            return Err(refusal(
-                S3ErrorCode::InvalidArgument,
-                "a Grantee must have an ID or a URI",
-            ));
+            let code = match grantee.uri {
+                Some(_) => S3ErrorCode::InvalidArgument,
+                None => S3ErrorCode::MalformedACLError,
+            };
+            return Err(refusal(code, "a Grantee must have an ID or the URI of a group"));
         }
     }
     Ok(())
@@ -167,13 +168,6 @@ pub fn to_keep(
     headers: &Headers<'_>,
     policy: Option<&AccessControlPolicy>,
 ) -> S3Result<Option<String>> {
-    if let Some(name) = canned {
-        if !CANNED.contains(&name) {
-            let text = format!("unknown canned ACL {name:?}");
-            return Err(refusal(S3ErrorCode::InvalidArgument, text));
-        }
-        return Ok(Some(name.to_owned()));
-    }
     let given = [
         (headers.full_control, Permission::FULL_CONTROL),
         (headers.read, Permission::READ),
@@ -181,6 +175,22 @@ pub fn to_keep(
         (headers.write, Permission::WRITE),
         (headers.write_acp, Permission::WRITE_ACP),
     ];
+    let has_grants = given.iter().any(|(text, _)| text.is_some());
+    if canned.is_some() && has_grants {
+        let text = "Specifying both Canned ACLs and Header Grants is not allowed";
+        return Err(refusal(S3ErrorCode::InvalidRequest, text));
+    }
+    if policy.is_some() && (canned.is_some() || has_grants) {
+        let text = "a request with an ACL in its headers must have no body";
+        return Err(refusal(S3ErrorCode::UnexpectedContent, text));
+    }
+    if let Some(name) = canned {
+        if !CANNED.contains(&name) {
+            let text = format!("unknown canned ACL {name:?}");
+            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        }
+        return Ok(Some(name.to_owned()));
+    }
     let mut grants = Vec::new();
     for (text, permission) in given {
         if let Some(text) = text {

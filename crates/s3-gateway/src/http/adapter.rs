@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HOST};
 use http::request::Parts;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
 use s3s::host::S3Host;
@@ -24,9 +24,9 @@ use crate::http::context::RequestContext;
 use crate::http::domains::Domains;
 use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, not_implemented};
-use crate::http::operation::{Operation, Payload, is_subresource};
+use crate::http::operation::{Operation, Payload, is_served_subresource, is_subresource};
 use crate::http::xml::IllegalCharacters;
-use crate::http::{conditions, headers, keep_alive, query, xml};
+use crate::http::{checksum_elements, conditions, headers, keep_alive, post_object, query, xml};
 use crate::service::Service;
 
 /// As at AWS; `s3s` enforces it.
@@ -36,6 +36,7 @@ const KEY_BYTES_MAX: usize = 1024;
 pub struct Adapter {
     s3s: S3Service,
     domains: Option<Domains>,
+    service: Service,
 }
 
 /// What is needed to complete the response to a request.
@@ -51,11 +52,11 @@ impl Adapter {
     pub fn new(service: Service) -> anyhow::Result<Self> {
         let names = &service.settings.domains;
         let (for_s3s, domains) = (Domains::new(names)?, Domains::new(names)?);
-        let mut builder = S3ServiceBuilder::new(service);
+        let mut builder = S3ServiceBuilder::new(service.clone());
         if let Some(domains) = for_s3s {
             builder.set_host(domains);
         }
-        Ok(Self { s3s: builder.build(), domains })
+        Ok(Self { s3s: builder.build(), domains, service })
     }
 
     /// Serves an authenticated request whose body is decoded.
@@ -71,16 +72,57 @@ impl Adapter {
         request: Request<Body>,
         subject: &mut Subject,
     ) -> S3Result<Response<Body>> {
-        let (mut parts, mut body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let path = self.path(&parts)?;
         let completion = prepare(&mut parts, &path)?;
         let operation = completion.operation;
         // The error of a copy may be about its source.
         subject.path = Some(path).filter(|_| !operation.is_copy());
         subject.condition = conditions::name(operation, &parts.headers);
-        if matches!(operation.payload(), Payload::Json | Payload::Xml(_)) {
-            body = Box::pin(document(operation, &mut parts, body)).await?.into();
+        if !matches!(operation.payload(), Payload::Json | Payload::Xml(_)) {
+            return self.invoke(parts, body, completion).await;
         }
+        let served = Box::pin(async move {
+            let body = document(operation, &mut parts, body).await?;
+            self.invoke(parts, body.into(), completion).await
+        });
+        match served.await {
+            Err(error) if error.status_code() == Some(StatusCode::BAD_REQUEST) => {
+                Err(Box::pin(self.document_error(operation, subject, error)).await)
+            }
+            served => served,
+        }
+    }
+
+    /// What AWS reports for an invalid document: a missing bucket comes first, and an ACL has a code of its own.
+    async fn document_error(
+        &self,
+        operation: Operation,
+        subject: &Subject,
+        mut error: S3Error,
+    ) -> S3Error {
+        if operation != Operation::CreateBucket
+            && let Some(bucket) = subject.path.as_ref().and_then(S3Path::get_bucket_name)
+            && let Err(missing) = self.service.bucket_for_all(bucket).await
+            && *missing.code() == S3ErrorCode::NoSuchBucket
+        {
+            return missing;
+        }
+        if matches!(operation, Operation::PutBucketAcl | Operation::PutObjectAcl)
+            && *error.code() == S3ErrorCode::MalformedXML
+        {
+            error.set_code(S3ErrorCode::MalformedACLError);
+        }
+        error
+    }
+
+    async fn invoke(
+        &self,
+        parts: Parts,
+        body: Body,
+        completion: Completion,
+    ) -> S3Result<Response<Body>> {
+        let operation = completion.operation;
         let response = keep_alive::call(&self.s3s, Request::from_parts(parts, body)).await;
         let response = response.map_err(|error| {
             tracing::error!(?error, ?operation, "failed to build a response");
@@ -119,6 +161,7 @@ impl Adapter {
 
 /// Selects the operation and validates query and headers for it.
 fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
+    query::drop_empty_version_of_lock(&mut parts.uri)?;
     let parameters = query::parse(&parts.uri);
     let has = |wanted: &str| {
         // `list-type=1` is the default.
@@ -130,11 +173,17 @@ fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
     let Some(operation) = Operation::select(&parts.method, path.into(), has, has_copy_source)
     else {
         return Err(match parameters.iter().find(|(name, _)| is_subresource(name)) {
+            Some((name, _)) if is_served_subresource(name) => {
+                S3Error::new(S3ErrorCode::MethodNotAllowed)
+            }
             Some((name, _)) => not_implemented(format!("{} ?{name}", parts.method)),
             None if path.is_root() => S3Error::with_message(
                 S3ErrorCode::MethodNotAllowed,
                 "the path names no bucket; virtual-hosted style requires ozone.s3g.domain.name",
             ),
+            None if parts.method == Method::POST && path.as_bucket().is_some() => {
+                post_object::not_a_form(&parts.headers)
+            }
             None => S3Error::new(S3ErrorCode::MethodNotAllowed),
         });
     };
@@ -175,6 +224,9 @@ async fn document(operation: Operation, parts: &mut Parts, body: Body) -> S3Resu
     {
         bytes = xml::canonical(&bytes, root)?;
         context.document = Some(bytes.clone());
+        if operation == Operation::CompleteMultipartUpload {
+            bytes = checksum_elements::pack(&bytes);
+        }
     }
     parts.headers.insert(CONTENT_LENGTH, bytes.len().into());
     Ok(bytes)
@@ -205,6 +257,9 @@ impl Completion {
         if let Some(mut document) = response.body().bytes().filter(|_| is_xml) {
             if operation == Operation::GetObjectAttributes {
                 document = unquote_etag(&document);
+            }
+            if operation.returns_checksums() {
+                document = checksum_elements::unpack(document);
             }
             *response.body_mut() = xml::escape(document, self.illegal_characters).into();
         }

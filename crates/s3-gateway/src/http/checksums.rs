@@ -1,70 +1,107 @@
 //! Checksums of request bodies: every one that a client sends is verified.
 
+use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, HeaderValue};
-use md5_lanes::Md5State;
+use hash_lanes::{Md5State, Sha1State};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use om_proto::s3::CHECKSUM;
 use s3s::checksum::ChecksumHasher;
-use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Sha1};
-use s3s::dto::Checksum;
+use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme};
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 use sha2::{Digest, Sha512};
 use twox_hash::XxHash64;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::http::body_sum::BodySum;
 use crate::http::chunked::Trailers;
 use crate::http::context::RequestContext;
 use crate::http::errors::{bad_request, excerpt};
 use crate::http::sha256::Sha256;
 
-/// Header and trailer of each checksum that is stored with an object.
-pub const NAMES: [&str; 5] = [
+/// Header, trailer and property of each checksum.
+pub const NAMES: [&str; 10] = [
     "x-amz-checksum-crc32",
     "x-amz-checksum-crc32c",
-    "x-amz-checksum-crc64nvme",
+    DEFAULT,
     "x-amz-checksum-sha1",
     "x-amz-checksum-sha256",
+    MD5,
+    SHA512,
+    XXHASH64,
+    XXHASH3,
+    XXHASH128,
 ];
 
+/// The checksum of an object whose request names none, as at AWS.
+pub const DEFAULT: &str = "x-amz-checksum-crc64nvme";
 const MD5: &str = "x-amz-checksum-md5";
 const SHA512: &str = "x-amz-checksum-sha512";
 const XXHASH64: &str = "x-amz-checksum-xxhash64";
 const XXHASH3: &str = "x-amz-checksum-xxhash3";
 const XXHASH128: &str = "x-amz-checksum-xxhash128";
-/// The checksums that are verified and not stored.
-const UNSTORED: [&str; 5] = [MD5, SHA512, XXHASH64, XXHASH3, XXHASH128];
 const CONTENT_MD5: &str = "content-md5";
+
+/// Values in Base64, by their names of [`NAMES`].
+pub type Checksums = BTreeMap<String, String>;
 
 /// The checksum that a header or trailer of this name holds.
 pub fn named(name: &str) -> Option<&'static str> {
-    NAMES.into_iter().chain(UNSTORED).find(|known| known.eq_ignore_ascii_case(name))
+    NAMES.into_iter().find(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// The header of an algorithm such as `CRC32`.
 pub fn of_algorithm(algorithm: &str) -> Option<&'static str> {
-    let is_it = |name: &&str| name[CHECKSUM.len()..].eq_ignore_ascii_case(algorithm);
-    NAMES.into_iter().chain(UNSTORED).find(is_it)
+    NAMES.into_iter().find(|name| name[CHECKSUM.len()..].eq_ignore_ascii_case(algorithm))
+}
+
+/// The inverse of [`of_algorithm`].
+pub fn algorithm(name: &str) -> String {
+    name.trim_start_matches(CHECKSUM).to_ascii_uppercase()
+}
+
+/// The checksums that a request sends, announces as trailers, or chooses by their algorithm.
+pub fn of_request(headers: &HeaderMap) -> Vec<&'static str> {
+    let mut names = Vec::new();
+    for (name, value) in headers {
+        let text = || value.to_str().unwrap_or_default();
+        match name.as_str() {
+            "x-amz-trailer" => names.extend(text().split(',').map(str::trim).filter_map(named)),
+            "x-amz-sdk-checksum-algorithm" | "x-amz-checksum-algorithm" => {
+                names.extend(of_algorithm(text()));
+            }
+            name => names.extend(named(name)),
+        }
+    }
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+/// The headers of a response with these checksums.
+pub fn headers(checksums: &Checksums) -> HeaderMap {
+    let header = |(name, value): (&String, &String)| {
+        Some((HeaderName::from_static(named(name)?), HeaderValue::try_from(value).ok()?))
+    };
+    checksums.iter().filter_map(header).collect()
 }
 
 /// Whether a value of one of [`NAMES`] is the checksum of no data.
 pub fn is_of_empty_body(name: &str, value: &HeaderValue) -> bool {
-    let is_it =
-        |empty: Summed| values(&empty.checksums).into_iter().flatten().any(|it| value == it);
-    Sums::of(name).finish().is_ok_and(is_it)
+    Sums::of(name).finish().is_ok_and(|empty| empty.checksums.values().any(|it| value == it))
 }
 
-/// Computes one of [`UNSTORED`]; MD5 is computed for the ETag anyway.
-enum Unstored {
+/// Computes a checksum that `s3s` has no hasher for; MD5 is computed for the ETag anyway.
+enum Hasher {
     Sha512(Box<Sha512>),
     XxHash64(XxHash64),
     XxHash3(Box<Xxh3>),
     XxHash128(Box<Xxh3>),
 }
 
-impl Unstored {
+impl Hasher {
     fn new(name: &str) -> Option<Self> {
         Some(match name {
             SHA512 => Self::Sha512(Box::default()),
@@ -98,64 +135,55 @@ impl Unstored {
 }
 
 /// Computes what is needed in one pass.
+#[derive(Default)]
 pub struct Sums {
     md5: Md5State,
+    /// The checksums to return.
+    wanted: Vec<&'static str>,
     more: ChecksumHasher,
+    sha1: Option<Box<Sha1State>>,
     sha256: Option<Box<Sha256>>,
-    unstored: Vec<Unstored>,
+    others: Vec<Hasher>,
     /// Names and values of the checksums in headers.
     expected: Vec<(&'static str, String)>,
     /// The checksums that `x-amz-trailer` announces.
     announced: Vec<&'static str>,
     trailers: Option<Trailers>,
+    /// The body verifies it by itself, unless its reader postpones that.
+    pub body_sum: Option<BodySum>,
 }
 
 /// The sums of all data.
 pub struct Summed {
     /// MD5 in hexadecimal digits: the ETag.
     pub etag: String,
-    /// Those that the client named.
-    pub checksums: Checksum,
-}
-
-/// The values in the order of [`NAMES`].
-pub fn values(sums: &Checksum) -> [Option<&String>; 5] {
-    [
-        sums.checksum_crc32.as_ref(),
-        sums.checksum_crc32c.as_ref(),
-        sums.checksum_crc64nvme.as_ref(),
-        sums.checksum_sha1.as_ref(),
-        sums.checksum_sha256.as_ref(),
-    ]
+    /// Those that the client named, or that were wanted.
+    pub checksums: Checksums,
 }
 
 impl Sums {
     /// For the body of a request.
     pub fn of_request<T>(request: &S3Request<T>) -> Self {
-        Self::new(&request.headers, RequestContext::of(&request.extensions).trailers.clone())
+        let context = RequestContext::of(&request.extensions);
+        let sums = Self::new(&request.headers, context.trailers.clone());
+        Self { body_sum: context.body_sum.clone(), ..sums }
     }
 
     /// For a body with these headers.
     pub fn new(headers: &HeaderMap, trailers: Option<Trailers>) -> Self {
-        let (mut expected, mut announced, mut chosen) = (Vec::new(), Vec::new(), Vec::new());
+        let mut sums = Self { trailers, ..Self::default() };
         for (name, value) in headers {
             let text = || String::from_utf8_lossy(value.as_bytes());
             match name.as_str() {
-                CONTENT_MD5 => expected.push((CONTENT_MD5, text().into_owned())),
+                CONTENT_MD5 => sums.expected.push((CONTENT_MD5, text().into_owned())),
                 "x-amz-trailer" => {
-                    announced.extend(text().split(',').map(str::trim).filter_map(named))
+                    sums.announced.extend(text().split(',').map(str::trim).filter_map(named));
                 }
-                "x-amz-sdk-checksum-algorithm" | "x-amz-checksum-algorithm" => {
-                    chosen.extend(of_algorithm(&text()));
-                }
-                name => expected.extend(named(name).map(|name| (name, text().into_owned()))),
+                name => sums.expected.extend(named(name).map(|name| (name, text().into_owned()))),
             }
         }
-        let is_sent =
-            |name: &&str| announced.contains(name) || expected.iter().any(|(sent, _)| sent == name);
-        let unstored = UNSTORED.into_iter().filter(is_sent).filter_map(Unstored::new).collect();
-        let wanted = NAMES.map(|name| is_sent(&name) || chosen.contains(&name));
-        Self { unstored, expected, announced, trailers, ..Self::some(wanted) }
+        of_request(headers).into_iter().for_each(|name| sums.want(name));
+        sums
     }
 
     /// For a request whose `x-amz-checksum-*` headers describe an object, not its body.
@@ -165,34 +193,31 @@ impl Sums {
 
     /// One checksum of [`NAMES`].
     pub fn of(name: &str) -> Self {
-        Self::some(NAMES.map(|known| known == name))
+        let mut sums = Self::default();
+        sums.want(name);
+        sums
     }
 
-    /// Has one more worked out.
+    /// Computes one more of [`NAMES`].
     pub fn want(&mut self, name: &str) {
-        let Self { more, sha256, .. } = Self::of(name);
-        self.sha256 = self.sha256.take().or(sha256);
-        let known = std::mem::take(&mut self.more);
-        self.more = ChecksumHasher {
-            crc32: known.crc32.or(more.crc32),
-            crc32c: known.crc32c.or(more.crc32c),
-            crc64nvme: known.crc64nvme.or(more.crc64nvme),
-            sha1: known.sha1.or(more.sha1),
-            sha256: None,
-        };
+        let Some(name) = named(name).filter(|name| !self.wanted.contains(name)) else { return };
+        self.wanted.push(name);
+        match &name[CHECKSUM.len()..] {
+            "crc32" => self.more.crc32 = Some(Crc32::new()),
+            "crc32c" => self.more.crc32c = Some(Crc32c::new()),
+            "crc64nvme" => self.more.crc64nvme = Some(Crc64Nvme::new()),
+            "sha1" => self.sha1 = Some(Box::default()),
+            "sha256" => self.sha256 = Some(Box::default()),
+            _ => self.others.extend(Hasher::new(name)),
+        }
     }
 
-    fn some([crc32, crc32c, crc64nvme, sha1, sha256]: [bool; 5]) -> Self {
-        let more = ChecksumHasher {
-            crc32: crc32.then(Crc32::new),
-            crc32c: crc32c.then(Crc32c::new),
-            crc64nvme: crc64nvme.then(Crc64Nvme::new),
-            sha1: sha1.then(Sha1::new),
-            sha256: None,
-        };
-        let (unstored, expected, announced) = Default::default();
-        let (md5, sha256) = (Md5State::default(), sha256.then(Box::default));
-        Self { md5, more, sha256, unstored, expected, announced, trailers: None }
+    /// Computes [`DEFAULT`] if no other checksum is wanted.
+    pub fn or_default(mut self) -> Self {
+        if self.wanted.is_empty() {
+            self.want(DEFAULT);
+        }
+        self
     }
 
     /// Some more data.
@@ -204,8 +229,9 @@ impl Sums {
     /// For a caller that computes the MD5 itself, and ends with [`Self::finish_with`].
     pub fn update_except_md5(&mut self, data: &[u8]) {
         self.more.update(data);
+        self.sha1.iter_mut().for_each(|hasher| hasher.update(data));
         self.sha256.iter_mut().for_each(|hasher| hasher.update(data));
-        self.unstored.iter_mut().for_each(|hasher| hasher.update(data));
+        self.others.iter_mut().for_each(|hasher| hasher.update(data));
     }
 
     /// All data were there.
@@ -220,9 +246,18 @@ impl Sums {
     /// As [`Self::finish`], given the MD5 of the data.
     pub fn finish_with(mut self, md5: [u8; 16]) -> S3Result<Summed> {
         self.expect_trailers()?;
-        let checksum_sha256 = self.sha256.map(|hasher| STANDARD.encode(hasher.finish()));
-        let checksums = Checksum { checksum_sha256, ..self.more.finalize() };
-        let unstored: Vec<_> = self.unstored.into_iter().map(Unstored::finish).collect();
+        let more = self.more.finalize();
+        let values = [
+            more.checksum_crc32,
+            more.checksum_crc32c,
+            more.checksum_crc64nvme,
+            self.sha1.map(|hasher| STANDARD.encode(hasher.finalize())),
+            self.sha256.map(|hasher| STANDARD.encode(hasher.finish())),
+            self.wanted.contains(&MD5).then(|| STANDARD.encode(md5)),
+        ];
+        let values = NAMES.into_iter().zip(values).filter_map(|(name, sum)| Some((name, sum?)));
+        let values = values.chain(self.others.into_iter().map(Hasher::finish));
+        let checksums: Checksums = values.map(|(name, sum)| (name.to_owned(), sum)).collect();
         for (name, expected) in &self.expected {
             let expected = expected.trim();
             if *name == CONTENT_MD5
@@ -230,14 +265,9 @@ impl Sums {
             {
                 return Err(S3Error::new(S3ErrorCode::InvalidDigest));
             }
-            let stored = NAMES.into_iter().zip(values(&checksums));
-            let mut all = stored.chain(unstored.iter().map(|(name, sum)| (*name, Some(sum))));
             let actual = match *name {
-                CONTENT_MD5 | MD5 => STANDARD.encode(md5),
-                _ => all
-                    .find(|(known, _)| known == name)
-                    .and_then(|(_, sum)| sum.cloned())
-                    .unwrap_or_default(),
+                CONTENT_MD5 => STANDARD.encode(md5),
+                name => checksums.get(name).cloned().unwrap_or_default(),
             };
             if expected != actual {
                 let text = format!(
@@ -297,11 +327,10 @@ mod tests {
         ]);
         let right = right.unwrap();
         assert_eq!(right.etag, "5eb63bbbe01eeed093cb22bb8f5acdc3");
-        assert_eq!(right.checksums.checksum_crc32.as_deref(), Some("DUoRhQ=="));
-        assert_eq!(right.checksums.checksum_sha256, None);
+        assert_eq!(right.checksums, [(NAMES[0].to_owned(), "DUoRhQ==".to_owned())].into());
         let sha256 = "uU0nuZNNPgilLlLX2n2r+sSE7+N6U4DukIj3rOLvzek=";
         let stored = summed(&[("x-amz-checksum-sha256", sha256)]).unwrap().checksums;
-        assert_eq!(stored.checksum_sha256.as_deref(), Some(sha256));
+        assert_eq!(stored["x-amz-checksum-sha256"], sha256);
         let code = |headers: &[(&'static str, &str)]| summed(headers).err().unwrap().code().clone();
         assert_eq!(code(&[("content-md5", "XrY7u+Ae7tCTyyK7j1rNwQ==")]), S3ErrorCode::BadDigest);
         assert_eq!(code(&[("content-md5", "short")]), S3ErrorCode::InvalidDigest);
@@ -310,7 +339,7 @@ mod tests {
 
     /// The values are the published ones for empty input.
     #[test]
-    fn the_checksums_that_are_not_stored_are_verified_too() {
+    fn the_checksums_that_s3s_lacks_are_verified_and_returned() {
         let sha512 = "cf83e1357eefb8bdf1542850d66d8007d620e4050b5715dc83f4a921d36ce9ce\
                       47d0d13c5d85f2b0ff8318d2877eec2f63b931bd47417a81a538327af927da3e";
         for (name, of_nothing) in [
@@ -322,7 +351,7 @@ mod tests {
         ] {
             let value = STANDARD.encode(hex::decode(of_nothing).unwrap());
             let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
-            assert!(Sums::new(&headers, None).finish().is_ok(), "{name}");
+            assert_eq!(Sums::new(&headers, None).finish().unwrap().checksums[name], value);
             let error = summed(&[(name, &value)]).err().unwrap();
             assert_eq!(error.code(), &S3ErrorCode::BadDigest, "{name}");
         }

@@ -54,6 +54,10 @@ const MESSAGES: &[(&str, &str)] = &[
     ("InvalidURI", "Couldn't parse the specified URI."),
     ("KeyTooLongError", "Your key is too long"),
     (
+        "MalformedACLError",
+        "The XML you provided was not well-formed or did not validate against our published schema",
+    ),
+    (
         "MalformedPOSTRequest",
         "The body of your POST request is not well-formed multipart/form-data.",
     ),

@@ -175,10 +175,6 @@ fn rule_of_api(operation: Operation, name: &str) -> Rule {
         "x-amz-copy-source-range" if operation == Operation::CopyObject => Rule::Unsupported,
         _ if checksums::named(name).is_some() => {
             let is_verified = match operation.payload() {
-                // The parts have no checksums of the other algorithms to compare with.
-                _ if operation == Operation::CompleteMultipartUpload => {
-                    checksums::NAMES.contains(&name)
-                }
                 Payload::None => {
                     !operation.is_copy() && operation != Operation::CreateMultipartUpload
                 }
@@ -225,6 +221,14 @@ pub fn prepare(operation: Operation, headers: &mut HeaderMap) -> S3Result<Header
             _ => apply(rule, operation, name.as_str(), &value)?,
         };
         edits.extend(edit.map(|edit| (name.clone(), edit)));
+    }
+    if matches!(
+        operation,
+        Operation::PutObject | Operation::UploadPart | Operation::CompleteMultipartUpload
+    ) && let [first, second, ..] = checksums::of_request(headers)[..]
+    {
+        let text = format!("a request must have one checksum algorithm, got {first} and {second}");
+        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
     }
     let mut withheld = HeaderMap::new();
     for (name, edit) in edits {

@@ -14,6 +14,8 @@ use s3s::service::S3Service;
 use s3s::{Body, HttpError};
 use tokio::sync::mpsc;
 
+use crate::http::checksum_elements;
+
 /// The time between two spaces.
 pub const INTERVAL: Duration = Duration::from_millis(100);
 const DECLARATION: &[u8] = br#"<?xml version="1.0" encoding="UTF-8"?>"#;
@@ -81,7 +83,7 @@ async fn respond(
 async fn document(response: Result<Response<Body>, HttpError>) -> std::io::Result<Bytes> {
     let response = response.map_err(|error| std::io::Error::other(format!("{error:?}")))?;
     let body = BodyExt::collect(response.into_body()).await;
-    let body = body.map_err(std::io::Error::other)?.to_bytes();
+    let body = checksum_elements::unpack(body.map_err(std::io::Error::other)?.to_bytes());
     Ok(body.slice(if body.starts_with(DECLARATION) { DECLARATION.len() } else { 0 }..))
 }
 

@@ -2,6 +2,8 @@
 
 pub(crate) mod adapter;
 pub(crate) mod body_limits;
+pub(crate) mod body_sum;
+pub(crate) mod checksum_elements;
 pub(crate) mod checksums;
 pub(crate) mod chunked;
 pub(crate) mod conditions;
@@ -12,6 +14,7 @@ pub(crate) mod error_response;
 pub(crate) mod errors;
 pub(crate) mod headers;
 pub(crate) mod keep_alive;
+pub(crate) mod location;
 pub(crate) mod memory_budget;
 pub(crate) mod operation;
 pub(crate) mod part_checksums;

@@ -165,6 +165,11 @@ pub fn is_subresource(name: &str) -> bool {
     served.chain(UNSERVED_SUBRESOURCES).any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// Whether every operation of the S3 API that this parameter selects is served. `UpdateObjectEncryption` is not.
+pub fn is_served_subresource(name: &str) -> bool {
+    !matches!(name, "" | "encryption") && ROUTES.iter().any(|route| route.selector == name)
+}
+
 impl Operation {
     /// The operation that a request selects, if it is served. `has` looks a name up in the query.
     pub fn select(
@@ -201,6 +206,15 @@ impl Operation {
     /// Whether the operation copies from `x-amz-copy-source`.
     pub fn is_copy(self) -> bool {
         matches!(self, Self::CopyObject | Self::UploadPartCopy)
+    }
+
+    /// Whether the document of its response may have checksums.
+    pub fn returns_checksums(self) -> bool {
+        self.is_copy()
+            || matches!(
+                self,
+                Self::CompleteMultipartUpload | Self::GetObjectAttributes | Self::ListParts
+            )
     }
 
     /// The query parameters that the API defines for the operation.

@@ -15,7 +15,6 @@ use s3s::dto::{ChecksumAlgorithm, ChecksumType};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::http::checksums::{self, NAMES, Sums};
-use crate::http::errors::not_implemented;
 
 /// Of an upload: the property that names the algorithm.
 const ALGORITHM: &str = "x-amz-checksum-algorithm";
@@ -31,7 +30,7 @@ pub const INTERNAL: [&str; 2] = [ALGORITHM, OF_PARTS];
 pub struct Wanted {
     /// One of [`NAMES`].
     pub name: &'static str,
-    is_composite: bool,
+    pub is_composite: bool,
 }
 
 fn invalid(text: String) -> S3Error {
@@ -53,9 +52,6 @@ impl Wanted {
         let name = checksums::of_algorithm(algorithm);
         let name =
             name.ok_or_else(|| invalid(format!("unknown checksum algorithm {algorithm}")))?;
-        if !NAMES.contains(&name) {
-            return Err(not_implemented(format!("storing checksums of the algorithm {algorithm}")));
-        }
         let crc = crc(name);
         let can_be_composite = !matches!(crc, Some(CrcAlgorithm::Crc64Nvme));
         let is_composite = match kind {
@@ -100,7 +96,7 @@ impl Wanted {
 
     /// As clients call it.
     pub fn algorithm(self) -> ChecksumAlgorithm {
-        ChecksumAlgorithm::from(self.name[CHECKSUM.len()..].to_ascii_uppercase())
+        ChecksumAlgorithm::from(checksums::algorithm(self.name))
     }
 
     /// As clients call it.
@@ -118,8 +114,7 @@ impl Wanted {
             for part in parts {
                 sums.update(&decoded(part)?);
             }
-            let sums = sums.finish().ok()?.checksums;
-            let sum = checksums::values(&sums).into_iter().flatten().next()?.clone();
+            let sum = sums.finish().ok()?.checksums.remove(self.name)?;
             return Some(format!("{sum}-{}", parts.len()));
         }
         let algorithm = crc(self.name)?;
@@ -165,6 +160,12 @@ impl Wanted {
     }
 }
 
+/// What the object of an upload without an algorithm keeps: the default checksum, if all its parts have it.
+pub fn by_default(parts: &[&UploadedPart]) -> BTreeMap<String, String> {
+    let whole = Wanted { name: checksums::DEFAULT, is_composite: false }.whole(parts);
+    whole.map(|whole| (checksums::DEFAULT.to_owned(), whole)).into_iter().collect()
+}
+
 /// The type of the checksums of an object.
 pub fn kind(properties: &BTreeMap<String, String>) -> ChecksumType {
     let kind = properties.get(TYPE).map_or(ChecksumType::FULL_OBJECT, String::as_str);
@@ -190,14 +191,12 @@ mod tests {
     fn part(name: &str, data: &[u8]) -> UploadedPart {
         let mut sums = Sums::of(NAMES.into_iter().find(|known| *known == name).unwrap());
         sums.update(data);
-        let sums = sums.finish().unwrap().checksums;
-        let sum = checksums::values(&sums).into_iter().flatten().next().unwrap().clone();
         UploadedPart {
             number: 1,
             size: data.len() as u64,
             modification_time: 0,
             etag: String::new(),
-            checksums: BTreeMap::from([(name.to_owned(), sum)]),
+            checksums: sums.finish().unwrap().checksums,
         }
     }
 

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use chrono::NaiveDateTime;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, LOCATION};
 use http::request::Parts;
@@ -24,6 +25,7 @@ use s3s::post_policy::{PostPolicy, PostPolicyCondition};
 use s3s::xml::{Deserialize, Deserializer};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
+use crate::api::listing::NameEncoding;
 use crate::authn::caller::{Caller, check_signer, is_signature_parameter, scope};
 use crate::authn::signature;
 use crate::authn::signing_keys::Keys;
@@ -31,7 +33,7 @@ use crate::authz::condition_keys::Signing;
 use crate::http::context::RequestContext;
 use crate::http::errors::not_implemented;
 use crate::http::operation::is_subresource;
-use crate::http::{query, xml, xml_schema};
+use crate::http::{location, query, xml, xml_schema};
 
 /// All fields before the file, in bytes, as at AWS.
 const FIELDS_BYTES_MAX: usize = 20 << 10;
@@ -47,6 +49,16 @@ pub fn boundary(parts: &Parts) -> Option<String> {
     let names_operation = || query::parse(&parts.uri).iter().any(|(name, _)| is_subresource(name));
     let is_form = parts.method == Method::POST && !names_operation();
     is_form.then(|| multer::parse_boundary(kind).ok()).flatten()
+}
+
+/// The error for a POST to a bucket that names no operation and has no [`boundary`].
+pub fn not_a_form(headers: &HeaderMap) -> S3Error {
+    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    if kind.to_ascii_lowercase().starts_with("multipart/form-data") {
+        return malformed("its Content-Type has no boundary");
+    }
+    let text = "a POST to a bucket must have the Content-Type multipart/form-data";
+    refusal(S3ErrorCode::PreconditionFailed, text)
 }
 
 fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
@@ -111,6 +123,12 @@ where
         parts.uri.path().trim_end_matches('/'),
         utf8_percent_encode(key, NON_ALPHANUMERIC)
     );
+    let location = format!(
+        "{}{}/{}",
+        location::origin(&parts.uri, &parts.headers, &parts.extensions),
+        parts.uri.path().trim_end_matches('/'),
+        NameEncoding::Url.encode(key)
+    );
     let mut request =
         Request::new(Body::http_body_unsync(StreamBody::new(data.map_ok(Frame::data))));
     *request.method_mut() = Method::PUT;
@@ -122,7 +140,7 @@ where
     match refused.get() {
         Some(code) => Err(S3Error::new(code.clone())),
         None if answer.status() != StatusCode::OK => Ok(answer),
-        None => success(&fields, &bucket, key, answer.headers().get(ETAG)),
+        None => success(&fields, (&bucket, key), &location, answer.headers()),
     }
 }
 
@@ -160,8 +178,31 @@ fn bucket_of(parts: &Parts) -> String {
     if path.is_empty() { label.to_owned() } else { path.into_owned() }
 }
 
+/// A form with one field of Signature Version 4 must have all of them, in their formats.
+fn check_signature_fields(fields: &Fields) -> S3Result<()> {
+    const NAMES: [&str; 4] =
+        ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
+    if !NAMES.iter().any(|name| fields.contains_key(*name)) {
+        return Ok(());
+    }
+    let value = |name: &str| fields.get(name).map_or("", String::as_str);
+    let text = if let Some(name) = NAMES.iter().find(|name| value(name).is_empty()) {
+        format!("a signed form must have the field {name}")
+    } else if value("x-amz-algorithm") != "AWS4-HMAC-SHA256" {
+        "x-amz-algorithm must be AWS4-HMAC-SHA256".to_owned()
+    } else if NaiveDateTime::parse_from_str(value("x-amz-date"), "%Y%m%dT%H%M%SZ").is_err() {
+        "x-amz-date must have the format YYYYMMDDTHHMMSSZ".to_owned()
+    } else if value("x-amz-credential").split('/').count() < 5 {
+        "x-amz-credential must have the format KEY/DATE/REGION/s3/aws4_request".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(refusal(S3ErrorCode::InvalidArgument, text))
+}
+
 /// Who allows a form, and what; nobody has to where the bucket is open to all.
 fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> {
+    check_signature_fields(fields)?;
     let Some(policy) = fields.get("policy") else {
         if fields.contains_key("signature") || fields.contains_key("x-amz-signature") {
             return Err(refusal(S3ErrorCode::InvalidArgument, "a signed form needs a policy"));
@@ -300,18 +341,18 @@ fn tags(document: &str) -> S3Result<String> {
     Ok(query.finish())
 }
 
-/// What the form wants to see.
+/// What the form wants to see. `stored` are the headers of the response to its `PutObject`.
 fn success(
     fields: &Fields,
-    bucket: &str,
-    key: &str,
-    etag: Option<&HeaderValue>,
+    (bucket, key): (&str, &str),
+    location: &str,
+    stored: &HeaderMap,
 ) -> S3Result<Response<Body>> {
-    let etag_text = etag.and_then(|etag| etag.to_str().ok()).unwrap_or_default();
+    let etag_text = stored.get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default();
     let mut answer = Response::new(Body::empty());
-    if let Some(etag) = etag {
-        answer.headers_mut().insert(ETAG, etag.clone());
-    }
+    let kept =
+        stored.iter().filter(|(name, _)| **name == ETAG || name.as_str().starts_with("x-amz-"));
+    answer.headers_mut().extend(kept.map(|(name, value)| (name.clone(), value.clone())));
     let redirect = fields.get("success_action_redirect").or_else(|| fields.get("redirect"));
     if let Some(to) = redirect.filter(|to| !to.is_empty()) {
         let mut query = form_urlencoded::Serializer::new(String::new());
@@ -324,14 +365,14 @@ fn success(
         *answer.status_mut() = StatusCode::SEE_OTHER;
         return Ok(answer);
     }
+    answer.headers_mut().insert(LOCATION, HeaderValue::try_from(location).map_err(malformed)?);
     *answer.status_mut() = match fields.get("success_action_status").map(String::as_str) {
         Some("200") => StatusCode::OK,
         Some("201") => {
-            let location = format!("/{bucket}/{}", utf8_percent_encode(key, NON_ALPHANUMERIC));
             let mut text = Vec::new();
             let mut xml = s3s::xml::Serializer::new(&mut text);
             let rows =
-                [("Location", &*location), ("Bucket", bucket), ("Key", key), ("ETag", etag_text)];
+                [("Location", location), ("Bucket", bucket), ("Key", key), ("ETag", etag_text)];
             let written = xml.decl().and_then(|()| {
                 xml.element("PostResponse", |xml| {
                     rows.iter().try_for_each(|(name, value)| xml.content(name, *value))

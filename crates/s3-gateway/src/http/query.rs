@@ -9,7 +9,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use crate::authn::caller::is_signature_parameter;
 use crate::http::checksums;
 use crate::http::errors::{excerpt, invalid_argument, not_implemented};
-use crate::http::operation::{Operation, is_subresource};
+use crate::http::operation::{Operation, is_served_subresource, is_subresource};
 
 /// Decoded names and values.
 pub type Parameters<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
@@ -72,6 +72,21 @@ pub fn move_headers(parts: &mut Parts) -> S3Result<()> {
     Ok(())
 }
 
+/// Removes an empty `versionId` from a call about retention or a legal hold, where Go clients send it for the current
+/// version. This precedes authorization, so that policies and handlers see the same request.
+pub fn drop_empty_version_of_lock(uri: &mut Uri) -> S3Result<()> {
+    if !uri.query().is_some_and(|query| query.contains("versionId")) {
+        return Ok(());
+    }
+    let parameters = parse(uri);
+    if parameters.iter().any(|(name, _)| name == "retention" || name == "legal-hold")
+        && parameters.iter().all(|(name, value)| name != "versionId" || value.is_empty())
+    {
+        *uri = without(uri, |name| name == "versionId")?;
+    }
+    Ok(())
+}
+
 /// Checks the parameters against those of the operation.
 ///
 /// A write names only what it understands: `DELETE /bucket?some-configuration` deletes no bucket. A read may carry parameters that
@@ -84,6 +99,14 @@ pub fn validate(operation: Operation, parameters: &Parameters<'_>) -> S3Result<(
         if operation.parameters().any(|known| known == name) {
             validate_value(name, value)?;
             continue;
+        }
+        if is_served_subresource(name) {
+            let text = format!("the method and path name no operation with ?{name}");
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+        }
+        if name == "partNumber" && matches!(operation, Operation::PutObject | Operation::CopyObject)
+        {
+            return Err(invalid_argument("partNumber requires uploadId"));
         }
         let is_for_logs = name.get(..2).is_some_and(|start| start.eq_ignore_ascii_case("x-"));
         let is_misspelled = operation.parameters().any(|known| known.eq_ignore_ascii_case(name));

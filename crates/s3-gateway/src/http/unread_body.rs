@@ -3,6 +3,9 @@
 //! The connection can serve another request only if the rest is read. A small rest is read; otherwise the response says
 //! `Connection: close`, so that the client does not send its next request into a closed connection. A client that waits for
 //! `100 Continue` sends no body, and botocore misreads what follows on such a connection, so that one is closed too.
+//!
+//! A socket that is closed with unread data is reset, and a client or proxy that is still sending then loses the response.
+//! So a large rest is discarded for a while after the response.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,6 +23,10 @@ use ozone_http::axum::{self, body::Body};
 const DRAIN_BYTES_MAX: usize = 256 << 10;
 /// How long that may delay the response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How much of a body is discarded after the response, and for how long.
+const LINGER_BYTES_MAX: usize = 1 << 30;
+const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Follows how far the body of a request is read.
 pub struct UnreadBody {
@@ -62,7 +69,15 @@ impl UnreadBody {
             (Progress::Untouched, _) if self.expects_continue => false,
             (Progress::Failed, _) => false,
             (Progress::Ended, _) | (_, None) => true,
-            (_, Some(rest)) => Box::pin(drain(rest)).await,
+            (_, Some(rest)) => {
+                let is_short = rest.size_hint().lower() <= DRAIN_BYTES_MAX as u64;
+                let has_ended =
+                    is_short && Box::pin(drain(rest.clone(), DRAIN_BYTES_MAX, DRAIN_TIMEOUT)).await;
+                if !has_ended {
+                    tokio::spawn(drain(rest, LINGER_BYTES_MAX, LINGER_TIMEOUT));
+                }
+                has_ended
+            }
         };
         if !is_reusable {
             response.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -71,11 +86,8 @@ impl UnreadBody {
 }
 
 /// Whether the body ended within the limits.
-async fn drain(body: Shared) -> bool {
-    if body.size_hint().lower() > DRAIN_BYTES_MAX as u64 {
-        return false;
-    }
-    let mut body = Limited::new(body, DRAIN_BYTES_MAX);
+async fn drain(body: Shared, bytes_max: usize, timeout: Duration) -> bool {
+    let mut body = Limited::new(body, bytes_max);
     let read = async {
         while let Some(frame) = body.frame().await {
             if frame.is_err() {
@@ -84,7 +96,7 @@ async fn drain(body: Shared) -> bool {
         }
         true
     };
-    tokio::time::timeout(DRAIN_TIMEOUT, read).await.unwrap_or(false)
+    tokio::time::timeout(timeout, read).await.unwrap_or(false)
 }
 
 impl Shared {

@@ -86,8 +86,9 @@ fn check_rule(RoutingRule { condition, redirect }: &RoutingRule) -> S3Result<()>
     if redirect.replace_key_with.is_some() && redirect.replace_key_prefix_with.is_some() {
         return invalid("ReplaceKeyWith and ReplaceKeyPrefixWith exclude each other");
     }
-    if is_outside(redirect.http_redirect_code.as_ref(), 301..=399) {
-        return invalid("HttpRedirectCode must be from 301 to 399");
+    let code = redirect.http_redirect_code.as_ref();
+    if is_outside(code, 301..=305) && is_outside(code, 307..=308) {
+        return invalid("HttpRedirectCode must be from 301 to 305, 307 or 308");
     }
     let error = condition.as_ref().and_then(|it| it.http_error_code_returned_equals.as_ref());
     if is_outside(error, 400..=599) {

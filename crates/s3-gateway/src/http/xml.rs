@@ -21,9 +21,15 @@ use crate::http::xml_schema::Shape;
 /// `MalformedXML` if it is not well-formed or does not have that shape; `NotImplemented` for an unsupported element.
 pub fn canonical(document: &[u8], root: Shape) -> S3Result<Bytes> {
     let text = std::str::from_utf8(document).map_err(|_| malformed("the document is not UTF-8"))?;
-    let mut reader = Reader::from_str(text.trim_start_matches('\u{feff}'));
+    let text = text.trim_start_matches('\u{feff}');
+    let mut reader = Reader::from_str(text);
     reader.config_mut().expand_empty_elements = true;
-    let mut rewriter = Rewriter { reader, output: String::with_capacity(document.len()), depth: 0 };
+    let mut rewriter = Rewriter {
+        reader,
+        output: String::with_capacity(document.len()),
+        depth: 0,
+        is_ascii: text.is_ascii(),
+    };
     let start = rewriter.next_child("the document")?;
     let start = start.ok_or_else(|| malformed("the document has no root element"))?;
     // Its name is copied to the output, where `s3s` compares it.
@@ -60,6 +66,8 @@ struct Rewriter<'a> {
     output: String,
     /// How many elements are open.
     depth: usize,
+    /// Then the document means the same in every encoding that it can declare.
+    is_ascii: bool,
 }
 
 /// The name without a namespace prefix.
@@ -91,7 +99,17 @@ impl<'a> Rewriter<'a> {
                     Token::Text(text.ok_or_else(unknown)?)
                 }
                 Event::DocType(_) => return Err(malformed("a DOCTYPE is not allowed")),
-                Event::Comment(_) | Event::Decl(_) | Event::PI(_) => continue,
+                Event::Decl(declaration) => {
+                    let encoding = declaration.encoding().transpose().map_err(malformed)?;
+                    let is_utf8 = |name: &[u8]| {
+                        name.eq_ignore_ascii_case(b"utf-8") || name.eq_ignore_ascii_case(b"utf8")
+                    };
+                    if !self.is_ascii && encoding.is_some_and(|name| !is_utf8(&name)) {
+                        return Err(malformed("the document declares another encoding than UTF-8"));
+                    }
+                    continue;
+                }
+                Event::Comment(_) | Event::PI(_) => continue,
             });
         }
     }

@@ -49,11 +49,11 @@ const COMPLETED_PART: Shape = Elements(&[
     ("ChecksumCRC64NVME", Text),
     ("ChecksumSHA1", Text),
     ("ChecksumSHA256", Text),
-    ("ChecksumSHA512", Unsupported),
-    ("ChecksumMD5", Unsupported),
-    ("ChecksumXXHASH64", Unsupported),
-    ("ChecksumXXHASH3", Unsupported),
-    ("ChecksumXXHASH128", Unsupported),
+    ("ChecksumSHA512", Text),
+    ("ChecksumMD5", Text),
+    ("ChecksumXXHASH64", Text),
+    ("ChecksumXXHASH3", Text),
+    ("ChecksumXXHASH128", Text),
 ]);
 pub const COMPLETE_MULTIPART_UPLOAD: Shape = Elements(&[("Part", COMPLETED_PART)]);
 

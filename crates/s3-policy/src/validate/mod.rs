@@ -7,10 +7,12 @@ mod duplicates;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::actions::{self, ResourceType};
-use crate::dialect::{self, CURRENT_MARK};
+use crate::dialect::{self, CURRENT_MARK, Dialect};
 use crate::pattern::Pattern;
 use crate::policy::{VERSIONS, parse_json, statements_of};
 use crate::statement::Statement;
@@ -21,6 +23,20 @@ const USER_ARN: &str = "arn:aws:iam:::user/";
 const UNRESTRICTED_SERVICES: [&str; 2] = ["kms:", "sts:"];
 /// Condition keys that only listings have.
 const LISTING_KEYS: [&str; 3] = ["s3:prefix", "s3:delimiter", "s3:max-keys"];
+/// Further keys that only some requests have: a pattern of the key, and patterns of those actions.
+const KEYS_OF_ACTIONS: [(&str, &[&str]); 11] = [
+    ("s3:locationconstraint", &["s3:createbucket"]),
+    ("s3:versionid", &["s3:*object*", "s3:bypassgovernanceretention"]),
+    ("s3:existingobjecttag/*", &["s3:*object*", "s3:bypassgovernanceretention"]),
+    ("s3:requestobjecttag*", &["s3:putobject*"]),
+    ("s3:x-amz-acl", &["s3:putobject*", "s3:putbucketacl", "s3:createbucket"]),
+    ("s3:x-amz-grant-*", &["s3:putobject*", "s3:putbucketacl", "s3:createbucket"]),
+    ("s3:x-amz-copy-source", &["s3:putobject*"]),
+    ("s3:x-amz-metadata-directive", &["s3:putobject*"]),
+    ("s3:x-amz-server-side-encryption", &["s3:putobject*", "s3:replicateobject"]),
+    ("s3:x-amz-storage-class", &["s3:putobject*", "s3:replicateobject"]),
+    ("s3:x-amz-website-redirect-location", &["s3:putobject*"]),
+];
 
 /// Validates the policy of a bucket, and returns the text to store. [`crate::document`] returns the original again.
 ///
@@ -36,6 +52,21 @@ pub fn validate_bucket_policy(text: &str, bucket: &str) -> Result<String, String
 /// As [`validate_bucket_policy`].
 pub fn validate_user_policy(text: &str) -> Result<String, String> {
     validate(text, None)
+}
+
+/// The users that the principals of a valid bucket policy name. The root of an account is left out.
+pub fn named_users(text: &str) -> BTreeSet<String> {
+    let document = parse_json(dialect::document(text)).unwrap_or_default();
+    let mut users = BTreeSet::new();
+    for statement in statements_of(&document).into_iter().flatten() {
+        let elements = ["Principal", "NotPrincipal"].into_iter().filter_map(|it| statement.get(it));
+        for (_, name) in elements.flat_map(principal::entries).flatten() {
+            if name != "*" && !name.ends_with(":root") {
+                users.extend(principal::user_name(&name, Dialect::Current).map(str::to_owned));
+            }
+        }
+    }
+    users
 }
 
 fn validate(text: &str, bucket: Option<&str>) -> Result<String, String> {
@@ -94,6 +125,18 @@ impl Validator<'_> {
             return Err(format!(
                 "Conditions do not apply to combination of actions and resources in statement: only listings have {key}"
             ));
+        }
+        // IAM accepts such a condition in the policy of a user.
+        for condition in statement.conditions.iter().filter(|_| self.bucket.is_some()) {
+            let key = &condition.key;
+            if let Some((_, of_key)) = KEYS_OF_ACTIONS.iter().find(|(name, _)| fits(name, key))
+                && !actions.is_empty()
+                && !actions.iter().any(|action| of_key.iter().any(|it| fits(it, action)))
+            {
+                return Err(format!(
+                    "Conditions do not apply to combination of actions and resources in statement: none of its actions has {key}"
+                ));
+            }
         }
         Ok(())
     }
