@@ -1,15 +1,17 @@
 //! `dfsg` and `dfsv`: write files, and compare each with the first (`HadoopFsGenerator`, `HadoopFsValidator`).
 
 use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{Args, ValueEnum};
+use om_proto::Status;
 
 use super::{PathOptions, Root};
 use crate::content::Content;
 use crate::engine::{self, Load, Plan, Step};
 use crate::key::ockv::Reference;
 use crate::options::{BaseOptions, size};
-use crate::{Context, FreonError};
+use crate::{Context, FreonError, report};
 
 /// Options of `dfsg`.
 #[derive(Args, Debug)]
@@ -56,6 +58,8 @@ struct Generator {
     content: Content,
     /// Bytes between two hsyncs.
     sync_bytes: Option<usize>,
+    /// False once the Ozone Manager has rejected an hsync.
+    has_hsync: AtomicBool,
 }
 
 /// Runs `dfsg`.
@@ -69,21 +73,32 @@ pub fn generate(context: &Context<'_>, args: DfsgArgs) -> Result<(), FreonError>
         root.fs.mkdirs(&root.child(&plan.prefix)).await?;
         let content = root.content(args.size, args.buffer);
         let sync_bytes = (args.sync != SyncMode::None).then_some(args.copy_buffer.get());
-        let load = Generator { root, plan: plan.clone(), content, sync_bytes };
+        let load =
+            Generator { root, plan: plan.clone(), content, sync_bytes, has_hsync: true.into() };
         engine::run(context, plan, load).await
     })
 }
 
 impl Generator {
     async fn write(&self, path: &str) -> Result<(), FreonError> {
-        let Some(sync_bytes) = self.sync_bytes else {
+        let sync_bytes = self.sync_bytes.filter(|_| self.has_hsync.load(Ordering::Relaxed));
+        let Some(sync_bytes) = sync_bytes else {
             return self.root.write(path, &self.content).await;
         };
         let (mut writer, mut offset) = (self.root.fs.create(path, 0, true).await?, 0);
         while let Some(piece) = self.content.piece(offset, sync_bytes) {
             offset += piece.len() as u64;
             writer.write(piece).await?;
-            writer.hsync().await?;
+            match writer.hsync().await {
+                // Java Ozone's client goes on, too. The rejection has aborted this file.
+                Err(error) if error.status() == Some(Status::NotSupportedOperation) => {
+                    if self.has_hsync.swap(false, Ordering::Relaxed) {
+                        report::log(&format!("Continuing without hsync: {error}"));
+                    }
+                    return self.root.write(path, &self.content).await;
+                }
+                synced => synced?,
+            }
         }
         Ok(writer.close().await?)
     }
