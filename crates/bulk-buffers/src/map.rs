@@ -74,7 +74,7 @@ impl Drop for Map {
     fn drop(&mut self) {
         if Arc::strong_count(&self.mapping) > 1 {
             let advice = UncheckedAdvice::DontNeed;
-            // SAFETY: nobody has the range any more. Its ends are multiples of 64 KiB, so no page is shared with a neighbor.
+            // SAFETY: no reference to the range is left. Its ends are multiples of 64 KiB, so no page is shared with a neighbor.
             let _ = unsafe { self.mapping.unchecked_advise_range(advice, self.offset, self.len()) };
         }
     }

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use crc_fast::CrcAlgorithm;
 use md5::{Digest as _, Md5};
-use sha2::Sha256;
+use ring::digest::{Context, SHA256, digest};
 
 use crate::{Algorithm, split};
 
@@ -38,7 +38,8 @@ pub(crate) fn sum(algorithm: Algorithm, piece: &[u8]) -> Sum {
         // `crc-fast` uses wide carry-less multiplication only with AVX-512, this crate also with AVX2.
         Algorithm::Crc32 => crc(crc32fast::hash(piece).into()),
         Algorithm::Crc32c => crc(crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, piece)),
-        Algorithm::Sha256 => Sum::new(&Sha256::digest(piece)),
+        // Unlike `sha2`, this crate uses vectors where a processor lacks the SHA extensions.
+        Algorithm::Sha256 => Sum::new(digest(&SHA256, piece).as_ref()),
         Algorithm::Md5 => Sum::new(&Md5::digest(piece)),
     }
 }
@@ -68,7 +69,7 @@ fn crc(value: u64) -> Sum {
 enum State {
     None,
     Crc(CrcAlgorithm, crc_fast::Digest),
-    Sha256(Sha256),
+    Sha256(Context),
     Md5(Md5),
 }
 
@@ -79,7 +80,7 @@ impl State {
             Algorithm::None => Self::None,
             Algorithm::Crc32 => crc(CrcAlgorithm::Crc32IsoHdlc),
             Algorithm::Crc32c => crc(CrcAlgorithm::Crc32Iscsi),
-            Algorithm::Sha256 => Self::Sha256(Sha256::new()),
+            Algorithm::Sha256 => Self::Sha256(Context::new(&SHA256)),
             Algorithm::Md5 => Self::Md5(Md5::new()),
         }
     }
@@ -102,7 +103,9 @@ impl State {
                 *digest = crc_fast::Digest::new(*kind);
                 crc(value)
             }
-            Self::Sha256(digest) => Sum::new(&digest.finalize_reset()),
+            Self::Sha256(digest) => {
+                Sum::new(std::mem::replace(digest, Context::new(&SHA256)).finish().as_ref())
+            }
             Self::Md5(digest) => Sum::new(&digest.finalize_reset()),
         }
     }

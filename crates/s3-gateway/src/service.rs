@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use chrono::{DateTime, FixedOffset};
+use hash_lanes::{Lanes, Md5State};
 use ozone_client::OzoneClient;
 use ozone_daemon::audit::AuditLog;
 use s3s::dto::*;
@@ -33,7 +34,7 @@ pub struct Service {
     pub metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
     pub room: Room,
-    pub md5_lanes: md5_lanes::Lanes,
+    pub md5_lanes: Lanes<Md5State>,
 }
 
 impl Service {
@@ -48,7 +49,7 @@ impl Service {
     ) -> Self {
         let (buckets, room) = (KnownBuckets::new(&settings.volume), Room::new(settings.data_bytes));
         let (settings, masters, webhooks) = (settings.into(), masters.into(), webhooks.into());
-        let md5_lanes = md5_lanes::Lanes::default();
+        let md5_lanes = Lanes::default();
         Self { client, settings, buckets, masters, audit, metrics, webhooks, room, md5_lanes }
     }
 

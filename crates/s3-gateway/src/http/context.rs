@@ -15,6 +15,7 @@ use crate::authn::signing_keys::OwnPolicies;
 use crate::authz::condition_keys::Signing;
 use crate::authz::decision::Requester;
 use crate::http::body_limits::Intake;
+use crate::http::body_sum::BodySum;
 use crate::http::chunked::Trailers;
 use crate::http::operation::Operation;
 use crate::place::Place;
@@ -42,6 +43,8 @@ pub struct RequestContext {
     pub operation: Option<Operation>,
     /// The limits of the body, if there is one.
     pub intake: Option<Intake>,
+    /// The SHA-256 that `x-amz-content-sha256` gives for the body.
+    pub body_sum: Option<BodySum>,
     /// The trailers of an `aws-chunked` body.
     pub trailers: Option<Trailers>,
     /// The validated XML body, for the elements that `s3s` does not know.

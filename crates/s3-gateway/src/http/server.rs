@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use chrono::Utc;
 use futures_util::TryStreamExt;
+use hash_lanes::{Lanes, Sha256State};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -24,6 +25,7 @@ use crate::authn::tenants::Tenants;
 use crate::authz::condition_keys::Signing;
 use crate::http::adapter::Adapter;
 use crate::http::body_limits::Intake;
+use crate::http::body_sum::BodySum;
 use crate::http::chunked::{Trailers, decode};
 use crate::http::context::RequestContext;
 use crate::http::cors::Visitors;
@@ -31,7 +33,7 @@ use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, invalid_argument};
 use crate::http::memory_budget::Room;
 use crate::http::rate_limit::Rate;
-use crate::http::signed_body::{self, ChunkGuard, Refused};
+use crate::http::signed_body::{ChunkGuard, Refused};
 use crate::http::unread_body::UnreadBody;
 use crate::http::{post_object, query};
 use crate::place::Place;
@@ -59,6 +61,7 @@ pub struct Door {
     /// For documents.
     room: Room,
     rate: Rate,
+    sha256_lanes: Lanes<Sha256State>,
     audit: Option<Arc<AuditLog>>,
 }
 
@@ -77,6 +80,7 @@ impl Door {
         Ok(Self {
             room: Room::new(settings.document_bytes),
             rate: Rate::new(settings.rate),
+            sha256_lanes: Lanes::default(),
             adapter: Adapter::new(service.clone())?,
             usual: service,
             tenants: Tenants::default(),
@@ -261,7 +265,7 @@ impl Door {
         };
         query::move_headers(&mut parts)?;
         let refused = Refused::default();
-        let body = plain(&mut parts, body, (payload_hash, proof), &refused)?;
+        let body = plain(&mut parts, body, (payload_hash, proof), &self.sha256_lanes, &refused)?;
         let answer = self.call(Request::from_parts(parts, body)).await;
         if let Some(code) = refused.code() {
             let status = code.status_code().unwrap_or(StatusCode::BAD_REQUEST);
@@ -317,13 +321,17 @@ fn plain(
     parts: &mut http::request::Parts,
     mut body: axum::body::Body,
     (payload_hash, proof): (PayloadHash, Proof),
+    lanes: &Lanes<Sha256State>,
     refused: &Refused,
 ) -> S3Result<Body> {
     // `content-encoding` says it too, but objects that were never sent in chunks can have that header.
     let decoded_length = parts.headers.remove("x-amz-decoded-content-length");
     if let PayloadHash::Sha256(sum) = payload_hash {
-        let data = signed_body::with_sum(body.into_data_stream(), sum, refused.clone());
-        body = axum::body::Body::from_stream(data);
+        let sum = BodySum::new(sum, refused.clone());
+        body = axum::body::Body::from_stream(sum.watch(body.into_data_stream(), lanes));
+        // The reader of decoded chunks does not see the end of the body.
+        RequestContext::of_mut(&mut parts.extensions).body_sum =
+            decoded_length.is_none().then_some(sum);
     }
     let Some(decoded_length) = decoded_length else {
         if matches!(payload_hash, PayloadHash::Chunked) {

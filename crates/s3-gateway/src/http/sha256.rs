@@ -1,4 +1,4 @@
-//! SHA-256 of request bodies. `ring` uses the SHA extensions as `sha2` does, and vector instructions where a processor lacks them.
+//! SHA-256 of signed chunks and of checksums. `ring` uses the SHA extensions as `sha2` does, and vector instructions where a processor lacks them.
 
 use ring::digest::{Context, Digest, SHA256};
 

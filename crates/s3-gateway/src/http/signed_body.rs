@@ -1,10 +1,8 @@
-//! Bodies that are what their request was signed for: by a sum over all of it, or by a signature of each chunk.
+//! Bodies that are what their request was signed for: by a signature of each chunk, or by the sum of `body_sum`.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
 use s3_signature::SigningKey;
 use s3s::S3ErrorCode;
 use sha2::Digest;
@@ -28,29 +26,6 @@ impl Refused {
     pub fn code(&self) -> Option<S3ErrorCode> {
         self.0.get().cloned()
     }
-}
-
-/// A body that ends with an error if its SHA-256 is another one.
-pub fn with_sum<S, E>(
-    body: S,
-    sum: [u8; 32],
-    refused: Refused,
-) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static
-where
-    S: Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
-    E: std::error::Error + Send + Sync + 'static,
-{
-    let state = (body, Sha256::default(), refused);
-    stream::try_unfold(state, move |(mut body, mut seen, refused)| async move {
-        match body.next().await.transpose().map_err(io::Error::other)? {
-            Some(piece) => {
-                seen.update(&piece);
-                Ok(Some((piece, (body, seen, refused))))
-            }
-            None if seen.finish().as_ref() == sum => Ok(None),
-            None => Err(refused.with(S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into()))),
-        }
-    })
 }
 
 /// Follows the signatures of chunks, each of which covers the one before.

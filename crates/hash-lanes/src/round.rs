@@ -1,21 +1,20 @@
 //! One round of a worker: the same number of blocks from each lane.
 
 use bytes::{Buf, Bytes};
-use md5_many::{Md5Many, Md5State};
 
 use crate::streams::Id;
+use crate::{BLOCK_BYTES, State};
 
-const BLOCK_BYTES: usize = 64;
-/// The most that a round takes of one piece, which keeps it below a millisecond, in bytes.
+/// The most that a round takes of one piece, which keeps it near a millisecond, in bytes.
 const ROUND_BYTES_MAX: usize = 256 << 10;
 
-pub(crate) struct Lane {
+pub(crate) struct Lane<S> {
     pub id: Id,
-    pub state: Md5State,
+    pub state: S,
     pub piece: Bytes,
 }
 
-impl Lane {
+impl<S: State> Lane<S> {
     fn update(&mut self, bytes: usize) {
         self.state.update(&self.piece.split_to(bytes.min(self.piece.len())));
     }
@@ -31,21 +30,21 @@ impl Lane {
 }
 
 /// Hashes the beginning of each piece, and removes it from there.
-pub(crate) fn hash(engine: Md5Many, batch: &mut [Lane]) {
+pub(crate) fn hash<S: State>(batch: &mut [Lane<S>]) {
     if let [alone] = batch {
         return alone.update(ROUND_BYTES_MAX);
     }
     batch.iter_mut().for_each(Lane::align);
-    let mut lanes: Vec<&mut Lane> = batch.iter_mut().filter(|it| !it.piece.is_empty()).collect();
+    let mut lanes: Vec<_> = batch.iter_mut().filter(|it| !it.piece.is_empty()).collect();
     let Some(shortest) = lanes.iter().map(|lane| lane.piece.len()).min() else { return };
     let bytes = shortest.min(ROUND_BYTES_MAX) / BLOCK_BYTES * BLOCK_BYTES;
-    // The library is fastest with all lanes in use, so the unused ones repeat others.
-    let filled = || lanes.iter().cycle().take(engine.lanes().max(lanes.len()));
-    let mut states: Vec<Md5State> = filled().map(|lane| lane.state).collect();
-    let inputs: Vec<&[u8]> = filled().map(|lane| &lane.piece[..bytes]).collect();
-    engine.update_many(&mut states, &inputs);
-    for (lane, state) in lanes.iter_mut().zip(states) {
-        lane.state = state;
+    let (mut states, inputs): (Vec<_>, Vec<_>) =
+        lanes.iter_mut().map(|lane| (&mut lane.state, &lane.piece[..bytes])).unzip();
+    match &mut states[..] {
+        [alone] => alone.update(inputs[0]),
+        several => S::update_many(several, &inputs),
+    }
+    for lane in lanes {
         lane.piece.advance(bytes);
         if lane.piece.len() < BLOCK_BYTES {
             lane.update(BLOCK_BYTES);

@@ -4,10 +4,9 @@ use std::collections::VecDeque;
 use std::task::Waker;
 
 use bytes::Bytes;
-use md5_many::Md5State;
 use rustc_hash::FxHashMap;
 
-use crate::kernel::Lane;
+use crate::round::Lane;
 
 /// The backlog of one stream is full at its share of the total, within these bounds, in bytes.
 const BACKLOG_BYTES_MIN: usize = 128 << 10;
@@ -18,17 +17,17 @@ const BACKLOG_PIECES_MAX: usize = 64;
 
 pub(crate) type Id = u64;
 
-struct Stream {
+struct Stream<S> {
     /// `None` while a worker has it.
-    state: Option<Md5State>,
+    state: Option<S>,
     backlog: VecDeque<Bytes>,
     backlog_bytes: usize,
     /// Set while its task waits.
     waker: Option<Waker>,
 }
 
-pub(crate) struct Streams {
-    all: FxHashMap<Id, Stream>,
+pub(crate) struct Streams<S> {
+    all: FxHashMap<Id, Stream<S>>,
     /// Those with a backlog that no worker has, oldest first.
     ready: VecDeque<Id>,
     next_id: Id,
@@ -37,13 +36,13 @@ pub(crate) struct Streams {
     workers_max: usize,
 }
 
-impl Streams {
+impl<S: Clone> Streams<S> {
     pub fn new(lanes: usize, workers_max: usize) -> Self {
         let (all, ready) = Default::default();
         Self { all, ready, next_id: 0, lanes, workers: 0, workers_max }
     }
 
-    pub fn insert(&mut self, state: Md5State) -> Id {
+    pub fn insert(&mut self, state: S) -> Id {
         self.next_id += 1;
         let backlog = VecDeque::new();
         let stream = Stream { state: Some(state), backlog, backlog_bytes: 0, waker: None };
@@ -74,12 +73,12 @@ impl Streams {
     }
 
     /// The state after all data, once they are hashed.
-    pub fn final_state(&self, id: Id) -> Option<Md5State> {
-        self.all.get(&id).filter(|stream| stream.backlog.is_empty())?.state
+    pub fn final_state(&self, id: Id) -> Option<S> {
+        self.all.get(&id).filter(|stream| stream.backlog.is_empty())?.state.clone()
     }
 
     /// Replaces a [`Self::final_state`] that the stream's own task has advanced. No worker takes a stream without a backlog.
-    pub fn set_state(&mut self, id: Id, state: Md5State) {
+    pub fn set_state(&mut self, id: Id, state: S) {
         if let Some(stream) = self.all.get_mut(&id) {
             stream.state = Some(state);
         }
@@ -105,7 +104,7 @@ impl Streams {
     }
 
     /// The next piece of as many streams as there are lanes; `None` ends the worker.
-    pub fn take_batch(&mut self) -> Option<Vec<Lane>> {
+    pub fn take_batch(&mut self) -> Option<Vec<Lane<S>>> {
         if !self.is_due() {
             self.workers -= 1;
             return None;
@@ -121,7 +120,7 @@ impl Streams {
     }
 
     /// Takes back the states and what is left of the pieces; returns the tasks that can go on.
-    pub fn put_back(&mut self, batch: Vec<Lane>) -> Vec<Waker> {
+    pub fn put_back(&mut self, batch: Vec<Lane<S>>) -> Vec<Waker> {
         let mut wakers = Vec::new();
         for Lane { id, state, piece } in batch {
             let Some(stream) = self.all.get_mut(&id) else { continue };
