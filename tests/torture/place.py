@@ -6,6 +6,7 @@ import pathlib
 import shutil
 import time
 
+import clients
 import cluster
 import environment
 from admin import Admin
@@ -50,6 +51,8 @@ SETTINGS = {
     "ozone.directory.deleting.service.interval": "2s",
 }
 
+# A Java datanode does not start with segments smaller than its largest request.
+JAVA_SETTINGS: dict[str, object] = {"hdds.container.ratis.segment.size": "64MB"}
 
 # With more datanodes than a container needs, what is lost is replaced within a minute, and damage is looked for.
 SPARES = {
@@ -68,7 +71,8 @@ SPARES = {
 class Place(cluster.Separate):
     """`disks`, `network`, `clock` and `errors` are None where the machine does not permit them; `missing` says so."""
 
-    def __init__(self, binary, root, wanted, settings, disk_bytes, oms=1, scms=1, datanodes=cluster.DATANODES):
+    def __init__(self, binary, root, wanted, settings, disk_bytes, oms=1, scms=1, datanodes=cluster.DATANODES, java=()):
+        self.java = java
         root.mkdir(parents=True, exist_ok=True)
         self.names = [*(f"scm{i}" for i in range(1, scms + 1)), *(f"om{i}" for i in range(1, oms + 1)), *(f"dn{i}" for i in range(1, datanodes + 1))]
         self.missing = {}
@@ -83,6 +87,8 @@ class Place(cluster.Separate):
             self.clock = self.made(wanted, "clock", lambda: environment.Clock(root, self.names))
             self.errors = self.made(wanted, "errors", lambda: environment.Errors(root, self.names))
             super().__init__(binary, root, SETTINGS | (SPARES if self.spares else {}) | settings, oms, scms, datanodes)
+            for name in java:
+                self.configure(name, JAVA_SETTINGS)
             if self.spares:
                 for name in self.datanodes:
                     self.configure(name, {"hdds.datanode.dir": ",".join(map(str, self.disks_of(name)))})
@@ -109,6 +115,9 @@ class Place(cluster.Separate):
 
     def host(self, name):
         return self.network.addresses[name] if self.network else cluster.HOST
+
+    def program(self, name: str) -> pathlib.Path | str:
+        return clients.JAVA if name in self.java else self.binary
 
     def launcher(self, name):
         words = self.network.launcher(name) if self.network else []

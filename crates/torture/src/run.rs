@@ -74,8 +74,8 @@ pub struct Run {
 
 /// The volume of every run.
 pub const VOLUME: &str = "torture";
-/// Clients with connections of their own.
-const CLIENTS: usize = 3;
+/// The chunk size of one of the clients.
+pub const SHORT_CHUNK_BYTES: u64 = 64 << 10;
 /// Directories of a writer.
 pub const DIRECTORIES: u32 = 3;
 
@@ -85,8 +85,15 @@ impl Run {
     /// # Errors
     /// The configuration does not name one.
     pub fn new(options: Options, conf: &Configuration) -> anyhow::Result<Self> {
-        let clients = (0..CLIENTS)
-            .map(|_| OzoneClient::new(conf, &OmAddress::Configured))
+        // All but the first send WriteChunk and PutBlock separately, as Java clients do.
+        let mut separately = conf.clone();
+        separately.set("ozone.client.stream.putblock.piggybacking", "false");
+        // The first chunk of the last is short enough for the Raft log, also where its block grows.
+        let mut growing = separately.clone();
+        growing.set("ozone.client.stream.buffer.size", format!("{SHORT_CHUNK_BYTES}B"));
+        let clients = [conf, &separately, &growing]
+            .into_iter()
+            .map(|conf| OzoneClient::new(conf, &OmAddress::Configured))
             .collect::<Result<_, _>>()?;
         let space = |bucket, layout| Arc::new(Space::new(bucket, layout));
         std::fs::create_dir_all(&options.evidence).context("the directory for evidence")?;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::content::Content;
 use crate::oracle::State;
 use crate::read::pause;
-use crate::run::{DIRECTORIES, Run, Space, VOLUME, directory_of, prefix_of};
+use crate::run::{DIRECTORIES, Run, SHORT_CHUNK_BYTES, Space, VOLUME, directory_of, prefix_of};
 use crate::stats::{Op, TIMED_OUT};
 
 /// Keys of a listing's page.
@@ -92,6 +92,7 @@ impl Writer {
                 run.read_and_judge(&self.client, space, &name).await;
                 self.live[at].push(name);
             }
+            97 => self.abandon(space).await,
             _ => self.list(space).await,
         }
     }
@@ -151,6 +152,29 @@ impl Writer {
         }
         // A refused overwrite leaves the old key.
         op == Op::Overwrite && stage == Stage::Writing
+    }
+
+    /// Writes a little more than a short chunk and never closes the key. Readers and listings must not find it.
+    async fn abandon(&mut self, space: &Space) {
+        let (name, content) = (self.new_name(), self.run.new_content(SHORT_CHUNK_BYTES + 1));
+        let mark = space.oracle.begin(&name, State::Holds(content));
+        let (run, began) = (self.run.clone(), Instant::now());
+        let work = async {
+            // Without its size, the client cannot wait for the whole key.
+            let mut key =
+                self.client.create_key(VOLUME, space.bucket, &name, NewKey::default()).await?;
+            for piece in content.pieces() {
+                key.write(piece).await?;
+            }
+            pause(&run, &mut self.random).await;
+            Ok::<_, ClientError>(())
+        };
+        match timeout(run.options.operation_limit, work).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => self.failed(Op::Put, began, &name, &error),
+            Err(_) => run.stats.failed(Op::Put, began, &name, TIMED_OUT),
+        }
+        space.oracle.refuse(&name, mark);
     }
 
     async fn delete(&self, space: &Space, name: &str) {
