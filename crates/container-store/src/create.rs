@@ -66,6 +66,7 @@ impl ContainerStore {
                 format!("ContainerID {id} has been lost and cannot be recreated on this DataNode"),
             ));
         }
+        let _choosing = self.choosing.lock();
         let volume = volume::choose(self.volumes(), self.settings.container_bytes_max)?;
         let mut containers = self.containers.write();
         if let Some(container) = containers.get(&id) {

@@ -14,7 +14,7 @@ use crate::{Container, ContainerStore, ReplicaState};
 pub(crate) fn reserve_space(container: &Container, sign: i64) {
     if container.state() == ReplicaState::Open {
         let bytes = container.promise(container.bytes_used());
-        container.volume().space.add_committed(sign * bytes);
+        container.volume().space.add_open(sign, bytes);
     }
 }
 

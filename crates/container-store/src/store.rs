@@ -42,6 +42,8 @@ pub struct ContainerStore {
     volumes: Vec<Arc<Volume>>,
     unusable: Vec<VolumeSettings>,
     pub(crate) containers: RwLock<FxHashMap<ContainerId, Arc<Container>>>,
+    /// Held from the choice of a volume until the container counts there, so that concurrent creations do not choose the same one.
+    pub(crate) choosing: Mutex<()>,
     pub(crate) witness: Witness,
     pub(crate) changes: StateChanges,
     pub(crate) container_log: OnceLock<ContainerLog>,
@@ -84,6 +86,7 @@ impl ContainerStore {
             volumes: Vec::new(),
             unusable: Vec::new(),
             containers: RwLock::default(),
+            choosing: Mutex::default(),
             witness: Witness::new(Arc::new(witness)),
             changes,
             container_log: OnceLock::new(),

@@ -35,8 +35,8 @@ fn best<T: Copy>(disks: &[(Usage, T)], bytes: u64) -> Option<T> {
     let (all_taken, capacity, room) =
         (sum(taken), sum(|usage| usage.capacity).max(1), sum(Usage::usable));
     let load = |usage: &Usage| {
-        // By the room that is promised to them.
-        let open = usage.committed.div_ceil(bytes.max(1));
+        // A container that is nearly full is written as fast as an empty one. Imports show in the committed bytes only.
+        let open = usage.open_containers.max(usage.committed.div_ceil(bytes.max(1)));
         let above_share =
             i128::from(taken(usage)) - all_taken.saturating_mul(usage.capacity.into()) / capacity;
         let is_tight = i128::from(usage.usable()) * 2 * (disks.len() as i128) < room;
@@ -52,22 +52,24 @@ mod tests {
 
     const CONTAINER: u64 = 100;
 
+    fn empty(size: &u64) -> Usage {
+        let capacity = size * CONTAINER;
+        Usage {
+            capacity,
+            used: 0,
+            available: capacity,
+            committed: 0,
+            open_containers: 0,
+            free_to_spare: 0,
+            free_hard: 0,
+            reserved: 0,
+            fs_capacity: capacity,
+            fs_available: capacity,
+        }
+    }
+
     /// Disks of these sizes in containers, of which they take so many, three at a time; how many each has then.
     fn filled(sizes: &[u64], containers: usize) -> Vec<u64> {
-        let empty = |size: &u64| {
-            let capacity = size * CONTAINER;
-            Usage {
-                capacity,
-                used: 0,
-                available: capacity,
-                committed: 0,
-                free_to_spare: 0,
-                free_hard: 0,
-                reserved: 0,
-                fs_capacity: capacity,
-                fs_available: capacity,
-            }
-        };
         let mut disks: Vec<(Usage, usize)> = sizes.iter().map(empty).zip(0..).collect();
         for _ in 0..containers / 3 {
             for _ in 0..3 {
@@ -80,6 +82,25 @@ mod tests {
             }
         }
         disks.iter().map(|(usage, _)| usage.used / CONTAINER).collect()
+    }
+
+    #[test]
+    fn containers_that_are_nearly_full_count_as_open() {
+        let three = Usage { open_containers: 3, used: 270, committed: 30, ..empty(&1000) };
+        let two = Usage { open_containers: 2, used: 100, committed: 200, ..empty(&1000) };
+        assert_eq!(best(&[(three, 0), (two, 1)], CONTAINER), Some(1));
+    }
+
+    #[test]
+    fn a_new_disk_takes_no_more_than_its_share_of_the_open_containers() {
+        let old = Usage { used: 400 * CONTAINER, available: 600 * CONTAINER, ..empty(&1000) };
+        let mut disks = [(old, 0), (old, 1), (old, 2), (empty(&1000), 3)];
+        for _ in 0..13 {
+            let chosen = best(&disks, CONTAINER).unwrap();
+            disks[chosen].0.open_containers += 1;
+            disks[chosen].0.committed += CONTAINER;
+        }
+        assert_eq!(disks.map(|(usage, _)| usage.open_containers), [3, 3, 3, 4]);
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub struct Usage {
     pub available: u64,
     /// Promised to open containers.
     pub committed: u64,
+    /// The number of open containers.
+    pub open_containers: u64,
     /// No container is created that would leave less than this.
     pub free_to_spare: u64,
     /// Below this, writes are refused.
@@ -78,6 +80,7 @@ pub struct Space {
     spare_inodes: AtomicU64,
     used: AtomicU64,
     committed: AtomicI64,
+    open_containers: AtomicI64,
 }
 
 impl Space {
@@ -90,6 +93,7 @@ impl Space {
             spare_inodes: AtomicU64::new(u64::MAX),
             used: AtomicU64::new(0),
             committed: AtomicI64::new(0),
+            open_containers: AtomicI64::new(0),
         }
     }
 
@@ -137,6 +141,7 @@ impl Space {
             used,
             available: if self.spare_inodes.load(Ordering::Relaxed) > 0 { available } else { 0 },
             committed: u64::try_from(self.committed.load(Ordering::Relaxed)).unwrap_or(0),
+            open_containers: self.open_containers.load(Ordering::Relaxed).max(0).cast_unsigned(),
             free_to_spare: self.limits.min_free_bytes.max(part(self.limits.min_free_fraction)),
             free_hard: self.limits.min_free_bytes.max(part(self.limits.min_free_hard_fraction)),
             reserved,
@@ -168,6 +173,12 @@ impl Space {
     /// Promises to an open container (positive), or takes back.
     pub fn add_committed(&self, delta: i64) {
         self.committed.fetch_add(delta, Ordering::Relaxed);
+    }
+
+    /// Counts an open container (`sign` is 1) with the bytes promised to it, or one that is no longer open (-1).
+    pub fn add_open(&self, sign: i64, promised: i64) {
+        self.open_containers.fetch_add(sign, Ordering::Relaxed);
+        self.add_committed(sign * promised);
     }
 
     /// Measures anew at the next question.
