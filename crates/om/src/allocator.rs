@@ -32,6 +32,9 @@ impl BlockAllocator {
         if let Some(commit) = &request.commit_key_request {
             self.pool.committed(&commit.key_args.key_locations);
         }
+        if let Some(part) = &request.commit_multi_part_upload_request {
+            self.pool.committed(&part.key_args.key_locations);
+        }
         if let Some(session) = session_that_ends(request) {
             self.pool.ended(session);
         }

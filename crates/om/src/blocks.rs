@@ -4,11 +4,12 @@
 //! are dropped, since their pipeline may be gone. A client that had trouble (an exclude list) never
 //! gets a pooled block: SCM chooses anew.
 //!
-//! Among the pipelines at hand a key gets the one with the fewest blocks that were handed out and not
+//! Among the pipelines at hand a small key gets the one with the fewest small blocks that were handed out and not
 //! committed since. So a pipeline that stands still, because a datanode died or hangs, keeps its share
 //! of the clients busy and no more, and this before anybody has noticed; where only such pipelines are
-//! at hand, SCM is asked for others ([`LATE`]). Within a pipeline a key gets the container with the fewest such blocks,
-//! so that disks have equal numbers of writers. Among equals, blocks go out in the order in which SCM chose them.
+//! at hand, SCM is asked for others ([`Outstanding::is_late`]). Within a pipeline it gets the container with the fewest such blocks.
+//! Larger blocks go to the pipeline and container with the fewest bytes ([`crate::balance`]). Among equals, blocks go out in the order in
+//! which SCM chose them.
 //!
 //! A block group needs all its datanodes, so one that a writer has excluded is avoided for other erasure-coded keys too ([`SUSPECT`]).
 
@@ -26,8 +27,12 @@ use om_core::command::BlocksWanted;
 use om_proto::KeyLocation;
 use parking_lot::Mutex;
 
+use crate::balance::SizeClass;
 use crate::locations::Known;
-use crate::outstanding::{Outstanding, Session};
+use crate::outstanding::{Outstanding, Session, Writer};
+
+#[cfg(test)]
+mod model;
 
 /// How long a pooled block may wait for a key.
 const FRESH: Duration = Duration::from_secs(5);
@@ -37,9 +42,6 @@ const AHEAD_MIN: usize = 4;
 const AHEAD_MAX: usize = 256;
 /// Blocks of a pipeline whose containers are compared: SCM deals them in turn.
 const COMPARED_MAX: usize = 16;
-/// A pipeline with a block that was handed out this long ago, and is not committed, is left alone
-/// where SCM has another.
-const LATE: Duration = Duration::from_millis(500);
 /// When SCM had no other pipeline, it is not asked again for this long.
 const NO_OTHER: Duration = Duration::from_secs(1);
 /// How long block groups avoid a datanode that a writer has excluded, where SCM has others.
@@ -99,7 +101,8 @@ enum Demand {
 impl BlockPool {
     /// A pool over SCM; `owner` (the OM's service id) owns the containers.
     pub fn new(scm: ScmBlockClient, owner: &str, block_bytes: u64) -> Self {
-        let (pools, outstanding) = (Arc::default(), Arc::default());
+        let (pools, outstanding) =
+            (Arc::default(), Arc::new(Mutex::new(Outstanding::new(block_bytes))));
         Self { scm, owner: owner.into(), block_bytes, pools, outstanding }
     }
 
@@ -112,8 +115,16 @@ impl BlockPool {
         wanted: &BlocksWanted,
         session: Session,
     ) -> Result<Vec<KeyLocation>, ScmError> {
+        self.take_for(wanted, Writer { session, bytes: 0 }).await
+    }
+
+    async fn take_for(
+        &self,
+        wanted: &BlocksWanted,
+        writer: Writer,
+    ) -> Result<Vec<KeyLocation>, ScmError> {
         let blocks = if is_empty(&wanted.exclude) {
-            self.take_pooled(wanted.replication, wanted.count, session).await?
+            self.take_pooled(wanted.replication, wanted.count, writer).await?
         } else {
             let pool = self.pool(wanted.replication);
             if matches!(wanted.replication, ReplicationConfig::Ec(_)) {
@@ -123,7 +134,7 @@ impl BlockPool {
             let exclude = wanted.exclude.clone();
             let blocks = self.ask(wanted.replication, wanted.count, Some(exclude)).await?;
             let mut outstanding = self.outstanding.lock();
-            blocks.iter().for_each(|block| outstanding.handed_out(block, session, Instant::now()));
+            blocks.iter().for_each(|block| outstanding.handed_out(block, writer, Instant::now()));
             blocks
         };
         let located = blocks.iter().filter_map(|block| {
@@ -140,12 +151,12 @@ impl BlockPool {
         session: Session,
         key_bytes: u64,
     ) -> Result<Vec<KeyLocation>, ScmError> {
-        let has_filled = is_empty(&wanted.exclude) && self.outstanding.lock().is_writing(session);
-        if has_filled {
-            self.ended(session);
-        }
-        let blocks = self.take(wanted, session).await?;
-        if has_filled || key_bytes > self.block_bytes {
+        let has_filled = self.outstanding.lock().filled(session, !is_empty(&wanted.exclude));
+        let is_large = has_filled || key_bytes > self.block_bytes;
+        // A key of unknown size is opened with the size of one block.
+        let bytes = if is_large { self.block_bytes } else { key_bytes % self.block_bytes.max(1) };
+        let blocks = self.take_for(wanted, Writer { session, bytes }).await?;
+        if is_large {
             self.outstanding.lock().expect_slow(session);
         }
         Ok(blocks)
@@ -156,18 +167,27 @@ impl BlockPool {
         &self,
         replication: ReplicationConfig,
     ) -> Option<(KeyLocation, Arc<Known>)> {
-        let block = self.take_pooled(replication, 1, 0).await.ok()?.pop()?;
+        let block =
+            self.take_pooled(replication, 1, Writer { session: 0, bytes: 0 }).await.ok()?.pop()?;
         let location = self.location(&block)?;
         // It waits with the client: that says nothing of its pipeline.
-        self.committed(std::slice::from_ref(&location));
+        self.release(std::slice::from_ref(&location));
         Some((location, block.pipeline?))
     }
 
     /// A client commits these blocks: they are written.
     pub fn committed(&self, blocks: &[KeyLocation]) {
+        let (mut outstanding, now) = (self.outstanding.lock(), Instant::now());
+        for block in blocks {
+            outstanding.committed(block.block_id.container_block_id.local_id, block.length, now);
+        }
+    }
+
+    /// These blocks no longer count as load of their pipelines.
+    pub(crate) fn release(&self, blocks: &[KeyLocation]) {
         let mut outstanding = self.outstanding.lock();
         let ids = blocks.iter().map(|block| block.block_id.container_block_id.local_id);
-        ids.for_each(|id| outstanding.committed(id));
+        ids.for_each(|id| outstanding.release(id));
     }
 
     /// The session has committed its key, or did not get it.
@@ -179,12 +199,12 @@ impl BlockPool {
         &self,
         replication: ReplicationConfig,
         count: usize,
-        session: Session,
+        writer: Writer,
     ) -> Result<Vec<Allocated>, ScmError> {
         let pool = self.pool(replication);
         let take = |count, demand| {
             let mut outstanding = self.outstanding.lock();
-            pool.take(count, demand, session, &mut outstanding, Instant::now())
+            pool.take(count, demand, writer, &mut outstanding, Instant::now())
         };
         let (mut blocks, mut running_low) = take(count, Demand::New);
         if blocks.len() < count {
@@ -248,7 +268,7 @@ impl BlockPool {
                 Err(_) => pool.shelf.lock().suspects.clear(),
             }
         }
-        let late = self.outstanding.lock().late(now, LATE);
+        let late = self.outstanding.lock().late(now);
         if !late.is_empty() && pool.may_have_other(now) {
             let exclude = ExcludeListProto {
                 pipeline_ids: late.iter().copied().map(convert::pipeline_id_proto).collect(),
@@ -327,7 +347,7 @@ impl Pool {
         &self,
         count: usize,
         demand: Demand,
-        session: Session,
+        writer: Writer,
         outstanding: &mut Outstanding,
         now: Instant,
     ) -> (Vec<Allocated>, bool) {
@@ -342,7 +362,7 @@ impl Pool {
         let mut blocks = Vec::with_capacity(count);
         while blocks.len() < count {
             let burden = |pipeline: Option<PipelineId>| {
-                (outstanding.is_late(pipeline, now, LATE), outstanding.load(pipeline))
+                (outstanding.is_late(pipeline, now), outstanding.load(pipeline))
             };
             let next = shelf.blocks.iter().filter_map(|(pipeline, queue)| {
                 let order = queue.front()?.1.container_block_id.as_ref().map(|id| id.local_id);
@@ -352,8 +372,12 @@ impl Pool {
             if is_late && may_have_other && demand != Demand::Whatever {
                 break;
             }
-            let Some((_, block)) = shelf.pop(best, outstanding) else { break };
-            outstanding.handed_out(&block, session, now);
+            let by_bytes = match outstanding.class(writer.bytes) {
+                SizeClass::Small => None,
+                class => shelf.pop_by_bytes(class, outstanding, now),
+            };
+            let Some((_, block)) = by_bytes.or_else(|| shelf.pop(best, outstanding)) else { break };
+            outstanding.handed_out(&block, writer, now);
             blocks.push(block);
         }
         drop(shelf);
@@ -434,10 +458,44 @@ impl Shelf {
         pipeline: Option<PipelineId>,
         outstanding: &Outstanding,
     ) -> Option<(Instant, Allocated)> {
-        let queue = self.blocks.get_mut(&pipeline)?;
+        let queue = self.blocks.get(&pipeline)?;
         let compared = 0..queue.len().min(COMPARED_MAX);
-        let block =
-            queue.remove(compared.min_by_key(|at| outstanding.container_load(&queue[*at].1))?);
+        let at = compared.min_by_key(|at| outstanding.container_load(&queue[*at].1))?;
+        self.remove(pipeline, at)
+    }
+
+    /// A block of the pipeline and container with the fewest bytes; `None` if all pipelines are late.
+    fn pop_by_bytes(
+        &mut self,
+        class: SizeClass,
+        outstanding: &mut Outstanding,
+        now: Instant,
+    ) -> Option<(Instant, Allocated)> {
+        let oldest = |(pipeline, queue): (&Option<PipelineId>, &VecDeque<(Instant, Allocated)>)| {
+            Some((queue.front()?.1.container_block_id?.local_id, (*pipeline)?))
+        };
+        let mut dealt: Vec<_> = self.blocks.iter().filter_map(oldest).collect();
+        dealt.retain(|(_, pipeline)| !outstanding.is_late(Some(*pipeline), now));
+        dealt.sort_unstable();
+        let pipelines: Vec<_> = dealt.into_iter().map(|(_, pipeline)| pipeline).collect();
+        let pipeline = Some(outstanding.choose_pipeline(&pipelines, class, now)?);
+
+        let queue = self.blocks.get(&pipeline)?;
+        let container_of = |block: &Allocated| block.container_block_id.map(|id| id.container_id);
+        let mut containers = Vec::new();
+        for container in queue.iter().filter_map(|(_, block)| container_of(block)) {
+            if !containers.contains(&container) {
+                containers.push(container);
+            }
+        }
+        let container = outstanding.choose_container(&containers, class, now);
+        let at = queue.iter().position(|(_, block)| container_of(block) == container)?;
+        self.remove(pipeline, at)
+    }
+
+    fn remove(&mut self, pipeline: Option<PipelineId>, at: usize) -> Option<(Instant, Allocated)> {
+        let queue = self.blocks.get_mut(&pipeline)?;
+        let block = queue.remove(at);
         if queue.is_empty() {
             self.blocks.remove(&pipeline);
         }
@@ -479,8 +537,8 @@ fn is_empty(exclude: &ExcludeListProto) -> bool {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
+    use crate::outstanding::LATE;
 
     fn block(container: i64) -> Allocated {
         Allocated {
@@ -500,7 +558,8 @@ mod tests {
     }
 
     fn take(pool: &Pool, count: usize) -> Vec<Allocated> {
-        pool.take(count, Demand::New, 1, &mut Outstanding::default(), Instant::now()).0
+        pool.take(count, Demand::New, Writer::small(1), &mut Outstanding::default(), Instant::now())
+            .0
     }
 
     #[test]
@@ -513,12 +572,13 @@ mod tests {
         // Four writers; those with a block of the sound pipeline finish and come again.
         let mut stuck_writers = 0;
         for _ in 0..50 {
-            let (blocks, _) = pool.take(4 - stuck_writers, Demand::New, 1, &mut outstanding, now);
+            let (blocks, _) =
+                pool.take(4 - stuck_writers, Demand::New, Writer::small(1), &mut outstanding, now);
             for block in blocks {
                 if pipeline_of(&block) == Some(stuck) {
                     stuck_writers += 1;
                 } else {
-                    outstanding.committed(block.container_block_id.unwrap().local_id);
+                    outstanding.release(block.container_block_id.unwrap().local_id);
                 }
             }
         }
@@ -534,21 +594,53 @@ mod tests {
             ..block_of(pipeline, 0)
         };
         pool.add((0..12).map(block).collect(), now);
-        assert_eq!(pool.take(3, Demand::New, 1, &mut outstanding, now).0, [0, 1, 2].map(block));
-        outstanding.committed(2);
-        assert_eq!(pool.take(1, Demand::New, 2, &mut outstanding, now).0, [block(5)]);
+        assert_eq!(
+            pool.take(3, Demand::New, Writer::small(1), &mut outstanding, now).0,
+            [0, 1, 2].map(block)
+        );
+        outstanding.release(2);
+        assert_eq!(
+            pool.take(1, Demand::New, Writer::small(2), &mut outstanding, now).0,
+            [block(5)]
+        );
     }
 
     #[test]
     fn the_block_of_a_large_key_does_not_make_its_pipeline_late() {
         let (mut outstanding, then) = (Outstanding::default(), Instant::now());
         let pipeline = PipelineId::random();
-        outstanding.handed_out(&block_of(pipeline, 1), 7, then);
+        outstanding.handed_out(&block_of(pipeline, 1), Writer::small(7), then);
         outstanding.expect_slow(7);
         assert_eq!(outstanding.load(Some(pipeline)), 1);
-        assert_eq!(outstanding.late(then + LATE, LATE), []);
-        outstanding.handed_out(&block_of(pipeline, 2), 8, then);
-        assert_eq!(outstanding.late(then + LATE, LATE), [pipeline]);
+        assert_eq!(outstanding.late(then + LATE), []);
+        outstanding.handed_out(&block_of(pipeline, 2), Writer::small(8), then);
+        assert_eq!(outstanding.late(then + LATE), [pipeline]);
+    }
+
+    #[test]
+    fn a_large_key_stays_large_after_a_failure() {
+        let (mut outstanding, now) = (Outstanding::default(), Instant::now());
+        let pipeline = PipelineId::random();
+        outstanding.handed_out(&block_of(pipeline, 1), Writer::small(7), now);
+        outstanding.expect_slow(7);
+        outstanding.handed_out(&block_of(pipeline, 2), Writer::small(8), now);
+        assert!(outstanding.filled(7, true));
+        assert!(!outstanding.filled(8, true));
+        assert_eq!(outstanding.load(Some(pipeline)), 1, "the small block that failed stays open");
+    }
+
+    #[test]
+    fn a_pipeline_is_not_late_where_all_blocks_take_as_long() {
+        let (mut outstanding, mut now) = (Outstanding::default(), Instant::now());
+        let pipeline = PipelineId::random();
+        for id in 0..50 {
+            outstanding.handed_out(&block_of(pipeline, id), Writer::small(1), now);
+            now += 2 * LATE;
+            outstanding.committed(id, 0, now);
+        }
+        outstanding.handed_out(&block_of(pipeline, 50), Writer::small(1), now);
+        assert_eq!(outstanding.late(now + 4 * LATE), []);
+        assert_eq!(outstanding.late(now + 8 * LATE), [pipeline]);
     }
 
     #[test]
@@ -565,13 +657,13 @@ mod tests {
         let (pool, mut outstanding) = (Pool::default(), Outstanding::default());
         let (stuck, then) = (PipelineId::random(), Instant::now());
         pool.add((0..9).map(|id| block_of(stuck, id)).collect(), then);
-        assert_eq!(pool.take(1, Demand::New, 1, &mut outstanding, then).0.len(), 1);
+        assert_eq!(pool.take(1, Demand::New, Writer::small(1), &mut outstanding, then).0.len(), 1);
         let later = then + LATE;
-        assert_eq!(outstanding.late(later, LATE), [stuck]);
-        assert!(pool.take(1, Demand::New, 1, &mut outstanding, later).0.is_empty());
+        assert_eq!(outstanding.late(later), [stuck]);
+        assert!(pool.take(1, Demand::New, Writer::small(1), &mut outstanding, later).0.is_empty());
         pool.shelf.lock().no_other_since = Some(later);
         assert_eq!(
-            pool.take(1, Demand::New, 1, &mut outstanding, later).0.len(),
+            pool.take(1, Demand::New, Writer::small(1), &mut outstanding, later).0.len(),
             1,
             "better than nothing"
         );

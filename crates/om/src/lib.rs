@@ -17,6 +17,7 @@ mod abort;
 mod admin;
 mod allocator;
 mod audit;
+mod balance;
 mod blocks;
 mod cluster;
 mod compaction;

@@ -10,6 +10,7 @@ use hdds_proto::hdds::ContainerBlockId;
 use hdds_types::PipelineId;
 use smallvec::SmallVec;
 
+use crate::balance::{Accounts, SizeClass};
 use crate::blocks::{Allocated, pipeline_of};
 
 /// A block that is not committed for this long is not counted any more: its writer has gone, or
@@ -18,89 +19,174 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Blocks that are remembered; beyond, the oldest are forgotten.
 const BLOCKS_MAX: usize = 65_536;
 
+/// A pipeline with a block that was handed out this long ago, and is not committed, is late.
+pub(crate) const LATE: Duration = Duration::from_millis(500);
+/// Under load, it is late only after so many times the usual duration of such a block.
+const LATE_FACTOR: u32 = 4;
+/// The usual duration is a moving average over about so many blocks.
+const DURATION_SAMPLES: u32 = 16;
+/// Blocks that a pipeline makes up for after it was slow or unavailable.
+const PIPELINE_LAG_BLOCKS_MAX: u64 = 8;
+/// The same for a container within its pipeline.
+const CONTAINER_LAG_BLOCKS_MAX: u64 = 3;
+
 /// The client id that a key was opened with.
 pub(crate) type Session = u64;
+
+/// The recipient of a block.
+#[derive(Clone, Copy)]
+pub(crate) struct Writer {
+    pub session: Session,
+    /// Expected length of the block; 0 if it is unknown.
+    pub bytes: u64,
+}
 
 /// What is on its way.
 #[derive(Default)]
 pub(crate) struct Outstanding {
-    /// By local id: the pipeline, the container, and who got the block.
-    blocks: HashMap<i64, (PipelineId, i64, Session)>,
-    /// The number of open blocks.
-    containers: HashMap<i64, usize>,
+    block_bytes: u64,
+    /// By local id.
+    blocks: HashMap<i64, OpenBlock>,
     /// Local ids of the open blocks.
     sessions: HashMap<Session, SmallVec<[i64; 2]>>,
     /// Oldest first; also those that are committed.
     order: VecDeque<(Instant, i64)>,
     pipelines: HashMap<PipelineId, Load>,
+    pipeline_accounts: Accounts<PipelineId>,
+    container_accounts: Accounts<i64>,
+    accounts_expired: Option<Instant>,
+    /// The usual time until a block is committed, by size class.
+    durations: [Duration; SizeClass::COUNT],
+}
+
+struct OpenBlock {
+    pipeline: PipelineId,
+    container: i64,
+    writer: Writer,
+    since: Instant,
+    is_slow: bool,
 }
 
 #[derive(Default)]
 struct Load {
     open: HashSet<i64>,
-    /// Oldest first; the first one is open.
-    order: VecDeque<(Instant, i64)>,
+    /// By size class, oldest first; the first one is open.
+    order: [VecDeque<(Instant, i64)>; SizeClass::COUNT],
 }
 
 impl Outstanding {
+    pub fn new(block_bytes: u64) -> Self {
+        Self { block_bytes, ..Self::default() }
+    }
+
+    pub fn class(&self, bytes: u64) -> SizeClass {
+        SizeClass::of(bytes, self.block_bytes)
+    }
+
     /// A client gets this block.
-    pub fn handed_out(&mut self, block: &Allocated, session: Session, now: Instant) {
-        let Some(ContainerBlockId { container_id, local_id: id }) = block.container_block_id else {
+    pub fn handed_out(&mut self, block: &Allocated, writer: Writer, now: Instant) {
+        let Some(ContainerBlockId { container_id: container, local_id: id }) =
+            block.container_block_id
+        else {
             return;
         };
         let Some(pipeline) = pipeline_of(block) else { return };
         if self.order.len() >= BLOCKS_MAX
             && let Some((_, oldest)) = self.order.pop_front()
         {
-            self.committed(oldest);
+            self.release(oldest);
         }
-        self.blocks.insert(id, (pipeline, container_id, session));
-        *self.containers.entry(container_id).or_default() += 1;
-        self.sessions.entry(session).or_default().push(id);
+        let class = self.class(writer.bytes);
+        self.blocks
+            .insert(id, OpenBlock { pipeline, container, writer, since: now, is_slow: false });
+        self.pipeline_accounts.open(pipeline, class, writer.bytes, now);
+        self.container_accounts.open(container, class, writer.bytes, now);
+        self.sessions.entry(writer.session).or_default().push(id);
         self.order.push_back((now, id));
         let load = self.pipelines.entry(pipeline).or_default();
         load.open.insert(id);
-        load.order.push_back((now, id));
+        load.order[class as usize].push_back((now, id));
     }
 
-    /// The block with this local id is written, or counts no more.
-    pub fn committed(&mut self, id: i64) {
-        let Some((pipeline, container, session)) = self.blocks.remove(&id) else { return };
-        if let Some(count @ 2..) = self.containers.remove(&container) {
-            self.containers.insert(container, count - 1);
+    /// The block with this local id is written, with so many bytes.
+    pub fn committed(&mut self, id: i64, bytes: u64, now: Instant) {
+        let Some(block) = self.remove(id) else { return };
+        if !block.is_slow {
+            let class = self.class(block.writer.bytes) as usize;
+            // A few blocks that were stuck must not raise the limit much.
+            let took = (now - block.since).min(late_after(self.durations[class]));
+            self.durations[class] =
+                (self.durations[class] * (DURATION_SAMPLES - 1) + took) / DURATION_SAMPLES;
         }
+        self.written(&block, bytes.min(self.block_bytes));
+    }
+
+    /// The block with this local id counts no more.
+    pub fn release(&mut self, id: i64) {
+        self.remove(id);
+    }
+
+    fn written(&mut self, block: &OpenBlock, bytes: u64) {
+        let class = self.class(bytes);
+        self.pipeline_accounts.written(block.pipeline, class, bytes);
+        self.container_accounts.written(block.container, class, bytes);
+    }
+
+    fn remove(&mut self, id: i64) -> Option<OpenBlock> {
+        let block = self.blocks.remove(&id)?;
+        let Writer { session, bytes } = block.writer;
+        let class = self.class(bytes);
+        self.pipeline_accounts.close(block.pipeline, class, bytes);
+        self.container_accounts.close(block.container, class, bytes);
         if let Some(blocks) = self.sessions.get_mut(&session) {
             blocks.retain(|other| *other != id);
             if blocks.is_empty() {
                 self.sessions.remove(&session);
             }
         }
-        let Some(load) = self.pipelines.get_mut(&pipeline) else { return };
-        load.open.remove(&id);
-        while load.order.pop_front_if(|(_, id)| !load.open.contains(id)).is_some() {}
-        if load.open.is_empty() {
-            self.pipelines.remove(&pipeline);
+        if let Some(load) = self.pipelines.get_mut(&block.pipeline) {
+            load.open.remove(&id);
+            let order = &mut load.order[class as usize];
+            while order.pop_front_if(|(_, id)| !load.open.contains(id)).is_some() {}
+            if load.open.is_empty() {
+                self.pipelines.remove(&block.pipeline);
+            }
         }
+        Some(block)
     }
 
     /// The session has ended: none of its blocks will be written any more.
     pub fn ended(&mut self, session: Session) {
         for id in self.sessions.remove(&session).unwrap_or_default() {
-            self.committed(id);
+            self.release(id);
         }
     }
 
-    /// Whether the session has an open block.
-    pub fn is_writing(&self, session: Session) -> bool {
-        self.sessions.contains_key(&session)
+    /// The session asks for another block. Returns whether that means it has filled those that it has.
+    ///
+    /// A client repeats its exclude list until the key ends, so for a large key the list is no sign of a new failure.
+    pub fn filled(&mut self, session: Session, has_exclude_list: bool) -> bool {
+        let is_slow = |id| self.blocks.get(id).is_some_and(|block| block.is_slow);
+        if has_exclude_list && !self.sessions.get(&session).into_iter().flatten().any(is_slow) {
+            return false;
+        }
+        let Some(ids) = self.sessions.remove(&session) else { return false };
+        for id in ids {
+            if let Some(block) = self.remove(id) {
+                self.written(&block, self.block_bytes);
+            }
+        }
+        true
     }
 
     /// The blocks of this session take long to write, so they do not make their pipelines late.
     pub fn expect_slow(&mut self, session: Session) {
         for id in self.sessions.get(&session).into_iter().flatten() {
-            let pipeline = self.blocks.get(id).map(|(pipeline, ..)| pipeline);
-            if let Some(load) = pipeline.and_then(|pipeline| self.pipelines.get_mut(pipeline)) {
-                load.order.retain(|(_, other)| other != id && load.open.contains(other));
+            let Some(block) = self.blocks.get_mut(id) else { continue };
+            block.is_slow = true;
+            let Some(load) = self.pipelines.get_mut(&block.pipeline) else { continue };
+            for order in &mut load.order {
+                order.retain(|(_, other)| other != id && load.open.contains(other));
             }
         }
     }
@@ -110,10 +196,37 @@ impl Outstanding {
         self.blocks.len()
     }
 
-    /// Open blocks in the container of this one, which are on the same disks.
+    /// Open small blocks of a pipeline.
+    pub fn load(&self, pipeline: Option<PipelineId>) -> usize {
+        pipeline.map_or(0, |id| self.pipeline_accounts.writers(id, SizeClass::Small))
+    }
+
+    /// Open small blocks in the container of this one, which are on the same disks.
     pub fn container_load(&self, block: &Allocated) -> usize {
         let id = block.container_block_id.map(|id| id.container_id);
-        id.and_then(|id| self.containers.get(&id)).copied().unwrap_or(0)
+        id.map_or(0, |id| self.container_accounts.writers(id, SizeClass::Small))
+    }
+
+    /// The pipeline for a block that is not small.
+    pub fn choose_pipeline(
+        &mut self,
+        candidates: &[PipelineId],
+        class: SizeClass,
+        now: Instant,
+    ) -> Option<PipelineId> {
+        let lag = PIPELINE_LAG_BLOCKS_MAX.saturating_mul(class.bytes_max(self.block_bytes));
+        self.pipeline_accounts.choose(candidates, class, lag, now)
+    }
+
+    /// The container for a block that is not small, among those of one pipeline.
+    pub fn choose_container(
+        &mut self,
+        candidates: &[i64],
+        class: SizeClass,
+        now: Instant,
+    ) -> Option<i64> {
+        let lag = CONTAINER_LAG_BLOCKS_MAX.saturating_mul(class.bytes_max(self.block_bytes));
+        self.container_accounts.choose(candidates, class, lag, now)
     }
 
     /// Forgets what takes too long.
@@ -122,31 +235,39 @@ impl Outstanding {
             && (now - since > PATIENCE || !self.blocks.contains_key(&id))
         {
             self.order.pop_front();
-            self.committed(id);
+            self.release(id);
+        }
+        if self.accounts_expired.is_none_or(|then| now - then > PATIENCE) {
+            self.accounts_expired = Some(now);
+            self.pipeline_accounts.expire(now);
+            self.container_accounts.expire(now);
         }
     }
 
-    /// Blocks that are open.
-    pub fn load(&self, pipeline: Option<PipelineId>) -> usize {
-        pipeline.and_then(|id| self.pipelines.get(&id)).map_or(0, |load| load.open.len())
-    }
-
-    /// Whether a block of the pipeline is open for so long.
-    pub fn is_late(&self, pipeline: Option<PipelineId>, now: Instant, limit: Duration) -> bool {
+    /// Whether a block of the pipeline is open for much longer than is usual.
+    pub fn is_late(&self, pipeline: Option<PipelineId>, now: Instant) -> bool {
         let load = pipeline.and_then(|id| self.pipelines.get(&id));
-        load.is_some_and(|load| load.is_late(now, limit))
+        load.is_some_and(|load| {
+            load.order.iter().zip(self.durations).any(|(order, usual)| {
+                order.front().is_some_and(|(since, _)| now - *since >= late_after(usual))
+            })
+        })
     }
 
-    /// The pipelines with a block that is open for so long.
-    pub fn late(&self, now: Instant, limit: Duration) -> Vec<PipelineId> {
-        let late = self.pipelines.iter().filter(|(_, load)| load.is_late(now, limit));
-        late.map(|(id, _)| *id).collect()
+    /// The pipelines that are late.
+    pub fn late(&self, now: Instant) -> Vec<PipelineId> {
+        self.pipelines.keys().copied().filter(|id| self.is_late(Some(*id), now)).collect()
     }
 }
 
-impl Load {
-    fn is_late(&self, now: Instant, limit: Duration) -> bool {
-        self.order.front().is_some_and(|(since, _)| now - *since >= limit)
+fn late_after(usual: Duration) -> Duration {
+    LATE.max(usual * LATE_FACTOR)
+}
+
+#[cfg(test)]
+impl Writer {
+    pub fn small(session: Session) -> Self {
+        Self { session, bytes: 0 }
     }
 }
 
@@ -171,15 +292,15 @@ mod tests {
             ),
         };
         let mut outstanding = Outstanding::default();
-        outstanding.handed_out(&block(1), 7, start);
-        outstanding.handed_out(&block(2), 8, start + Duration::from_secs(1));
+        outstanding.handed_out(&block(1), Writer::small(7), start);
+        outstanding.handed_out(&block(2), Writer::small(8), start + Duration::from_secs(1));
         assert_eq!(outstanding.load(Some(pipeline)), 2);
-        outstanding.committed(1);
-        outstanding.committed(1);
+        outstanding.release(1);
+        outstanding.release(1);
         assert_eq!(outstanding.load(Some(pipeline)), 1);
         let limit = Duration::from_secs(1);
-        assert!(!outstanding.is_late(Some(pipeline), start + limit, limit), "the old one is done");
-        assert!(outstanding.is_late(Some(pipeline), start + 2 * limit, limit));
+        assert!(!outstanding.is_late(Some(pipeline), start + limit), "the old one is done");
+        assert!(outstanding.is_late(Some(pipeline), start + 2 * limit));
         outstanding.expire(start + PATIENCE + 2 * limit);
         assert_eq!(outstanding.load(Some(pipeline)), 0);
         assert!(outstanding.order.is_empty() && outstanding.pipelines.is_empty());
@@ -201,13 +322,13 @@ mod tests {
                     .into(),
                 ),
             };
-            outstanding.handed_out(&block, session, now);
+            outstanding.handed_out(&block, Writer::small(session), now);
         }
-        outstanding.committed(1);
+        outstanding.release(1);
         outstanding.ended(7);
         outstanding.ended(7);
         assert_eq!(outstanding.load(Some(pipeline)), 1, "the other key goes on");
         outstanding.ended(8);
-        assert!(outstanding.late(now + PATIENCE, Duration::ZERO).is_empty());
+        assert!(outstanding.late(now + PATIENCE).is_empty());
     }
 }

@@ -127,7 +127,7 @@ impl<'a> Copy<'a> {
             error => failed(&error.to_string()),
         })?;
         // A paced write says nothing about the latency of its pipeline.
-        pool.committed(&blocks);
+        pool.release(&blocks);
         access.let_write(&process_user(), &mut blocks);
         let block = blocks.pop().ok_or_else(|| failed("SCM returned none"))?;
         let step = Step::allocate(self.key, (self.slot, now_ms()), target, block.clone());
