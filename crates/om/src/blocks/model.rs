@@ -119,7 +119,7 @@ fn run(seed: u64, lengths: &[u64], counts_bytes: bool) -> (f64, f64) {
     (distances.fold(0.0, f64::max), total)
 }
 
-/// Compares with a pool that is told no sizes, and so gives each pipeline equally many writers.
+/// Compares with a pool that gets no sizes, and so gives each pipeline equally many writers.
 fn assert_even(lengths: &[u64]) {
     let mut distances_before = Vec::new();
     for seed in 0..4 {
