@@ -12,8 +12,14 @@ impl Session<'_> {
     pub async fn compare_usage(&self) -> anyhow::Result<()> {
         let admin = &self.cluster.admin;
         let bucket = admin.bucket(VOLUME, &self.bucket).await?;
-        let (keys, has_more) = admin.list_keys(&bucket, "", None, 1000).await?;
+        let (mut keys, has_more) = admin.list_keys(&bucket, "", None, 1000).await?;
         ensure!(!has_more, "a run has few keys");
+        // A tree lists an encrypted object with the size of its plaintext, and the sums have stored sizes.
+        let is_tree = bucket.layout == om_proto::BucketLayoutProto::FileSystemOptimized;
+        for key in keys.iter_mut().filter(|key| is_tree && key.is_file) {
+            let stored = admin.stored_key(VOLUME, &self.bucket, &key.name, false).await?;
+            key.data_size = stored.summary.data_size;
+        }
         let names = keys.iter().map(|key| key.name.as_str());
         let directories: BTreeSet<&str> =
             names.flat_map(|name| name.match_indices('/').map(|(at, _)| &name[..=at])).collect();

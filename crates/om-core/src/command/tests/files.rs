@@ -453,7 +453,7 @@ fn a_page_of_a_level_holds_two_entries_at_least_so_that_a_start_gets_on() {
 }
 
 #[test]
-fn a_folder_has_the_replication_of_its_bucket_where_it_is_listed() {
+fn a_folder_has_the_replication_of_its_bucket() {
     let mut om = fso();
     om.ok(create_directory("d"));
     let replication = hdds_proto::hdds::DefaultReplicationConfig {
@@ -485,7 +485,7 @@ fn a_folder_has_the_replication_of_its_bucket_where_it_is_listed() {
     let listed = page.list_status_response.unwrap().statuses.remove(0).key_info.unwrap();
     assert_eq!(listed.r#type, i32::from(ReplicationType::StandAlone));
     let asked = om.info("d").get_key_info_response.unwrap().key_info.unwrap();
-    assert_eq!(asked.r#type, i32::from(ReplicationType::Ratis));
+    assert_eq!(asked.r#type, i32::from(ReplicationType::StandAlone));
 }
 
 #[test]
