@@ -51,8 +51,8 @@ SETTINGS = {
     "ozone.directory.deleting.service.interval": "2s",
 }
 
-# A Java datanode does not start with segments smaller than its largest request.
-JAVA_SETTINGS: dict[str, object] = {"hdds.container.ratis.segment.size": "64MB"}
+# A Java datanode does not start with segments smaller than its largest request, and keeps 20 GB of each disk free.
+JAVA_SETTINGS: dict[str, object] = {"hdds.container.ratis.segment.size": "64MB", "hdds.datanode.volume.min.free.space": "64MB"}
 
 # With more datanodes than a container needs, what is lost is replaced within a minute, and damage is looked for.
 SPARES = {
