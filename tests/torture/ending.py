@@ -89,8 +89,11 @@ def fsck(place: Place, unreferenced: bool) -> str | None:
         return f"fsck failed: {done.stderr.strip()[-500:]}"
     (place.root / "fsck.json").write_text(done.stdout)
     found = json.loads(done.stdout)
-    is_clean = found["status"] == "HEALTHY" and found["summary"]["unreferencedChecked"]
-    if is_clean or not unreferenced and found["complete"] and not found["keys"]:
+    # Java datanodes show fsck only their block tables, so its report is never complete with them.
+    only_java = bool(place.java and found["problems"]) and all("list their block tables only" in it for it in found["problems"])
+    is_healthy = found["status"] == "HEALTHY" or only_java and not found["keys"] and not found["unreferencedBlocks"]
+    is_clean = is_healthy and found["summary"]["unreferencedChecked"]
+    if is_clean or not unreferenced and (found["complete"] or only_java) and not found["keys"]:
         return None
     return f"fsck reports {found['status']} (see fsck.json): {found['summary']} {found['problems']}"
 
