@@ -29,7 +29,7 @@ VOLATILE = {"ResponseMetadata", "LastModified", "VersionId", "CopySourceVersionI
 SAMPLES = {
     "ACL": "public-read",
     "ChecksumAlgorithm": "SHA1",
-    "ChecksumType": "FULL_OBJECT",
+    "ChecksumType": "COMPOSITE",
     "ContentLength": -1,
     "CopySourceIfModifiedSince": FUTURE,
     "CopySourceIfNoneMatch": "*",
