@@ -50,14 +50,14 @@ impl Daemon {
 pub fn open(directory: &Path, daemon: Daemon) -> anyhow::Result<Backup> {
     let manifest = Manifest::read(directory)?.with_context(|| no_backup(directory))?;
     let mut files = std::collections::BTreeMap::new();
-    for (place, file) in manifest.files(daemon) {
+    for (relative_path, file) in manifest.files(daemon) {
         let path = directory.join(&file.path);
         ensure!(
             file.is_intact(directory, 0)?,
             "the backup is corrupt: {} is missing or has changed",
             path.display()
         );
-        files.insert(place.clone(), path);
+        files.insert(relative_path.clone(), path);
     }
     let Manifest { cluster_id, taken_millis: taken_ms, om_service, .. } = manifest;
     Ok(Backup { cluster_id, taken_ms, om_service, files })

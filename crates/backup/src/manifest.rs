@@ -91,7 +91,9 @@ impl Manifest {
         let is_below = |it: &Path| it.components().all(|part| matches!(part, Component::Normal(_)));
         let mut files = manifest.om.iter().chain(&manifest.scm);
         ensure!(
-            files.all(|(place, file)| is_below(place.as_ref()) && is_below(&file.path)),
+            files
+                .all(|(relative_path, file)| is_below(relative_path.as_ref())
+                    && is_below(&file.path)),
             corrupt()
         );
         Ok(Some(manifest))
@@ -113,11 +115,12 @@ impl Manifest {
 mod tests {
     use super::*;
 
-    fn backup_with(place: &str) -> tempfile::TempDir {
+    fn backup_with(relative_path: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("file"), "rows").unwrap();
         let om =
-            [(place.to_owned(), Stored::of(directory.path(), "file".into(), 0).unwrap())].into();
+            [(relative_path.to_owned(), Stored::of(directory.path(), "file".into(), 0).unwrap())]
+                .into();
         let cluster_id = "CID-1".to_owned();
         let manifest = Manifest {
             format: FORMAT,

@@ -12,7 +12,7 @@ use ozone_daemon::{durable, permissions, properties};
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_http::PageClient;
-use ozone_http::checkpoint::{self, Places};
+use ozone_http::checkpoint::{self, FileMap};
 
 use crate::manifest::{self, Files, Manifest, Stored};
 use crate::{Daemon, now};
@@ -109,11 +109,13 @@ async fn update(
     };
     let (om, of_om) = part(Daemon::OzoneManager, &sources.om).await?;
     let (scm, of_scm) = part(Daemon::Scm, &sources.scm).await?;
-    for (place, file) in om.iter().chain(&scm).filter(|(place, _)| place.ends_with("/VERSION")) {
+    for (relative_path, file) in
+        om.iter().chain(&scm).filter(|(relative_path, _)| relative_path.ends_with("/VERSION"))
+    {
         let pairs = properties::read(&directory.join(&file.path))?.unwrap_or_default();
         ensure!(
             pairs.get("clusterID").is_some_and(|id| id == cluster_id),
-            "the downloaded {place} belongs to another cluster; check the HTTP addresses in the configuration"
+            "the downloaded {relative_path} belongs to another cluster; check the HTTP addresses in the configuration"
         );
     }
     let manifest = Manifest {
@@ -180,19 +182,19 @@ impl Part<'_> {
                 durable::remove(&self.directory.join(&file.path))?;
             }
         }
-        let (source, checkpoint::Fetched { places, received }) =
+        let (source, checkpoint::Fetched { file_map, received }) =
             self.download(client, members, bytes_per_second).await?;
         let unverified = || format!("the checkpoint of {source} failed verification");
-        let transaction = self.verify(&places).with_context(unverified)?;
+        let transaction = self.verify(&file_map).with_context(unverified)?;
         let mut files = Files::new();
-        for (place, path) in places {
+        for (relative_path, path) in file_map {
             let relative = path.strip_prefix(self.directory)?;
             let stored = match intact.get(relative) {
                 // Unless the leader has sent it again.
                 Some(&(file, time)) if time == modified(&path)? => file.clone(),
                 _ => Stored::of(self.directory, relative.to_owned(), hash_rate)?,
             };
-            files.insert(place, stored);
+            files.insert(relative_path, stored);
         }
         let (daemon, bytes) = (self.daemon, files.values().map(|file| file.bytes).sum());
         Ok((files, Taken { daemon, source, transaction, bytes, transferred_bytes: received }))
@@ -228,10 +230,12 @@ impl Part<'_> {
     }
 
     /// Opens the database and reads every block of it. Returns its last transaction.
-    fn verify(&self, places: &Places) -> anyhow::Result<String> {
+    fn verify(&self, file_map: &FileMap) -> anyhow::Result<String> {
         let (links, prefix) = (tempfile::tempdir()?, format!("{}.db/", self.daemon.name()));
-        for (place, path) in places {
-            if let Some(name) = place.strip_prefix(&prefix).filter(|name| !name.contains('/')) {
+        for (relative_path, path) in file_map {
+            if let Some(name) =
+                relative_path.strip_prefix(&prefix).filter(|name| !name.contains('/'))
+            {
                 std::os::unix::fs::symlink(path.canonicalize()?, links.path().join(name))?;
             }
         }

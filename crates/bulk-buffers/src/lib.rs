@@ -236,7 +236,7 @@ mod tests {
     use crate::map::HUGE_PAGE_BYTES;
 
     #[test]
-    fn a_stock_that_nobody_uses_empties_itself() {
+    fn an_unused_pool_empties_itself() {
         let buffers = Buffers::new(8 << 20);
         drop(buffers.take(1).unwrap());
         let is_empty = |_| {

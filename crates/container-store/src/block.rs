@@ -19,7 +19,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::block_range;
 use crate::chunk::SyncPoint;
-use crate::pack::Place;
+use crate::pack::PackLocation;
 use crate::rows::{Database, Rows, decode};
 use crate::tables::{self, BLOCK_DATA, FINALIZE_BLOCKS, LAST_CHUNK_INFO};
 use crate::{ChunkLayout, Code, Container, ContainerStore, Schema, StoreError, is_shared};
@@ -81,13 +81,13 @@ struct Effect {
 /// Where the data of a block are packed: by its row, and from now on.
 #[derive(Clone, Copy, Default)]
 struct Packed {
-    before: Option<Place>,
-    now: Option<Place>,
+    before: Option<PackLocation>,
+    now: Option<PackLocation>,
 }
 
 impl Packed {
     fn growth(self) -> i64 {
-        let bytes = |place: Option<Place>| place.map_or(0, Place::record_bytes);
+        let bytes = |location: Option<PackLocation>| location.map_or(0, PackLocation::record_bytes);
         bytes(self.now) - bytes(self.before)
     }
 }
@@ -126,7 +126,7 @@ impl ContainerStore {
     fn put_together(&self, puts: Vec<Placed>) -> Vec<(usize, Result<CommittedBlock, StoreError>)> {
         let Some((_, first, _)) = puts.first() else { return Vec::new() };
         let first = first.clone();
-        let places = self.pack_fresh(
+        let locations = self.pack_fresh(
             puts.iter().map(|(_, container, put)| (&**container, put.data.block_id.local_id)),
         );
         let database = match self.database_for_puts(&first) {
@@ -137,13 +137,13 @@ impl ContainerStore {
         let mut results = Vec::with_capacity(puts.len());
         let mut batch = PutBatch::new(self, database);
         let mut batch_begins = 0;
-        for ((at, container, put), place) in puts.into_iter().zip(places) {
+        for ((at, container, put), location) in puts.into_iter().zip(locations) {
             if is_incremental(&put.data) {
                 // Reads what earlier puts of this batch may have written.
                 commit(&mut batch, &mut results, batch_begins);
                 batch_begins = results.len();
             }
-            let result = place.and_then(|place| batch.add(&container, put, place));
+            let result = location.and_then(|location| batch.add(&container, put, location));
             if let Err(error) = &result
                 && !is_shared(error.code)
             {
@@ -369,7 +369,7 @@ impl<'a> PutBatch<'a> {
         &mut self,
         container: &Arc<Container>,
         put: PutBlock,
-        fresh: Option<Place>,
+        fresh: Option<PackLocation>,
     ) -> Result<CommittedBlock, StoreError> {
         container.check_writable()?;
         if let Some(error) = self.failed.get(&container.id()) {
@@ -401,7 +401,7 @@ impl<'a> PutBatch<'a> {
         let stored = if is_first { None } else { rows.raw(BLOCK_DATA, local_id)? };
         let mut packed = Packed::default();
         if container.layout() == ChunkLayout::Packed {
-            packed.before = stored.as_deref().and_then(Place::of_row);
+            packed.before = stored.as_deref().and_then(PackLocation::of_row);
             if let Some(row) = stored.as_deref().filter(|_| packed.before.is_some())
                 && is_incremental(&data)
             {
@@ -411,12 +411,12 @@ impl<'a> PutBatch<'a> {
                 (data.size, data.chunks) = (Some(sum(&chunks)), chunks);
             }
             // Chunks that were written since it was packed are in its file.
-            let has_file = |place: &Place| {
+            let has_file = |location: &PackLocation| {
                 let file = container.host().metadata(&container.block_path(local_id));
-                file.is_ok_and(|file| file.len >= place.size.unsigned_abs())
+                file.is_ok_and(|file| file.len >= location.size.unsigned_abs())
             };
-            let place = fresh.or(packed.before.filter(|place| !has_file(place)));
-            packed.now = place.filter(|place| Some(place.size) == data.size);
+            let location = fresh.or(packed.before.filter(|location| !has_file(location)));
+            packed.now = location.filter(|location| Some(location.size) == data.size);
         }
         if !data.chunks.is_empty() && packed.now.is_none() {
             self.store.finish_block(container, &data, eof)?;

@@ -31,7 +31,7 @@ pub(crate) struct BlockIo {
     /// Pieces of at least this many bytes pass the page cache by; `None`: none do.
     direct_bytes_min: Option<usize>,
     /// The file system knows no other way than the page cache.
-    refused: AtomicBool,
+    unsupported: AtomicBool,
     buffers: Buffers,
 }
 
@@ -91,7 +91,7 @@ impl BlockIo {
         Self {
             host,
             direct_bytes_min: threshold.map(|bytes| bytes.max(PAGE_BYTES)),
-            refused: AtomicBool::new(false),
+            unsupported: AtomicBool::new(false),
             buffers,
         }
     }
@@ -107,7 +107,7 @@ impl BlockIo {
             let (pages, _) = data.split_at(data.len() / PAGE_BYTES * PAGE_BYTES);
             done = match self.write_pages(direct, pages, offset) {
                 Ok(written) => written,
-                Err(error) if self.is_refusal(&error, &file.path) => 0,
+                Err(error) if self.is_unsupported(&error, &file.path) => 0,
                 Err(error) => return Err(error),
             };
         }
@@ -168,23 +168,23 @@ impl BlockIo {
         match read {
             Ok(read) if read >= skip + len => Ok(Some(buffer.freeze().slice(skip..skip + len))),
             Ok(_) => Err(io::ErrorKind::UnexpectedEof.into()),
-            Err(error) if self.is_refusal(&error, path) => Ok(None),
+            Err(error) if self.is_unsupported(&error, path) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     fn is_large(&self, len: usize) -> bool {
         self.direct_bytes_min.is_some_and(|least| len >= least)
-            && !self.refused.load(Ordering::Relaxed)
+            && !self.unsupported.load(Ordering::Relaxed)
     }
 
     /// Whether the file system cannot do this at all; then it is not asked again.
-    fn is_refusal(&self, error: &io::Error, path: &Path) -> bool {
-        let refusal = matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP));
-        if refusal && !self.refused.swap(true, Ordering::Relaxed) {
+    fn is_unsupported(&self, error: &io::Error, path: &Path) -> bool {
+        let unsupported = matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP));
+        if unsupported && !self.unsupported.swap(true, Ordering::Relaxed) {
             tracing::info!(path = %path.display(), %error, "direct I/O is not available on this volume; using the page cache");
         }
-        refusal
+        unsupported
     }
 }
 
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_refuses_is_used_through_the_page_cache() {
+    fn a_file_system_that_rejects_is_used_through_the_page_cache() {
         let directory = tempfile::tempdir().unwrap();
         let io = io_over(DIRECT_BYTES_MIN);
         let file = BlockFile::open(
@@ -373,9 +373,9 @@ mod tests {
         // As if the open had been refused, and as if the first write was.
         file.direct.set(None).ok().unwrap();
         io.write(&file, &[7; 64 << 10], 0).unwrap();
-        assert!(io.is_refusal(&io::Error::from_raw_os_error(libc::EINVAL), &file.path));
+        assert!(io.is_unsupported(&io::Error::from_raw_os_error(libc::EINVAL), &file.path));
         assert!(!io.is_large(64 << 10));
-        assert!(!io.is_refusal(&io::Error::from_raw_os_error(libc::ENOSPC), &file.path));
+        assert!(!io.is_unsupported(&io::Error::from_raw_os_error(libc::ENOSPC), &file.path));
         io.write(&file, &[8; 64 << 10], 64 << 10).unwrap();
         let read = io.read(&file.path, 0, 128 << 10).unwrap();
         assert!(read[..64 << 10] == [7; 64 << 10] && read[64 << 10..] == [8; 64 << 10]);

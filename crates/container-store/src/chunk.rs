@@ -314,7 +314,7 @@ impl ContainerStore {
         let read = container.volume().block_io.read(&path, offset, len as usize);
         if read.is_err()
             && container.layout() == ChunkLayout::Packed
-            && container.rows_without_waiting()?.place(local_id)?.is_some()
+            && container.rows_without_waiting()?.location(local_id)?.is_some()
         {
             // A sweep has packed it meanwhile.
             return self.read_packed(container, local_id, offset, len);
@@ -340,14 +340,14 @@ impl ContainerStore {
             _ => self.read_chunk(container, chunk.local_id, info.offset, info.len)?,
         };
         chunk_checksum::verify(&info.checksum_data, 0, &data).map_err(|error| {
-            let place = format!(
+            let location = format!(
                 "{} of block {} at {}+{}",
                 container.chunks_dir().display(),
                 chunk.local_id,
                 info.offset,
                 info.len
             );
-            StoreError::new(Code::ChecksumMismatch, format!("{place}: checksum: {error}"))
+            StoreError::new(Code::ChecksumMismatch, format!("{location}: checksum: {error}"))
         })?;
         Ok(data)
     }
@@ -419,7 +419,7 @@ mod tests {
     };
 
     #[test]
-    fn a_write_waits_until_a_disk_that_refuses_is_well_again() {
+    fn a_write_waits_until_a_disk_that_rejects_is_well_again() {
         let dir = tempfile::tempdir().unwrap();
         let volume = VolumeSettings {
             root: dir.path().join("disk"),
@@ -427,7 +427,7 @@ mod tests {
             reserved_bytes: None,
         };
         let settings = StoreSettings {
-            fault_patience: Duration::from_secs(3600),
+            fault_timeout: Duration::from_secs(3600),
             min_free_fraction: 0.0,
             min_free_hard_fraction: 0.0,
             container_bytes_max: 1 << 20,
@@ -443,16 +443,16 @@ mod tests {
         let write = ChunkWrite { local_id: 7, info, data: Bytes::from_static(b"hello") };
 
         // No new file can be made on the disk.
-        let places = [container.chunks_dir(), container.volume().checks_dir()];
-        let aside = |place: &Path| place.with_extension("aside");
-        places.iter().for_each(|place| fs::rename(place, aside(place)).unwrap());
+        let locations = [container.chunks_dir(), container.volume().checks_dir()];
+        let aside = |location: &Path| location.with_extension("aside");
+        locations.iter().for_each(|location| fs::rename(location, aside(location)).unwrap());
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| store.write_chunk(&container, &write));
             while !container.volume().is_in_trouble() {
                 assert!(!writer.is_finished(), "it did not wait");
                 std::thread::yield_now();
             }
-            places.iter().for_each(|place| fs::rename(aside(place), place).unwrap());
+            locations.iter().for_each(|location| fs::rename(aside(location), location).unwrap());
             writer.join().unwrap().unwrap();
         });
         assert_eq!(store.read_chunk(&container, 7, 0, 5).unwrap(), "hello");

@@ -11,11 +11,11 @@ use ozone_host::Host;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashSet;
 
-use crate::care::undecodable_count;
 use crate::committed::Committed;
 use crate::descriptor::Descriptor;
 use crate::own_database::OwnDatabase;
 use crate::rows::{Database, Rows};
+use crate::scanner::undecodable_count;
 use crate::schema::Keys;
 use crate::seal::LogEnd;
 use crate::sync::Unsynced;

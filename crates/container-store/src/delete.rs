@@ -17,8 +17,8 @@ use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
 
-use crate::care::tree;
 use crate::rows::{Deletion, Rows, UNCOMMITTED_TRANSACTION};
+use crate::scanner::tree;
 use crate::tables::{self, DELETE_TXNS};
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, block,
@@ -295,11 +295,11 @@ impl ContainerStore {
                 // A reconciliation has brought its commit.
                 continue;
             }
-            let place =
-                rows.place(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed);
-            removed.files += usize::from(place.is_none());
-            removed.packed_bytes += place.map_or(0, |place| place.record_bytes());
-            let last = if place.is_some() { None } else { rows.last_chunk(*local_id)? };
+            let location =
+                rows.location(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed);
+            removed.files += usize::from(location.is_none());
+            removed.packed_bytes += location.map_or(0, |location| location.record_bytes());
+            let last = if location.is_some() { None } else { rows.last_chunk(*local_id)? };
             let committed = block.iter().chain(&last).map(|data| block::sum(&data.chunks));
             // Also a packed block may have a file: one that an interrupted sweep or an abandoned write left.
             let file_bytes = self.remove_block_files(container, *local_id, block.as_ref())?;

@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn another_kind_of_container_or_database_is_refused_by_name() {
+    fn another_kind_of_container_or_database_is_rejected_by_name() {
         for (from, to) in [("RocksDB", "LevelDB"), (": KeyValueContainer\n", ": Other\n")] {
             let text = sample().to_text().replace(from, to);
             let error = Descriptor::parse(Path::new("x"), &text, false).unwrap_err();
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn genuine_descriptors_verify_and_are_written_again_byte_for_byte() {
+    fn java_descriptors_verify_and_are_written_again_byte_for_byte() {
         let texts = [
             include_str!("../../../golden/datanode/3.container"),
             include_str!("../../../golden/datanode/7.container"),

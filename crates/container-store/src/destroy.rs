@@ -27,7 +27,7 @@ use ozone_host::{Host, parent};
 use crate::container::Presence;
 use crate::create::is_bare;
 use crate::descriptor::Descriptor;
-use crate::pack::{self, Place};
+use crate::pack::{self, PackLocation};
 use crate::packing::verify_record;
 use crate::rows::Rows;
 use crate::{
@@ -270,7 +270,7 @@ pub(crate) fn packs(
 ) -> Result<(), StoreError> {
     let mut named = None;
     rows.visit_rows(None, |local_id, row| {
-        named = Place::of_row(row).filter(|it| numbers.contains(&it.pack)).map(|_| local_id);
+        named = PackLocation::of_row(row).filter(|it| numbers.contains(&it.pack)).map(|_| local_id);
         if named.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     let local_id = named.unwrap_or_default();
@@ -385,7 +385,7 @@ fn has_data(container: &Container) -> bool {
     let (host, is_sealed) = (container.host(), container.last_log_term().is_some());
     host.entries(&container.chunks_dir()).iter().any(|entry| {
         let is_empty = host.metadata(&entry.path).is_ok_and(|it| it.len == 0);
-        !(is_empty || is_sealed && crate::care::block_of(entry).is_some())
+        !(is_empty || is_sealed && crate::scanner::block_of(entry).is_some())
     })
 }
 

@@ -116,18 +116,18 @@ impl Inventory<'_> {
 
     /// The part of a pack from the block's data on, or the block's own file.
     fn packed(&mut self, local_id: i64) -> Result<FileFacts, StoreError> {
-        let Some(place) = self.rows.place(local_id)? else {
+        let Some(location) = self.rows.location(local_id)? else {
             return facts(&self.container.block_path(local_id));
         };
-        let end = place.end();
-        let pack = match self.packs.entry(place.pack) {
+        let end = location.end();
+        let pack = match self.packs.entry(location.pack) {
             Entry::Occupied(known) if known.get().bytes >= end => *known.get(),
             entry => {
-                let path = pack::path(&self.container.chunks_dir(), place.pack);
+                let path = pack::path(&self.container.chunks_dir(), location.pack);
                 *entry.insert_entry(facts(&path)?).get()
             }
         };
-        Ok(FileFacts { bytes: pack.bytes.saturating_sub(place.offset), ..pack })
+        Ok(FileFacts { bytes: pack.bytes.saturating_sub(location.offset), ..pack })
     }
 
     /// The chunk files up to the first that is short, taken together.

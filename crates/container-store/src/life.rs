@@ -9,7 +9,7 @@ use ozone_db::{Batch, Durability};
 use crate::committed::Committed;
 use crate::state::InvalidStep;
 use crate::{
-    Code, Container, ContainerStore, ReplicaEvent, ReplicaState, StoreError, care, tables,
+    Code, Container, ContainerStore, ReplicaEvent, ReplicaState, StoreError, scanner, tables,
 };
 
 impl ContainerStore {
@@ -165,7 +165,7 @@ impl ContainerStore {
                 return Ok(());
             }
             None => match self.verify_blocks(container) {
-                Err(error) if care::is_corruption(&error) => error.message,
+                Err(error) if scanner::is_corruption(&error) => error.message,
                 verified => return verified,
             },
         };

@@ -257,9 +257,9 @@ mod tests {
         });
         let all = OwnDatabases::new(open);
         let health = Health::new(&Host::default(), dir.path(), Duration::ZERO);
-        let place = |n| dir.path().join(format!("{n}-dn-container.db"));
+        let location = |n| dir.path().join(format!("{n}-dn-container.db"));
         let databases: Vec<_> =
-            (0..3 * OPEN_MAX).map(|n| all.at(place(n), Schema::Two, health.clone())).collect();
+            (0..3 * OPEN_MAX).map(|n| all.at(location(n), Schema::Two, health.clone())).collect();
         databases.iter().for_each(|database| database.create().unwrap());
         assert_eq!(all.count(), OPEN_MAX);
         let held = databases[0].open().unwrap();
@@ -321,10 +321,10 @@ mod tests {
     #[test]
     fn rows_that_cannot_be_made_durable_keep_every_flush_from_succeeding() {
         let dir = tempfile::tempdir().unwrap();
-        let refuses = Arc::new(AtomicBool::new(false));
-        let told = refuses.clone();
+        let fails = Arc::new(AtomicBool::new(false));
+        let flag = fails.clone();
         let open: OpenDatabase =
-            Arc::new(move |_: &Path, _: &[&'static str]| Ok(Arc::new(Stubborn(told.clone()))));
+            Arc::new(move |_: &Path, _: &[&'static str]| Ok(Arc::new(Stubborn(flag.clone()))));
         let all = OwnDatabases::new(open);
         let health = Health::new(&Host::default(), dir.path(), Duration::ZERO);
         let database = all.at(dir.path().join("1-dn-container.db"), Schema::One, health);
@@ -332,10 +332,10 @@ mod tests {
         let store = database.open().unwrap();
         database.write(store.as_ref(), Batch::default(), Durability::Logged).unwrap();
         drop(store);
-        refuses.store(true, Ordering::SeqCst);
+        fails.store(true, Ordering::SeqCst);
         database.close();
         all.flush().unwrap_err();
-        refuses.store(false, Ordering::SeqCst);
+        fails.store(false, Ordering::SeqCst);
         all.flush().unwrap();
         database.close();
         assert_eq!(all.count(), 0);

@@ -33,7 +33,7 @@ const EXTENSION: &str = "pack";
 
 /// Where the data of a packed block are, as its row has it.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Place {
+pub struct PackLocation {
     /// Bytes of the block: a field of `BlockData`.
     #[prost(int64, tag = "5")]
     pub size: i64,
@@ -45,11 +45,11 @@ pub struct Place {
     pub pack: u32,
 }
 
-impl Place {
+impl PackLocation {
     /// From a row; `None` where the block has a file.
     pub fn of_row(row: &[u8]) -> Option<Self> {
         // A row that does not decode is told of by whoever needs the rest of it.
-        Self::decode(row).ok().filter(|place| place.offset > 0)
+        Self::decode(row).ok().filter(|location| location.offset > 0)
     }
 
     /// Puts it behind an encoded `BlockData`, which may not tell its size.
@@ -96,27 +96,27 @@ impl Pack {
     }
 
     /// Adds a block. What a failed attempt leaves is overwritten by the next.
-    pub fn append(&mut self, local_id: i64, data: &[u8]) -> io::Result<Place> {
-        let place = self.place_behind(0, data);
-        self.write(&record(local_id, data)).map(|()| place)
+    pub fn append(&mut self, local_id: i64, data: &[u8]) -> io::Result<PackLocation> {
+        let location = self.location_after(0, data);
+        self.write(&record(local_id, data)).map(|()| location)
     }
 
     /// Adds several with one write.
-    fn append_all(&mut self, blocks: &[(i64, Bytes)]) -> io::Result<Vec<Place>> {
+    fn append_all(&mut self, blocks: &[(i64, Bytes)]) -> io::Result<Vec<PackLocation>> {
         let bytes = blocks.iter().map(|(_, data)| HEADER_BYTES as usize + data.len()).sum();
-        let (mut records, mut places) =
+        let (mut records, mut locations) =
             (Vec::with_capacity(bytes), Vec::with_capacity(blocks.len()));
         for (local_id, data) in blocks {
-            places.push(self.place_behind(records.len(), data));
+            locations.push(self.location_after(records.len(), data));
             put_record(&mut records, *local_id, data);
         }
-        self.write(&records).map(|()| places)
+        self.write(&records).map(|()| locations)
     }
 
     /// Where a block comes to lie behind so many bytes that are not written yet.
-    fn place_behind(&self, bytes: usize, data: &[u8]) -> Place {
+    fn location_after(&self, bytes: usize, data: &[u8]) -> PackLocation {
         let size = i64::try_from(data.len()).unwrap_or(i64::MAX);
-        Place { size, offset: self.end + bytes as u64 + HEADER_BYTES, pack: self.number }
+        PackLocation { size, offset: self.end + bytes as u64 + HEADER_BYTES, pack: self.number }
     }
 
     fn write(&mut self, records: &[u8]) -> io::Result<()> {
@@ -130,10 +130,10 @@ impl Pack {
     }
 
     /// Writes a record again where its row has it.
-    fn rewrite(&mut self, place: Place, record: &[u8]) -> io::Result<()> {
+    fn rewrite(&mut self, location: PackLocation, record: &[u8]) -> io::Result<()> {
         self.is_synced = false;
-        self.file.write_all_at(record, place.record_offset())?;
-        self.end = self.end.max(place.end());
+        self.file.write_all_at(record, location.record_offset())?;
+        self.end = self.end.max(location.end());
         Ok(())
     }
 
@@ -168,7 +168,11 @@ pub(crate) struct OpenPacks {
 
 impl OpenPacks {
     /// Writes blocks, and returns where they are.
-    pub fn append(&self, container: &Container, blocks: &[(i64, Bytes)]) -> io::Result<Vec<Place>> {
+    pub fn append(
+        &self,
+        container: &Container,
+        blocks: &[(i64, Bytes)],
+    ) -> io::Result<Vec<PackLocation>> {
         self.newest(container)?.lock().append_all(blocks)
     }
 
@@ -176,17 +180,17 @@ impl OpenPacks {
     pub fn rewrite(
         &self,
         container: &Container,
-        place: Place,
+        location: PackLocation,
         local_id: i64,
         data: &[u8],
     ) -> io::Result<()> {
         let (record, newest) = (record(local_id, data), self.newest(container)?);
         let mut newest = newest.lock();
-        if newest.number == place.pack {
-            return newest.rewrite(place, &record);
+        if newest.number == location.pack {
+            return newest.rewrite(location, &record);
         }
-        let mut older = Pack::open(container.host(), &container.chunks_dir(), place.pack)?;
-        older.rewrite(place, &record).and_then(|()| older.sync())
+        let mut older = Pack::open(container.host(), &container.chunks_dir(), location.pack)?;
+        older.rewrite(location, &record).and_then(|()| older.sync())
     }
 
     fn newest(&self, container: &Container) -> io::Result<Arc<Mutex<Pack>>> {
@@ -268,10 +272,10 @@ mod tests {
     fn a_row_with_a_place_is_the_same_block_to_java() {
         let block = BlockData { size: Some(5), ..BlockData::default() };
         let mut row = block.encode_to_vec();
-        assert_eq!(Place::of_row(&row), None);
-        let place = Place { size: 5, offset: 1 << 33, pack: 2 };
-        place.append_to(&mut row);
-        assert_eq!(Place::of_row(&row), Some(place));
+        assert_eq!(PackLocation::of_row(&row), None);
+        let location = PackLocation { size: 5, offset: 1 << 33, pack: 2 };
+        location.append_to(&mut row);
+        assert_eq!(PackLocation::of_row(&row), Some(location));
         assert_eq!(BlockData::decode(row.as_slice()).unwrap(), block);
     }
 
@@ -284,8 +288,8 @@ mod tests {
         io::Write::write_all(&mut &torn, b"OZP1\0\0").unwrap();
         let second = Pack::open(&Host::default(), chunks, 0).unwrap().append(8, b"again").unwrap();
         let content = fs::read(path(chunks, 0)).unwrap();
-        for (place, data) in [(first, b"hello"), (second, b"again")] {
-            assert_eq!(&content[place.offset as usize..][..place.size as usize], data);
+        for (location, data) in [(first, b"hello"), (second, b"again")] {
+            assert_eq!(&content[location.offset as usize..][..location.size as usize], data);
         }
         assert_eq!(number_of(&path(chunks, 0)), Some(0));
     }

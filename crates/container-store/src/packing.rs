@@ -12,7 +12,7 @@ use ozone_db::{Batch, Durability};
 use prost::Message;
 
 use crate::chunk::SyncPoint;
-use crate::pack::{self, PACKED_BYTES_MAX, Pack, Place};
+use crate::pack::{self, PACKED_BYTES_MAX, Pack, PackLocation};
 use crate::rows::{Rows, decode};
 use crate::tables::{self, BLOCK_DATA};
 use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, PutBlock, StoreError, destroy};
@@ -26,7 +26,7 @@ const STEP_BYTES: i64 = 8 << 20;
 struct Moving {
     local_id: i64,
     block: BlockData,
-    place: Place,
+    location: PackLocation,
 }
 
 impl Container {
@@ -115,13 +115,13 @@ impl ContainerStore {
             return Ok(());
         }
         container.check_writable()?;
-        let Some(place) = container.rows()?.place(local_id)? else { return Ok(()) };
+        let Some(location) = container.rows()?.location(local_id)? else { return Ok(()) };
         let (volume, path) = (container.volume(), container.block_path(local_id));
         // By a rename, since nothing would tell a torn copy from a whole one.
         let temporary = volume.scratch_dir().join(format!("{}-{local_id}.block", container.id()));
         let copy = || {
             container.host().create_dir_all(&volume.scratch_dir())?;
-            container.host().replace(&path, &temporary, &read_place(container, place)?)
+            container.host().replace(&path, &temporary, &read_location(container, location)?)
         };
         volume.persist(copy).map_err(|error| self.write_failed(container, &path, &error))
     }
@@ -130,7 +130,7 @@ impl ContainerStore {
     pub(crate) fn pack_fresh<'a>(
         &self,
         blocks: impl ExactSizeIterator<Item = (&'a Container, i64)>,
-    ) -> Vec<Result<Option<Place>, StoreError>> {
+    ) -> Vec<Result<Option<PackLocation>, StoreError>> {
         let mut outcomes = vec![Ok(None); blocks.len()];
         let mut together = BTreeMap::new();
         for (at, (container, local_id)) in blocks.enumerate() {
@@ -149,7 +149,7 @@ impl ContainerStore {
             });
             for (number, at) in positions.into_iter().enumerate() {
                 outcomes[at] =
-                    written.as_ref().map(|places| Some(places[number])).map_err(Clone::clone);
+                    written.as_ref().map(|locations| Some(locations[number])).map_err(Clone::clone);
             }
         }
         outcomes
@@ -173,9 +173,9 @@ impl ContainerStore {
             return Ok(());
         }
         let (volume, ChunkWrite { local_id, info, data }) = (container.volume(), write);
-        match rows.place(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed) {
-            Some(place) => volume
-                .persist(|| volume.open_packs.rewrite(container, place, *local_id, data))
+        match rows.location(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed) {
+            Some(location) => volume
+                .persist(|| volume.open_packs.rewrite(container, location, *local_id, data))
                 .map_err(|error| self.write_failed(container, &container.chunks_dir(), &error)),
             None => {
                 self.put_bytes(container, *local_id, info, data, SyncPoint::Snapshot)?;
@@ -202,12 +202,14 @@ impl ContainerStore {
         let (rows, ChunkWrite { local_id, data, .. }) = (container.rows()?, write);
         let block = rows.block(*local_id)?;
         let block = block.filter(|row| row.block_id.block_commit_sequence_id > Some(index));
-        let (Some(block), Some(place)) = (block, rows.place(*local_id)?) else { return Ok(false) };
+        let (Some(block), Some(location)) = (block, rows.location(*local_id)?) else {
+            return Ok(false);
+        };
         // Otherwise a later entry has rewritten the chunk.
-        if place.size.unsigned_abs() == data.len() as u64 && has_checksums_of(&block, data) {
+        if location.size.unsigned_abs() == data.len() as u64 && has_checksums_of(&block, data) {
             let volume = container.volume();
             volume
-                .persist(|| volume.open_packs.rewrite(container, place, *local_id, data))
+                .persist(|| volume.open_packs.rewrite(container, location, *local_id, data))
                 .map_err(|error| self.write_failed(container, &container.chunks_dir(), &error))?;
         }
         // The power cut may have torn that file too.
@@ -224,20 +226,22 @@ impl ContainerStore {
     ) -> Result<Bytes, StoreError> {
         let mut before = None;
         loop {
-            let Some(place) = container.rows_without_waiting()?.place(local_id)? else {
+            let Some(location) = container.rows_without_waiting()?.location(local_id)? else {
                 return self.read_block_file(container, local_id, offset, len);
             };
-            let path = pack::path(&container.chunks_dir(), place.pack);
-            let read = if offset.saturating_add(len) > place.size.cast_unsigned() {
+            let path = pack::path(&container.chunks_dir(), location.pack);
+            let read = if offset.saturating_add(len) > location.size.cast_unsigned() {
                 Err(io::ErrorKind::UnexpectedEof.into())
             } else {
-                container.volume().block_io.read(&path, place.offset + offset, len as usize)
+                container.volume().block_io.read(&path, location.offset + offset, len as usize)
             };
             match read {
                 Ok(data) => return Ok(data),
                 // The pack was written anew since its row was read.
-                Err(error) if error.kind() == io::ErrorKind::NotFound && before != Some(place) => {
-                    before = Some(place);
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound && before != Some(location) =>
+                {
+                    before = Some(location);
                 }
                 Err(error) => {
                     return Err(self.read_failed(container, &path, offset, len, &error));
@@ -268,11 +272,11 @@ impl ContainerStore {
         self.each_packed(container, rows, |moving| {
             let mut pack = Pack::open(host, &chunks, next).map_err(fail)?;
             let mut batch = Batch::default();
-            for Moving { local_id, block, place } in moving {
-                let data = read_place(container, place).map_err(fail)?;
-                let place = pack.append(local_id, &data).map_err(fail)?;
-                left += place.record_bytes();
-                rows.put_block(&mut batch, local_id, &block, Some(place));
+            for Moving { local_id, block, location } in moving {
+                let data = read_location(container, location).map_err(fail)?;
+                let location = pack.append(local_id, &data).map_err(fail)?;
+                left += location.record_bytes();
+                rows.put_block(&mut batch, local_id, &block, Some(location));
             }
             pack.sync().map_err(fail)?;
             rows.database.write(batch, Durability::Logged)
@@ -305,8 +309,8 @@ impl ContainerStore {
         self.each_packed(container, &rows, |moving| {
             let mut batch = Batch::default();
             count += moving.len() as u64;
-            for Moving { local_id, block, place } in moving {
-                let data = read_place(container, place).map_err(fail)?;
+            for Moving { local_id, block, location } in moving {
+                let data = read_location(container, location).map_err(fail)?;
                 let path = container.block_path(local_id);
                 container.write_unsynced(|| container.host().write(&path, &data)).map_err(fail)?;
                 rows.put_block(&mut batch, local_id, &block, None);
@@ -325,7 +329,7 @@ impl ContainerStore {
 
     /// Removes pack offsets from the rows of a container that has no packs. Releases up to data format 2 imported them with a
     /// replica; they would count as soon as it got a pack.
-    pub(crate) fn remove_foreign_places(
+    pub(crate) fn remove_foreign_locations(
         &self,
         container: &Container,
         rows: &Rows<'_>,
@@ -356,17 +360,16 @@ impl ContainerStore {
         let is_gone = |kind| matches!(kind, io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound);
         let rows = container.rows().map_err(io::Error::other)?;
         let shown = self.each_packed(container, &rows, |moving| {
-            let shown =
-                moving.into_iter().try_for_each(|Moving { local_id, place, .. }| match read_place(
-                    container, place,
-                ) {
+            let shown = moving.into_iter().try_for_each(|Moving { local_id, location, .. }| {
+                match read_location(container, location) {
                     Err(error) if is_unhealthy && is_gone(error.kind()) => Ok(()),
                     data => show(local_id, &data?),
-                });
+                }
+            });
             shown.map_err(|error| {
-                let told = StoreError::io("failed to read packed blocks".to_owned(), &error);
+                let store_error = StoreError::io("failed to read packed blocks".to_owned(), &error);
                 failure = Some(error);
-                told
+                store_error
             })
         });
         shown.map_err(|error| failure.unwrap_or_else(|| io::Error::other(error)))
@@ -387,16 +390,18 @@ impl ContainerStore {
                     return ControlFlow::Continue(());
                 }
                 last = Some(local_id);
-                let Some(place) = Place::of_row(row) else { return ControlFlow::Continue(()) };
+                let Some(location) = PackLocation::of_row(row) else {
+                    return ControlFlow::Continue(());
+                };
                 match BlockData::decode(row) {
-                    Ok(block) => moving.push(Moving { local_id, block, place }),
+                    Ok(block) => moving.push(Moving { local_id, block, location }),
                     Err(error) => {
                         let id = container.id();
                         failure = Some(format!("block {local_id} of container {id}: {error}"));
                         return ControlFlow::Break(());
                     }
                 }
-                bytes += place.record_bytes();
+                bytes += location.record_bytes();
                 if bytes < STEP_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
             if let Some(message) = failure {
@@ -412,10 +417,10 @@ impl ContainerStore {
 }
 
 /// The data of a packed block.
-pub(crate) fn read_place(container: &Container, place: Place) -> io::Result<Bytes> {
-    let path = pack::path(&container.chunks_dir(), place.pack);
-    let len = usize::try_from(place.size).map_err(|_| io::ErrorKind::UnexpectedEof)?;
-    container.volume().block_io.read(&path, place.offset, len)
+pub(crate) fn read_location(container: &Container, location: PackLocation) -> io::Result<Bytes> {
+    let path = pack::path(&container.chunks_dir(), location.pack);
+    let len = usize::try_from(location.size).map_err(|_| io::ErrorKind::UnexpectedEof)?;
+    container.volume().block_io.read(&path, location.offset, len)
 }
 
 /// Whether the pack holds the record that the row of a block names, with the right checksums.
@@ -424,12 +429,12 @@ pub(crate) fn verify_record(
     rows: &Rows<'_>,
     local_id: i64,
 ) -> Result<bool, StoreError> {
-    let (Some(block), Some(place)) = (rows.block(local_id)?, rows.place(local_id)?) else {
+    let (Some(block), Some(location)) = (rows.block(local_id)?, rows.location(local_id)?) else {
         return Ok(false);
     };
-    let path = pack::path(&container.chunks_dir(), place.pack);
-    let len = usize::try_from(place.record_bytes()).unwrap_or(0).min(2 * PACKED_BYTES_MAX);
-    let record = match container.volume().block_io.read(&path, place.record_offset(), len) {
+    let path = pack::path(&container.chunks_dir(), location.pack);
+    let len = usize::try_from(location.record_bytes()).unwrap_or(0).min(2 * PACKED_BYTES_MAX);
+    let record = match container.volume().block_io.read(&path, location.record_offset(), len) {
         Ok(record) => record,
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) =>
@@ -440,7 +445,7 @@ pub(crate) fn verify_record(
             return Err(StoreError::io(format!("failed to read {}", path.display()), &error));
         }
     };
-    let data = &record[len.saturating_sub(place.size.unsigned_abs() as usize)..];
+    let data = &record[len.saturating_sub(location.size.unsigned_abs() as usize)..];
     Ok(record == pack::record(local_id, data) && has_checksums_of(&block, data))
 }
 
@@ -454,8 +459,8 @@ fn has_checksums_of(block: &BlockData, data: &[u8]) -> bool {
 }
 
 /// A row of the block table without its pack offset, which means nothing on another datanode.
-pub(crate) fn without_place(row: &[u8]) -> Result<Vec<u8>, StoreError> {
-    match Place::of_row(row) {
+pub(crate) fn without_location(row: &[u8]) -> Result<Vec<u8>, StoreError> {
+    match PackLocation::of_row(row) {
         Some(_) if !planted!(PackOffsetsTravel) => Ok(decode(BLOCK_DATA, row)?.encode_to_vec()),
         _ => Ok(row.to_vec()),
     }
@@ -463,9 +468,9 @@ pub(crate) fn without_place(row: &[u8]) -> Result<Vec<u8>, StoreError> {
 
 impl Rows<'_> {
     /// Where a block is packed, if it is.
-    pub(crate) fn place(&self, local_id: i64) -> Result<Option<Place>, StoreError> {
+    pub(crate) fn location(&self, local_id: i64) -> Result<Option<PackLocation>, StoreError> {
         let row = self.raw(BLOCK_DATA, local_id)?;
-        Ok(row.and_then(|row| Place::of_row(&row)))
+        Ok(row.and_then(|row| PackLocation::of_row(&row)))
     }
 
     /// Inserts or replaces a block.
@@ -474,11 +479,11 @@ impl Rows<'_> {
         batch: &mut Batch,
         local_id: i64,
         block: &BlockData,
-        place: Option<Place>,
+        location: Option<PackLocation>,
     ) {
         let mut row = block.encode_to_vec();
-        if let Some(place) = place {
-            place.append_to(&mut row);
+        if let Some(location) = location {
+            location.append_to(&mut row);
         }
         self.put(batch, BLOCK_DATA, local_id, row);
     }

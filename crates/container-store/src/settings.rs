@@ -55,7 +55,7 @@ pub struct StoreSettings {
     pub absent_dirs: Vec<PathBuf>,
     /// `ozonide.datanode.disk.fault.patience`, 20 s: how long writes wait for a disk that refuses before it
     /// is given up.
-    pub fault_patience: Duration,
+    pub fault_timeout: Duration,
     /// Layout of the datanode's metadata: nothing is written that a datanode of that layout does not know.
     pub layout: u32,
     /// `ozone.metadata.dirs`: where the database of witnessed containers lives.
@@ -99,7 +99,7 @@ impl StoreSettings {
             metadata,
             database_dirs: Vec::new(),
             absent_dirs: Vec::new(),
-            fault_patience: Duration::from_secs(20),
+            fault_timeout: Duration::from_secs(20),
             layout: LAYOUT_VERSION,
             container_bytes_max: 5 << 30,
             host: Host::default(),
@@ -143,9 +143,9 @@ impl StoreSettings {
         let default = Self::new(volumes, metadata);
         Ok(Self {
             database_dirs: database_dirs.into_iter().map(|(_, location)| location.path).collect(),
-            fault_patience: conf.duration(
+            fault_timeout: conf.duration(
                 "ozonide.datanode.disk.fault.patience",
-                default.fault_patience,
+                default.fault_timeout,
                 Unit::Milliseconds,
             )?,
             container_bytes_max: conf

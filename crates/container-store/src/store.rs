@@ -78,7 +78,7 @@ impl ContainerStore {
         changes: StateChanges,
     ) -> Result<Self, OpenError> {
         let witness_path = settings.metadata.join("witnessed_container.db");
-        let health = Health::forgiving(&settings.host, &settings.metadata, settings.fault_patience);
+        let health = Health::forgiving(&settings.host, &settings.metadata, settings.fault_timeout);
         let witness = Database::open(witness_path, tables::WITNESS, open_database, health)
             .map_err(OpenError::Witness)?;
         let mut store = Self {

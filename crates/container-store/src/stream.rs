@@ -15,16 +15,18 @@ impl ContainerStore {
     /// The container takes no writes or has a file for each chunk; the block is committed already.
     pub fn begin_stream(&self, container: &Container, local_id: i64) -> Result<(), StoreError> {
         container.check_writable()?;
-        let refused = |why: String| Err(StoreError::new(Code::UnsupportedRequest, why));
+        let unsupported = |why: String| Err(StoreError::new(Code::UnsupportedRequest, why));
         if container.layout() == ChunkLayout::FilePerChunk {
-            return refused(format!(
+            return unsupported(format!(
                 "container {} has the FILE_PER_CHUNK layout, which does not support streaming writes",
                 container.id()
             ));
         }
         self.ensure_on_disk(container)?;
         match stored_block(&container.rows()?, local_id)? {
-            Some(_) => refused(format!("block {local_id} is already written: allocate another")),
+            Some(_) => {
+                unsupported(format!("block {local_id} is already written: allocate another"))
+            }
             None => Ok(()),
         }
     }

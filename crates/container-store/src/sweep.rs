@@ -91,7 +91,7 @@ impl ContainerStore {
         let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
         if container.layout() != ChunkLayout::Packed {
             if !planted!(PackOffsetsTravel) {
-                self.remove_foreign_places(container, &rows)?;
+                self.remove_foreign_locations(container, &rows)?;
             }
             container.set_packed(true).map_err(fail)?;
         }
@@ -99,15 +99,15 @@ impl ContainerStore {
         let mut bytes = container.counters.packed_bytes.load(Ordering::Acquire);
         let (mut batch, mut packed) = (Batch::default(), Vec::new());
         for &local_id in blocks {
-            let before = rows.place(local_id)?;
+            let before = rows.location(local_id)?;
             let is_trusted = before.is_some() && planted!(PackOffsetsTravel);
             if !is_trusted && !verify_record(container, &rows, local_id)? {
                 let Some((block, data)) = sound_block(container, &rows, local_id)? else {
                     continue;
                 };
-                let place = pack.append(local_id, &data).map_err(fail)?;
-                bytes += place.record_bytes() - before.map_or(0, |it| it.record_bytes());
-                rows.put_block(&mut batch, local_id, &block, Some(place));
+                let location = pack.append(local_id, &data).map_err(fail)?;
+                bytes += location.record_bytes() - before.map_or(0, |it| it.record_bytes());
+                rows.put_block(&mut batch, local_id, &block, Some(location));
             }
             packed.push(local_id);
         }
@@ -130,7 +130,7 @@ fn small_files(container: &Container) -> io::Result<Vec<i64>> {
     let host = container.host();
     for entry in host.read_dir(&container.chunks_dir())? {
         if host.metadata(&entry.path).is_ok_and(|file| file.len <= PACKED_BYTES_MAX as u64) {
-            blocks.extend(crate::care::block_of(&entry));
+            blocks.extend(crate::scanner::block_of(&entry));
         }
     }
     blocks.sort_unstable();

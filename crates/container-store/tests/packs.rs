@@ -223,26 +223,26 @@ fn unpacked_containers_are_as_java_has_them() {
 }
 
 #[test]
-fn a_damaged_block_in_a_pack_is_found_and_mended() {
+fn a_corrupt_block_in_a_pack_is_found_and_repaired() {
     let (one, two) = (Node::new(), Node::new());
-    let (damaged, sound) = (start(&one), start(&two));
-    let (here, there) = (filled(&damaged, ID), filled(&sound, ID));
+    let (corrupt, sound) = (start(&one), start(&two));
+    let (here, there) = (filled(&corrupt, ID), filled(&sound, ID));
     let pack: &Path = &here.dir().join("chunks/0.pack");
     let mut content_of_pack = fs::read(pack).unwrap();
     // Data of block 2 begin after block 1 and two headers.
     content_of_pack[16 + 300 + 16 + 5] ^= 1;
     fs::write(pack, content_of_pack).unwrap();
-    let Scanned::Damaged(text) = damaged.scan_data(&here, &|_| true).unwrap() else { panic!() };
+    let Scanned::Corrupt(text) = corrupt.scan_data(&here, &|_| true).unwrap() else { panic!() };
     assert!(text.contains("block 2"), "{text}");
     let block = sound.get_block(&there, &block_id(ID, 2)).unwrap();
     let data: Bytes = sound.read_chunk(&there, 2, 0, 600).unwrap();
-    damaged.mend_block(&here, &block, &[(block.chunks[0].clone(), data)]).unwrap();
-    assert_whole(&damaged, &here, 1..=BLOCKS);
-    assert!(Arc::ptr_eq(&damaged.get(ID).unwrap(), &here));
+    corrupt.repair_block(&here, &block, &[(block.chunks[0].clone(), data)]).unwrap();
+    assert_whole(&corrupt, &here, 1..=BLOCKS);
+    assert!(Arc::ptr_eq(&corrupt.get(ID).unwrap(), &here));
 }
 
 #[test]
-fn small_files_of_a_closed_container_are_packed_unless_they_are_damaged_or_unknown() {
+fn small_files_of_a_closed_container_are_packed_unless_they_are_corrupt_or_unknown() {
     let node = Node::new();
     let store = node.start("dn-1");
     let (container, _) = store.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap();

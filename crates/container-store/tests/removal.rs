@@ -229,7 +229,7 @@ fn an_interrupted_repair_does_not_raise_the_bcsid() {
     let repair = |local_id| {
         let block = peer.get_block(&there, &block_id(ID, local_id)).unwrap();
         let chunks = [(block.chunks[0].clone(), content(local_id).into())];
-        behind.mend_block(&here, &block, &chunks).unwrap();
+        behind.repair_block(&here, &block, &chunks).unwrap();
     };
     repair(BLOCKS);
     assert_eq!(here.bcsid(), 1);

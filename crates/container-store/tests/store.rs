@@ -228,7 +228,7 @@ fn a_repeated_put_changes_nothing_and_a_batch_counts_each_new_block_once() {
 }
 
 #[test]
-fn puts_that_do_not_add_up_are_refused_one_by_one() {
+fn puts_that_do_not_add_up_are_rejected_one_by_one() {
     let node = Node::new();
     let store = node.start();
     let container = container(&store);
@@ -297,21 +297,21 @@ fn closed_containers_take_no_writes_and_keep_their_state_over_a_restart() {
         store.quasi_close(&container).unwrap();
         store.close_container(&container).unwrap();
         store.close_container(&container).unwrap();
-        let refused = store.write_chunk(&container, &chunk(3, 0, b"x")).unwrap_err();
-        assert_eq!(refused.code, Code::ClosedContainerIo);
+        let rejected = store.write_chunk(&container, &chunk(3, 0, b"x")).unwrap_err();
+        assert_eq!(rejected.code, Code::ClosedContainerIo);
     }
     let store = node.start();
     let container = store.get(CONTAINER).unwrap();
     assert_eq!(container.state(), ReplicaState::Closed);
     store.mark_unhealthy(&container, "test").unwrap();
-    let refused = store.write_chunk(&container, &chunk(3, 0, b"x")).unwrap_err();
-    assert_eq!(refused.code, Code::ContainerUnhealthy);
+    let rejected = store.write_chunk(&container, &chunk(3, 0, b"x")).unwrap_err();
+    assert_eq!(rejected.code, Code::ContainerUnhealthy);
     use container_replica_proto::State as S;
     assert_eq!(node.states(), [S::Open, S::Closing, S::QuasiClosed, S::Closed, S::Unhealthy]);
 }
 
 #[test]
-fn a_damaged_container_takes_no_writes_even_if_its_descriptor_cannot_say_so() {
+fn a_corrupt_container_takes_no_writes_even_if_its_descriptor_cannot_say_so() {
     let node = Node::new();
     let store = node.start();
     write_block(&store, 7, b"hello", 1);
@@ -397,7 +397,7 @@ fn a_container_whose_creation_was_interrupted_is_created_in_the_same_place() {
 }
 
 #[test]
-fn a_full_disk_refuses_new_containers_and_a_read_only_directory_refuses_files() {
+fn a_full_disk_rejects_new_containers_and_a_read_only_directory_rejects_files() {
     let node = Node::new();
     let mut settings = node.settings();
     settings.min_free_bytes = u64::MAX;
@@ -420,7 +420,7 @@ fn a_full_disk_refuses_new_containers_and_a_read_only_directory_refuses_files() 
 }
 
 #[test]
-fn a_disk_that_fails_two_checks_is_given_up_with_its_containers() {
+fn a_volume_that_fails_two_checks_is_marked_failed_with_its_containers() {
     let node = Node::new();
     let store = node.start();
     write_block(&store, 1, b"data", 5);
@@ -470,7 +470,7 @@ fn noted_deletions_are_carried_out_once_the_container_is_closed() {
 }
 
 #[test]
-fn finalized_blocks_refuse_puts_also_after_a_restart() {
+fn finalized_blocks_reject_puts_also_after_a_restart() {
     let node = Node::new();
     {
         let store = node.start();

@@ -12,10 +12,10 @@ use ozone_daemon::stop;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use crate::copy::Scrubber;
 use crate::heartbeat::capacity::{Capacity, Thresholds};
 use crate::heartbeat::reports;
 use crate::node::{Node, Services};
+use crate::replication::Scrubber;
 
 /// How often it is looked whether a disk was given up.
 const LOSS_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,12 +41,12 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     });
     every(node, services, settings.disk_check_interval, |node, services| {
         if let Some(lost) = services.store.check_volumes() {
-            tell_loss(node, services, &lost);
+            report_volume_failure(node, services, &lost);
         }
     });
     every(node, services, LOSS_INTERVAL, |node, services| {
         if let Some(lost) = services.store.drop_lost() {
-            tell_loss(node, services, &lost);
+            report_volume_failure(node, services, &lost);
         }
     });
     every(node, services, LOSS_INTERVAL, |_, services| services.store.check_suspect_volumes());
@@ -61,8 +61,8 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
         leave_slow_logs(node, services, slow)
     });
     report_capacity_changes(node, services);
-    let scrubber = Mutex::new(Scrubber::new(settings.copies.recovering_timeout));
-    every(node, services, settings.copies.scrub_interval, move |_, services| {
+    let scrubber = Mutex::new(Scrubber::new(settings.replication.recovering_timeout));
+    every(node, services, settings.replication.scrub_interval, move |_, services| {
         scrubber.lock().run(&services.store, Instant::now());
     });
     every(node, services, IDLE_INTERVAL, |_, services| services.store.close_idle_databases());
@@ -110,7 +110,7 @@ fn report_capacity_changes(node: &Arc<Node>, services: &Arc<Services>) {
 
 /// A disk was given up with these containers: SCM hears how the disks are, and is asked to close the pipelines
 /// that were writing there. Without any disk the datanode ends (`MutableVolumeSet.hasEnoughVolumes`).
-fn tell_loss(node: &Node, services: &Services, lost: &[Arc<Container>]) {
+fn report_volume_failure(node: &Node, services: &Services, lost: &[Arc<Container>]) {
     node.outbox.report_node_now();
     let open = lost.iter().filter(|container| container.state().takes_writes());
     let pipelines: BTreeSet<&str> = open.map(|container| container.origin_pipeline()).collect();

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_genuine_file_is_read() {
+    fn a_java_file_is_read() {
         let text = include_str!("../../../golden/datanode/datanode.id");
         let identity = Identity::parse(text).unwrap();
         assert_eq!(identity.id.to_string(), "9e2a6c2c-63bd-4fd1-b240-21bbd3834ecf");
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_a_crash_emptied_or_cut_is_written_anew_from_the_disks() {
+    fn a_file_that_a_crash_emptied_or_cut_is_rewritten_from_the_disks() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("datanode.id");
         let first = load(&path, &[]).unwrap();

@@ -23,7 +23,7 @@ const LAYOUT_SHARED_DATABASE: u32 = 4;
 
 /// What else tells about the layout, where the file does not.
 #[derive(Debug)]
-pub struct Surroundings<'a> {
+pub struct LayoutHints<'a> {
     /// The datanode; Java writes its id for the cluster's until it has reached an SCM.
     pub datanode: &'a str,
     /// Directories of `hdds.datanode.dir`.
@@ -38,7 +38,7 @@ pub struct Surroundings<'a> {
 ///
 /// # Errors
 /// The directory belongs to another cluster or to a newer datanode, or cannot be read or written.
-pub fn open(metadata: &Path, cluster_id: &str, around: &Surroundings<'_>) -> anyhow::Result<u32> {
+pub fn open(metadata: &Path, cluster_id: &str, around: &LayoutHints<'_>) -> anyhow::Result<u32> {
     let path = file(metadata);
     let shown = path.display();
     let text = match fs::read(&path) {
@@ -126,7 +126,7 @@ fn write(
 
 /// The layout that the disks show, rather too old than too new: SCM has an old one finalized. Nothing on them
 /// is a first start (`DatanodeLayoutStorage`).
-fn evidence(around: &Surroundings<'_>) -> u32 {
+fn evidence(around: &LayoutHints<'_>) -> u32 {
     let folders = |dir: &Path| -> Vec<PathBuf> {
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
         entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect()
@@ -181,9 +181,9 @@ pub async fn finalize(node: &Arc<Node>, services: &Arc<Services>) {
 mod tests {
     use super::*;
 
-    struct Place(tempfile::TempDir);
+    struct TestDir(tempfile::TempDir);
 
-    impl Place {
+    impl TestDir {
         fn open(&self, cluster_id: &str) -> anyhow::Result<u32> {
             self.open_in(cluster_id, None)
         }
@@ -191,7 +191,7 @@ mod tests {
         fn open_in(&self, cluster_id: &str, cluster_layout: Option<u32>) -> anyhow::Result<u32> {
             let disks = [self.0.path().join("d1")];
             let databases = [self.0.path().join("ssd")];
-            let around = Surroundings {
+            let around = LayoutHints {
                 datanode: "dn-1",
                 disks: &disks,
                 databases: &databases,
@@ -210,48 +210,48 @@ mod tests {
     const VERSION: &str = "dnlayoutversion/VERSION";
 
     #[test]
-    fn a_directory_of_another_cluster_or_a_newer_datanode_is_refused() {
-        let place = Place(tempfile::tempdir().unwrap());
-        assert_eq!(place.open("CID-1").unwrap(), LAYOUT_VERSION);
-        assert_eq!(place.open("CID-1").unwrap(), LAYOUT_VERSION);
-        assert!(place.open("CID-2").is_err());
-        place.write(VERSION, "clusterID=CID-1\nlayoutVersion=11\n");
-        assert!(place.open("CID-1").is_err());
+    fn a_directory_of_another_cluster_or_a_newer_datanode_is_rejected() {
+        let dir = TestDir(tempfile::tempdir().unwrap());
+        assert_eq!(dir.open("CID-1").unwrap(), LAYOUT_VERSION);
+        assert_eq!(dir.open("CID-1").unwrap(), LAYOUT_VERSION);
+        assert!(dir.open("CID-2").is_err());
+        dir.write(VERSION, "clusterID=CID-1\nlayoutVersion=11\n");
+        assert!(dir.open("CID-1").is_err());
     }
 
     #[test]
     fn the_layout_of_an_older_version_stays_until_it_is_finalized() {
-        let place = Place(tempfile::tempdir().unwrap());
-        place.write(VERSION, "cTime=7\nclusterID=CID-1\nnodeType=DATANODE\nlayoutVersion=0\n");
-        assert_eq!(place.open("CID-1").unwrap(), 0);
-        store(place.0.path(), "CID-1", LAYOUT_VERSION).unwrap();
-        assert_eq!(place.open("CID-1").unwrap(), LAYOUT_VERSION);
-        let text = fs::read_to_string(place.0.path().join(VERSION)).unwrap();
+        let dir = TestDir(tempfile::tempdir().unwrap());
+        dir.write(VERSION, "cTime=7\nclusterID=CID-1\nnodeType=DATANODE\nlayoutVersion=0\n");
+        assert_eq!(dir.open("CID-1").unwrap(), 0);
+        store(dir.0.path(), "CID-1", LAYOUT_VERSION).unwrap();
+        assert_eq!(dir.open("CID-1").unwrap(), LAYOUT_VERSION);
+        let text = fs::read_to_string(dir.0.path().join(VERSION)).unwrap();
         assert!(text.contains("cTime=7"), "{text}");
     }
 
     #[test]
     fn a_java_datanode_that_never_reached_its_scm_has_its_own_id_for_the_clusters() {
-        let place = Place(tempfile::tempdir().unwrap());
-        place.write(VERSION, "clusterID=dn-1\nlayoutVersion=10\n");
-        assert_eq!(place.open("CID-1").unwrap(), 10);
-        assert!(place.open("CID-2").is_err(), "now it has a cluster");
+        let dir = TestDir(tempfile::tempdir().unwrap());
+        dir.write(VERSION, "clusterID=dn-1\nlayoutVersion=10\n");
+        assert_eq!(dir.open("CID-1").unwrap(), 10);
+        assert!(dir.open("CID-2").is_err(), "now it has a cluster");
     }
 
     #[test]
     fn a_missing_or_torn_file_follows_from_the_disks() {
-        let place = Place(tempfile::tempdir().unwrap());
-        place.write("d1/hdds/VERSION", "clusterID=CID-1\n");
-        assert_eq!(place.open("CID-1").unwrap(), 0, "datanodes before the first layout wrote none");
+        let dir = TestDir(tempfile::tempdir().unwrap());
+        dir.write("d1/hdds/VERSION", "clusterID=CID-1\n");
+        assert_eq!(dir.open("CID-1").unwrap(), 0, "datanodes before the first layout wrote none");
         for torn in ["", "#date\nclusterID=CI", "clusterID=CID-1\nlayoutVersion=1", "\0\0\0"] {
-            place.write(VERSION, torn);
-            assert_eq!(place.open("CID-1").unwrap(), 0, "{torn:?}");
+            dir.write(VERSION, torn);
+            assert_eq!(dir.open("CID-1").unwrap(), 0, "{torn:?}");
         }
-        place.write("ssd/db/CID-1/DS-1/container.db/CURRENT", "");
-        place.write(VERSION, "");
-        assert_eq!(place.open("CID-1").unwrap(), LAYOUT_SHARED_DATABASE);
-        place.write(VERSION, "clusterID=CID-1\nlayoutVersion=10");
-        assert_eq!(place.open("CID-1").unwrap(), 10, "an editor left out the last line break");
+        dir.write("ssd/db/CID-1/DS-1/container.db/CURRENT", "");
+        dir.write(VERSION, "");
+        assert_eq!(dir.open("CID-1").unwrap(), LAYOUT_SHARED_DATABASE);
+        dir.write(VERSION, "clusterID=CID-1\nlayoutVersion=10");
+        assert_eq!(dir.open("CID-1").unwrap(), 10, "an editor left out the last line break");
     }
 
     #[test]
@@ -259,21 +259,21 @@ mod tests {
         for (has_database, cluster, expected) in
             [(true, 10, 10), (true, 7, 7), (true, 2, 4), (true, 99, 10), (false, 10, 0)]
         {
-            let place = Place(tempfile::tempdir().unwrap());
-            place.write("d1/hdds/VERSION", "clusterID=CID-1\n");
+            let dir = TestDir(tempfile::tempdir().unwrap());
+            dir.write("d1/hdds/VERSION", "clusterID=CID-1\n");
             if has_database {
-                place.write("d1/hdds/CID-1/DS-1/container.db/CURRENT", "");
+                dir.write("d1/hdds/CID-1/DS-1/container.db/CURRENT", "");
             }
-            assert_eq!(place.open_in("CID-1", Some(cluster)).unwrap(), expected);
-            assert_eq!(place.open_in("CID-1", Some(10)).unwrap(), expected, "a stored layout wins");
+            assert_eq!(dir.open_in("CID-1", Some(cluster)).unwrap(), expected);
+            assert_eq!(dir.open_in("CID-1", Some(10)).unwrap(), expected, "a stored layout wins");
         }
     }
 
     #[test]
     fn a_datanode_that_lost_its_metadata_stays_in_the_cluster_of_its_disks() {
-        let place = Place(tempfile::tempdir().unwrap());
-        place.write("d1/hdds/VERSION", "clusterID=CID-1\n");
-        assert!(place.open("CID-2").is_err());
-        place.open("CID-1").unwrap();
+        let dir = TestDir(tempfile::tempdir().unwrap());
+        dir.write("d1/hdds/VERSION", "clusterID=CID-1\n");
+        assert!(dir.open("CID-2").is_err());
+        dir.open("CID-1").unwrap();
     }
 }

@@ -12,8 +12,6 @@
 
 mod authorization;
 mod background;
-pub mod care;
-pub mod copy;
 mod diagnosis;
 pub mod disk_balancer;
 pub mod dispatch;
@@ -30,6 +28,8 @@ pub mod pipeline;
 mod raft_logs;
 mod readiness;
 mod reconfig;
+pub mod replication;
+pub mod scanner;
 mod security;
 pub mod settings;
 pub mod unpack;

@@ -153,8 +153,8 @@ pub fn register(registry: &Registry, node: &Arc<Node>) {
         heartbeats.counter("LateCommands", seen.commands.late.get());
         let Some(services) = seen.services() else { return };
         services.dispatcher.metrics.collect(records, services.store.deletion_backlog());
-        seen.copies.collect(records);
-        seen.care.collect(records);
+        seen.replication.collect(records);
+        seen.scanner.collect(records);
         seen.disk_balancer.collect(records);
         volumes(records, &seen, &services);
         services.raft.collect(records);

@@ -25,8 +25,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::background;
-use crate::care::{self, CareMetrics};
-use crate::copy::{self, Copies};
 use crate::disk_balancer::{self, DiskBalancer};
 use crate::dispatch::Dispatcher;
 use crate::grpc;
@@ -34,10 +32,12 @@ use crate::heartbeat::commands::Commands;
 use crate::heartbeat::{Leadership, Outbox};
 use crate::identity::Identity;
 use crate::known_volumes::{self, KnownVolumes};
-use crate::layout::{self, Surroundings};
+use crate::layout::{self, LayoutHints};
 use crate::metrics::HeartbeatMetrics;
 use crate::pipeline::Pipelines;
 use crate::pipeline::stream::Streams;
+use crate::replication::{self, ReplicationSupervisor};
+use crate::scanner::{self, ScannerMetrics};
 use crate::security::Security;
 use crate::settings::DatanodeSettings;
 
@@ -61,7 +61,7 @@ pub struct Services {
     /// `CID-<uuid>`.
     pub cluster_id: String,
     /// Where other datanodes send and fetch copies.
-    pub copies_port: u16,
+    pub replication_port: u16,
     /// Where blocks are streamed to, if they can be.
     pub streams_port: Option<u16>,
     /// Where operators call, if they can.
@@ -101,9 +101,9 @@ pub struct Node {
     /// What SCM ordered.
     pub commands: Commands,
     /// Copies of containers that it sends or fetches.
-    pub copies: Copies,
+    pub replication: ReplicationSupervisor,
     /// What became of the data that it looked at.
-    pub care: CareMetrics,
+    pub scanner: ScannerMetrics,
     /// Keeps its disks evenly full.
     pub disk_balancer: DiskBalancer,
     /// Blocks that one run of the block deleting service removes at most.
@@ -147,8 +147,8 @@ impl Node {
     ) -> anyhow::Result<Self> {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         Ok(Self {
-            copies: Copies::new(settings.copies.clone()),
-            care: CareMetrics::default(),
+            replication: ReplicationSupervisor::new(settings.replication.clone()),
+            scanner: ScannerMetrics::default(),
             disk_balancer: DiskBalancer::new(settings.disk_balancer.clone()),
             block_deleting_limit: AtomicUsize::new(settings.store.deletions_per_round_max),
             block_deleting_interval: Interval::new(settings.block_deleting_interval),
@@ -221,8 +221,8 @@ impl Node {
         logs.retain(|log| !volumes.is_absent(log));
         anyhow::ensure!(!logs.is_empty(), "every volume with Raft logs is empty; check the mounts");
         // Ports first: once Raft runs, the disks stay open, and a second attempt could not lock them.
-        let copies = self.listen_for_copies().await?;
-        let copies_port = copies.local_addr()?.port();
+        let replication = self.listen_for_copies().await?;
+        let replication_port = replication.local_addr()?.port();
         let streams = self.listen_for_streams().await?;
         disk_balancer::check_port(self).await?;
         let (store, layout) = self.open_disks(cluster_id, cluster_layout, volumes).await?;
@@ -241,11 +241,11 @@ impl Node {
             Some(security) => security.port(peers),
             None => Ok(None),
         };
-        let (for_clients, for_copies) = (port(Peers::Anybody)?, port(Peers::Daemons)?);
+        let (for_clients, for_replication) = (port(Peers::Anybody)?, port(Peers::Daemons)?);
         let raft = MultiRaft::start(raft_settings, pipelines).await?;
         self.restrict_directories().await?;
         let services = Arc::new(Services {
-            copies_port,
+            replication_port,
             streams_port: streams
                 .as_ref()
                 .map(TcpListener::local_addr)
@@ -276,17 +276,17 @@ impl Node {
             self.tasks.spawn(served);
         }
         let settings = &self.settings;
-        self.tasks.spawn(copy::serve(
-            copies,
-            for_copies,
+        self.tasks.spawn(replication::serve(
+            replication,
+            for_replication,
             Addressee::cluster(cluster_id),
             services.store.clone(),
-            &self.copies,
+            &self.replication,
             settings.store.container_bytes_max,
             self.stop.clone(),
         ));
         background::start(self, &services);
-        care::start(self, &services);
+        scanner::start(self, &services);
         let _ = services.operators.set(disk_balancer::start(self, &services).await?);
         tracing::info!(cluster = cluster_id, address = %self.address, "datanode is serving requests");
         Ok(self.services.get_or_init(|| services).clone())
@@ -312,7 +312,7 @@ impl Node {
 
     /// Several datanodes may share a host without having a word about this port, which older versions did not open.
     async fn listen_for_copies(&self) -> anyhow::Result<TcpListener> {
-        let settings = &self.settings.copies;
+        let settings = &self.settings.replication;
         let on = |port| SocketAddr::from((self.settings.bind_address, port));
         let listening = TcpListener::bind(on(settings.port)).await;
         match listening {
@@ -361,7 +361,7 @@ impl Node {
         let datanode = self.identity.lock().id.to_string();
         let (outbox, open_database) = (self.outbox.clone(), self.open_database.clone());
         let opened = tokio::task::spawn_blocking(move || {
-            let around = Surroundings {
+            let around = LayoutHints {
                 datanode: &datanode,
                 disks: &settings.disks(),
                 databases: &settings.store.database_dirs,

@@ -10,8 +10,8 @@ use ozone_config::{Configuration, Unit};
 use ozone_reconfig::{Property, Reconfigurable};
 use parking_lot::Mutex;
 
-use crate::copy::{Copies, STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT};
 use crate::node::Node;
+use crate::replication::{ReplicationSupervisor, STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT};
 
 /// As in Java Ozone, a datanode ignores this key at its start, but a change of it replaces
 /// `hdds.datanode.block.deleting.service.interval` until the next start.
@@ -68,7 +68,7 @@ impl Reconfigurable for Handler {
 
     fn apply(&self, values: Values, conf: &Configuration) {
         let Some(node) = self.node.upgrade() else { return };
-        Copies::set_streams_max(&node, values.streams_max);
+        ReplicationSupervisor::set_streams_max(&node, values.streams_max);
         node.block_deleting_limit.store(values.deleting_limit, Ordering::Relaxed);
         let interval = values.deleting_interval;
         if self.interval.lock().replace(interval) != Some(interval) {

@@ -51,7 +51,7 @@ pub struct Security {
     /// How its clients of SCM log in.
     pub login: Option<ClientSecurity>,
     /// What the port for operators asks.
-    pub door: Option<Arc<ServerSecurity>>,
+    pub server_security: Option<Arc<ServerSecurity>>,
     pub admins: Administrators,
     scm: ScmSecurityClient,
     store: Store,
@@ -73,7 +73,7 @@ impl Security {
         let host = &settings.host_name;
         let Some(security) = SecuritySettings::read(conf)? else {
             // Rejects service ACLs, which would not be enforced.
-            return SecuritySettings::door(conf, Daemon::Datanode, host, &RULES, None)
+            return SecuritySettings::server_security(conf, Daemon::Datanode, host, &RULES, None)
                 .map(|_| None);
         };
         let scm = ScmSecurityClient::from_conf(conf, Daemon::Datanode)?;
@@ -84,7 +84,13 @@ impl Security {
             secrets: SecretKeySource::new(scm.clone(), &security),
             credentials: Credentials::default(),
             login: ClientSecurity::read(conf)?,
-            door: SecuritySettings::door(conf, Daemon::Datanode, host, &RULES, None)?,
+            server_security: SecuritySettings::server_security(
+                conf,
+                Daemon::Datanode,
+                host,
+                &RULES,
+                None,
+            )?,
             scm,
             store: Store::new(&settings.security_directory.join(FOLDER), Files::read(conf)?),
             user,
@@ -193,7 +199,8 @@ impl Security {
     /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
     pub async fn check(&self, request: &Request) -> Result<(), StoreError> {
         let Some(needed) = self.needed(request)? else { return Ok(()) };
-        let read = Presented::read(request.encoded_token.as_deref(), &needed).map_err(refused)?;
+        let read =
+            Presented::read(request.encoded_token.as_deref(), &needed).map_err(token_error)?;
         let key = match read.key().filter(|_| needed != Needed::Any) {
             Some(id) => self.key(id).await,
             None => None,
@@ -207,7 +214,8 @@ impl Security {
     /// As there.
     pub fn check_now(&self, request: &Request) -> Result<(), StoreError> {
         let Some(needed) = self.needed(request)? else { return Ok(()) };
-        let read = Presented::read(request.encoded_token.as_deref(), &needed).map_err(refused)?;
+        let read =
+            Presented::read(request.encoded_token.as_deref(), &needed).map_err(token_error)?;
         let key = read.key().filter(|_| needed != Needed::Any).and_then(|id| {
             self.secrets.known().get(id).or_else(|| {
                 let runtime = Handle::try_current().ok()?;
@@ -243,7 +251,7 @@ impl Security {
     }
 }
 
-fn refused(why: String) -> StoreError {
+fn token_error(why: String) -> StoreError {
     let message = format!("BLOCK_TOKEN_VERIFICATION_FAILED for null: {why}");
     StoreError::new(Code::BlockTokenVerificationFailed, message)
 }
@@ -254,9 +262,9 @@ fn verify(
     needed: &Needed,
     request: &Request,
 ) -> Result<(), StoreError> {
-    token.check(key, needed, now_ms()).map_err(refused)?;
+    token.check(key, needed, now_ms()).map_err(token_error)?;
     match needed {
-        Needed::Block(block, _) => authorization::check_scope(request, *block).map_err(refused),
+        Needed::Block(block, _) => authorization::check_scope(request, *block).map_err(token_error),
         Needed::Container(_) | Needed::Any => Ok(()),
     }
 }

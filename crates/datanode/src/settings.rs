@@ -14,11 +14,11 @@ use ozone_daemon::directories::{metadata_directory, security_directory};
 use ozone_daemon::{location, permissions};
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
-use crate::care::CareSettings;
-use crate::copy::{Compression, CopySettings, STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT};
 use crate::disk_balancer::BalancerSettings;
 use crate::identity::Identity;
 use crate::raft_logs;
+use crate::replication::{Compression, ReplicationSettings, STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT};
+use crate::scanner::ScannerSettings;
 
 /// Where the listeners open; 0 lets the system choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,9 +67,9 @@ pub struct DatanodeSettings {
     /// Disks and containers.
     pub store: StoreSettings,
     /// Copies of containers between datanodes.
-    pub copies: CopySettings,
+    pub replication: ReplicationSettings,
     /// `hdds.container.scrub.*`.
-    pub care: CareSettings,
+    pub scanner: ScannerSettings,
     /// `hdds.datanode.disk.balancer.*`.
     pub disk_balancer: BalancerSettings,
     /// How other datanodes are asked for blocks.
@@ -191,8 +191,8 @@ impl DatanodeSettings {
             recon: recon_address_for_datanodes(conf)?,
             scm_client: ScmClientSettings::read(conf)?,
             store,
-            copies: copies(conf)?,
-            care: CareSettings::load(conf)?,
+            replication: replication(conf)?,
+            scanner: ScannerSettings::load(conf)?,
             disk_balancer: BalancerSettings::load(conf, &metadata)?,
             peers: peers(conf)?,
             heartbeat_interval: ms("hdds.heartbeat.interval", seconds(30))?,
@@ -282,7 +282,7 @@ fn peers(conf: &Configuration) -> Result<BlockSettings, ozone_config::ConfigErro
     Ok(settings)
 }
 
-fn copies(conf: &Configuration) -> anyhow::Result<CopySettings> {
+fn replication(conf: &Configuration) -> anyhow::Result<ReplicationSettings> {
     const PORT: &str = "hdds.datanode.replication.port";
     let compression = conf.typed(
         "hdds.container.replication.compression",
@@ -290,12 +290,13 @@ fn copies(conf: &Configuration) -> anyhow::Result<CopySettings> {
         Compression::NAMES,
         Compression::from_name,
     )?;
-    Ok(CopySettings {
+    Ok(ReplicationSettings {
         port: conf.integer(PORT, 9886)?,
         insists_on_port: conf.is_set(PORT),
         streams_max: conf.integer(STREAMS_LIMIT, STREAMS_LIMIT_DEFAULT)?,
-        leaving_factor: conf.float("hdds.datanode.replication.outofservice.limit.factor", 2.0)?,
-        orders_max: conf.integer("hdds.datanode.replication.queue.limit", 4096)?,
+        out_of_service_factor: conf
+            .float("hdds.datanode.replication.outofservice.limit.factor", 2.0)?,
+        queue_limit: conf.integer("hdds.datanode.replication.queue.limit", 4096)?,
         bytes_per_second: conf.size("ozonide.datanode.replication.bandwidth", 0)?,
         compression,
         recovering_timeout: conf.duration(

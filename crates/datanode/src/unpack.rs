@@ -10,7 +10,7 @@ use ozone_config::Configuration;
 use ozone_daemon::properties;
 
 use crate::known_volumes::KnownVolumes;
-use crate::layout::{self, Surroundings};
+use crate::layout::{self, LayoutHints};
 use crate::node::rocks;
 use crate::settings::DatanodeSettings;
 
@@ -27,11 +27,11 @@ pub struct Unpacked {
 ///
 /// # Errors
 /// The datanode runs, there is none, or a disk refuses: a repetition goes on.
-pub fn unpack(conf: &Configuration, mut tell: impl FnMut(Unpacked)) -> anyhow::Result<()> {
+pub fn unpack(conf: &Configuration, mut report: impl FnMut(Unpacked)) -> anyhow::Result<()> {
     let settings = DatanodeSettings::load(conf)?;
     let disks = settings.disks();
     let (cluster, datanode) = owner(&disks)?;
-    let around = Surroundings {
+    let around = LayoutHints {
         datanode: &datanode,
         disks: &disks,
         databases: &settings.store.database_dirs,
@@ -52,7 +52,7 @@ pub fn unpack(conf: &Configuration, mut tell: impl FnMut(Unpacked)) -> anyhow::R
     packed.sort_by_key(|container| container.id());
     for container in packed {
         let blocks = store.unpack(&container)?;
-        tell(Unpacked { id: container.id(), blocks });
+        report(Unpacked { id: container.id(), blocks });
     }
     Ok(store.close()?)
 }

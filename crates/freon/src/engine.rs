@@ -253,7 +253,7 @@ async fn watch(context: &Context<'_>, state: &State, workers: &mut JoinSet<()>) 
                 Some(Err(_)) => { state.failures.fetch_add(1, Ordering::Relaxed); }
                 Some(Ok(())) => {}
             },
-            _ = second.tick() => progress.tell(state),
+            _ = second.tick() => progress.report(state),
             _ = tick.tick() => state.meters.tick(),
             _ = &mut ctrl_c => break true,
         }

@@ -2,7 +2,7 @@
 
 use hdds_client::BlockError;
 use hdds_client::addresses::AddressError;
-use hdds_client::ring::RingError;
+use hdds_client::raft_group::RaftGroupError;
 use hdds_client::scm::ScmError;
 use ozone_client::ClientError;
 use ozone_client::fs::FsError;
@@ -26,7 +26,7 @@ pub enum FreonError {
     Block(#[from] BlockError),
     /// A pipeline's Raft group.
     #[error(transparent)]
-    Ring(#[from] RingError),
+    RaftGroup(#[from] RaftGroupError),
     /// SCM.
     #[error(transparent)]
     Scm(#[from] ScmError),
@@ -60,10 +60,10 @@ impl FreonError {
             Self::Client(ClientError::Om(error)) => error.status.as_str_name().to_owned(),
             Self::Client(ClientError::Block(error)) | Self::Block(error) => block_kind(error),
             Self::Client(ClientError::Rpc(..)) => "RPC".to_owned(),
-            Self::Ring(RingError::StateMachine { class, .. }) => {
+            Self::RaftGroup(RaftGroupError::StateMachine { class, .. }) => {
                 class.rsplit('.').next().unwrap_or(class).to_owned()
             }
-            Self::Ring(_) => "PIPELINE".to_owned(),
+            Self::RaftGroup(_) => "PIPELINE".to_owned(),
             Self::Fs(error) => error.status().map_or("OTHER", |it| it.as_str_name()).to_owned(),
             Self::S3(_) => "S3".to_owned(),
             Self::Scm(_) => "SCM".to_owned(),

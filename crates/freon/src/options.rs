@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_of_nothing_is_refused() {
+    fn a_plan_of_nothing_is_rejected() {
         let base = BaseOptions {
             number_of_tests: 0,
             threads: 1,

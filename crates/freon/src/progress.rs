@@ -23,7 +23,7 @@ impl Progress {
         Self { interactive, tests, duration, before: 0, fastest: 0 }
     }
 
-    pub(crate) fn tell(&mut self, state: &State) {
+    pub(crate) fn report(&mut self, state: &State) {
         let (value, full) = match self.duration {
             Some(limit) => (state.elapsed().as_secs(), limit.as_secs().max(1)),
             None => (state.done(), self.tests),
@@ -53,7 +53,7 @@ impl Progress {
     }
 
     pub(crate) fn end(&mut self, state: &State) {
-        self.tell(state);
+        self.report(state);
         if self.interactive {
             println!();
         }

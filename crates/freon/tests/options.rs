@@ -4,7 +4,7 @@ use clap::{Arg, CommandFactory, Parser};
 use freon::FreonArgs;
 
 /// Command, names, `flag` or `value`, default.
-const GENUINE: &str = include_str!("../../../golden/freon-options.tsv");
+const JAVA_OPTIONS: &str = include_str!("../../../golden/freon-options.tsv");
 /// `-F` is only heeded when it is given; its default is that of the server.
 const DEFAULT_IS_THE_SERVERS: &str = "--factor";
 
@@ -29,7 +29,8 @@ fn default(option: &Arg) -> String {
 fn every_option_of_the_java_tool_is_known_with_its_default() {
     let program = Program::command();
     let mut wrong = Vec::new();
-    for line in GENUINE.lines().filter(|line| cfg!(feature = "s3") || !line.starts_with("s3")) {
+    for line in JAVA_OPTIONS.lines().filter(|line| cfg!(feature = "s3") || !line.starts_with("s3"))
+    {
         let fields: Vec<&str> = line.split('\t').collect();
         let [command, wanted, kind, wanted_default] = fields[..] else { panic!("{line:?}") };
         let command = program.find_subcommand(command).unwrap_or_else(|| panic!("no {command}"));

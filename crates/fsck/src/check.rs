@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::cluster::{BlockKey, Cluster, Datanode, Holdings, Unlisted};
 use crate::report::{BlockFinding, KeyFinding, Report, UnreachableDatanode, Unreferenced};
-use crate::verdict::{Need, Status, Verdict, judge};
+use crate::verdict::{Need, Status, Verdict, evaluate};
 use crate::{FsckError, Options, Progress};
 
 /// The pause before each recheck: time for a follower to apply a block, and for a client to commit one.
@@ -160,7 +160,7 @@ impl<C: Cluster> Check<'_, C> {
             let summary = &mut self.report.summary;
             summary.blocks += 1;
             summary.bytes = summary.bytes.saturating_add(need.length);
-            if let Some(verdict) = judge(holdings, *local_id, *need) {
+            if let Some(verdict) = evaluate(holdings, *local_id, *need) {
                 let verdict = intern(&mut self.verdicts, verdict);
                 self.suspects.insert((id, *local_id), Suspect { need: *need, verdict });
             }
@@ -245,7 +245,7 @@ impl<C: Cluster> Check<'_, C> {
         }
         drop(needs);
         self.examine(containers.into_iter().collect(), |check, id, holdings| {
-            check.judge_again(id, holdings);
+            check.evaluate_again(id, holdings);
             for key in unreferenced.range((id, i64::MIN)..=(id, i64::MAX)).map(|(key, _)| key) {
                 check.note_unreferenced(*key, holdings);
             }
@@ -253,9 +253,9 @@ impl<C: Cluster> Check<'_, C> {
         .await
     }
 
-    fn judge_again(&mut self, id: i64, holdings: &Holdings) {
+    fn evaluate_again(&mut self, id: i64, holdings: &Holdings) {
         let is_cleared = |(_, local_id): &BlockKey, suspect: &mut Suspect| {
-            let Some(verdict) = judge(holdings, *local_id, suspect.need) else { return true };
+            let Some(verdict) = evaluate(holdings, *local_id, suspect.need) else { return true };
             if verdict.status <= suspect.verdict.status {
                 suspect.verdict = intern(&mut self.verdicts, verdict);
             }

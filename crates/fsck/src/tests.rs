@@ -174,13 +174,13 @@ async fn each_fault_of_one_replica_makes_a_key_under_replicated_and_of_all_missi
         }),
     ];
     assert_eq!(cluster(|_| {}).check(false).await.outcome(), Outcome::Healthy);
-    for (fault, damage) in faults {
-        let report = cluster(|state| damage(state.inventory(1))).check(false).await;
+    for (fault, corruption) in faults {
+        let report = cluster(|state| corruption(state.inventory(1))).check(false).await;
         assert_eq!(report.outcome(), Outcome::Degraded);
         let verdict = &report.keys[0].blocks[0].verdict;
         assert_eq!((verdict.status, verdict.healthy_replicas), (Status::UnderReplicated, 2));
         assert_eq!((verdict.faults[0].fault, &*verdict.faults[0].datanode.uuid), (fault, "1"));
-        let report = cluster(|state| state.each_inventory(damage)).check(false).await;
+        let report = cluster(|state| state.each_inventory(corruption)).check(false).await;
         assert_eq!((report.outcome(), &*report.keys[0].path), (Outcome::Missing, "/vol/buck/1"));
     }
     let report = cluster(|state| state.containers.clear()).check(false).await;

@@ -68,7 +68,7 @@ pub(crate) struct Verdict {
 }
 
 /// `None` if the block is fully replicated.
-pub(crate) fn judge(holdings: &Holdings, local_id: i64, need: Need) -> Option<Verdict> {
+pub(crate) fn evaluate(holdings: &Holdings, local_id: i64, need: Need) -> Option<Verdict> {
     let Some(replication) = holdings.replication else {
         let (status, faults) = (Status::Missing, Vec::new());
         return Some(Verdict { status, healthy_replicas: 0, required_replicas: 0, faults });

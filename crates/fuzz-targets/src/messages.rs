@@ -37,8 +37,8 @@ fn same<M: Message + Default + PartialEq + Debug>(data: &[u8]) {
 
 /// An entry of SCM's Raft log.
 fn scm_log_entry(data: &[u8]) {
-    if let Ok(call) = scm_core::Call::decode(data) {
-        let again = scm_core::Call::decode(&call.encode());
+    if let Ok(call) = scm_core::ReplicatedCall::decode(data) {
+        let again = scm_core::ReplicatedCall::decode(&call.encode());
         assert_eq!(again.ok().as_ref(), Some(&call));
     }
     let _ = scm_core::log::Answer::decode(data);

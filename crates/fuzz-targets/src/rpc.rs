@@ -32,7 +32,7 @@ fn split(data: &[u8], step: usize) -> Vec<Bytes> {
     let mut buffer = FrameBuffer::new(FRAME_BYTES_MAX, false);
     let mut frames = Vec::new();
     for piece in data.chunks(step) {
-        buffer.room().extend_from_slice(piece);
+        buffer.read_buffer().extend_from_slice(piece);
         buffer.arrived(piece.len());
         let filled = buffer.bytes().len();
         assert!(buffer.capacity() <= 4 * filled + SLACK_BYTES, "{} bytes", buffer.capacity());

@@ -63,7 +63,7 @@ fn mutated(seed: u64, corpus: &[Vec<u8>]) -> Vec<u8> {
 }
 
 #[test]
-fn damaged_corpora_harm_no_decoder() {
+fn corrupt_corpora_harm_no_decoder() {
     let number = |name| std::env::var(name).ok().and_then(|text: String| text.parse::<u64>().ok());
     let only = number("OZONIDE_MUTATION_SEED");
     let seeds = only.map_or(0..number("OZONIDE_MUTATIONS").unwrap_or(MUTATIONS), |n| n..n + 1);

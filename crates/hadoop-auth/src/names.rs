@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_is_no_simple_name_is_refused_unless_mit_rules_are_wanted() {
+    fn a_result_that_is_no_simple_name_is_rejected_unless_mit_rules_are_wanted() {
         let mut conf = Configuration::default();
         conf.set(KEY, "RULE:[1:$1@$0]");
         let strict = NameRules::in_realm(&conf, None).unwrap();

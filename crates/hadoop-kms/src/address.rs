@@ -24,26 +24,26 @@ impl KmsAddress {
     /// # Errors
     /// It is another kind of provider, or names no host.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
-        let refuse = |reason| AddressError { address: text.to_owned(), reason };
+        let invalid = |reason| AddressError { address: text.to_owned(), reason };
         let rest = text.strip_prefix("kms://").ok_or_else(|| {
-            refuse("expected kms://http@HOST:PORT/kms; key stores are not supported")
+            invalid("expected kms://http@HOST:PORT/kms; key stores are not supported")
         })?;
         let (protocol, rest) =
-            rest.split_once('@').ok_or_else(|| refuse("expected kms://http@HOST:PORT/kms"))?;
+            rest.split_once('@').ok_or_else(|| invalid("expected kms://http@HOST:PORT/kms"))?;
         if !matches!(protocol, "http" | "https") {
-            return Err(refuse("the part before @ must be http or https"));
+            return Err(invalid("the part before @ must be http or https"));
         }
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
         if path.contains(['?', '#']) {
-            return Err(refuse("its path may have neither ? nor #"));
+            return Err(invalid("its path may have neither ? nor #"));
         }
         let (hosts, port) = split_port(authority)
-            .ok_or_else(|| refuse("its port must be a number from 1 to 65535"))?;
+            .ok_or_else(|| invalid("its port must be a number from 1 to 65535"))?;
         let hosts: Vec<&str> = hosts.split(';').collect();
         let is_host = |host: &&str| !host.is_empty() && !host.contains(char::is_whitespace);
         if hosts.len() > SERVERS_MAX || !hosts.iter().all(is_host) {
-            return Err(refuse("it must name 1 to 64 hosts, with ; between them"));
+            return Err(invalid("it must name 1 to 64 hosts, with ; between them"));
         }
         let slash = if path.is_empty() { "" } else { "/" };
         let url = |host: &str| format!("{protocol}://{host}{port}{slash}{path}");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused_with_the_reason() {
+    fn what_cannot_be_used_is_rejected_with_the_reason() {
         for (text, reason) in [
             ("jceks://file/tmp/keys", "key stores are not supported"),
             ("kms://a:9600/kms", "kms://http@HOST:PORT/kms"),

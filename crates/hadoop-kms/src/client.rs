@@ -21,7 +21,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::spnego::{Credential, Spnego};
-use crate::wire::{DecryptRequest, Decrypted, Refusal, WireEncryptedKey};
+use crate::wire::{DecryptRequest, Decrypted, ErrorBody, WireEncryptedKey};
 use crate::{DataKey, EncryptedKey, KeyMetadata, KmsAddress, KmsError, KmsSettings};
 
 /// Longest answer, in bytes: some thousand data keys.
@@ -61,7 +61,7 @@ impl fmt::Debug for KmsClient {
 }
 
 /// One call, the same to whichever server.
-struct Call {
+struct KmsRequest {
     method: Method,
     /// Below the URL of the server.
     path: String,
@@ -124,7 +124,7 @@ impl KmsClient {
     /// # Errors
     /// See [`KmsError`].
     pub async fn metadata(&self, key_name: &str) -> Result<Option<KeyMetadata>, KmsError> {
-        let call = Call::get(format!("key/{}/_metadata", escape(key_name)), String::new());
+        let call = KmsRequest::get(format!("key/{}/_metadata", escape(key_name)), String::new());
         self.call(&call, |value: Value| {
             if value.as_object().is_some_and(serde_json::Map::is_empty) {
                 return Ok(None);
@@ -144,7 +144,7 @@ impl KmsClient {
         count: usize,
     ) -> Result<Vec<EncryptedKey>, KmsError> {
         let query = format!("eek_op=generate&num_keys={count}&");
-        let call = Call::get(format!("key/{}/_eek", escape(key_name)), query);
+        let call = KmsRequest::get(format!("key/{}/_eek", escape(key_name)), query);
         self.call(&call, |found: Vec<WireEncryptedKey>| {
             if found.is_empty() {
                 return Err(format!("requested {count} data keys, received none"));
@@ -161,7 +161,7 @@ impl KmsClient {
     /// The user may not use the key of the bucket, or see [`KmsError`].
     pub async fn decrypt(&self, key: &EncryptedKey) -> Result<DataKey, KmsError> {
         let body = serde_json::to_vec(&DecryptRequest::of(key)).unwrap_or_default();
-        let call = Call {
+        let call = KmsRequest {
             method: Method::POST,
             path: format!("keyversion/{}/_eek", escape(&key.version_name)),
             query: "eek_op=decrypt&".to_owned(),
@@ -174,7 +174,7 @@ impl KmsClient {
     /// again, after a wait, while retries are left.
     async fn call<A: DeserializeOwned, T>(
         &self,
-        call: &Call,
+        call: &KmsRequest,
         read: impl Fn(A) -> Result<T, String>,
     ) -> Result<T, KmsError> {
         let inner = &*self.inner;
@@ -216,12 +216,12 @@ impl KmsClient {
     fn call_one<'a>(
         &'a self,
         server: &'a str,
-        call: &'a Call,
+        call: &'a KmsRequest,
     ) -> BoxFuture<'a, Result<Bytes, KmsError>> {
         Box::pin(self.call_within_limit(server, call))
     }
 
-    async fn call_within_limit(&self, server: &str, call: &Call) -> Result<Bytes, KmsError> {
+    async fn call_within_limit(&self, server: &str, call: &KmsRequest) -> Result<Bytes, KmsError> {
         let unreachable =
             |reason: String| KmsError::Unreachable { server: server.to_owned(), reason };
         let limit = self.inner.settings.timeout;
@@ -231,12 +231,16 @@ impl KmsClient {
             .map_err(unreachable)?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            status => Err(refusal(server, status, response.body())),
+            status => Err(server_error(server, status, response.body())),
         }
     }
 
     /// Sends a call, and again with a Kerberos ticket if the server requires one.
-    async fn authenticated(&self, server: &str, call: &Call) -> Result<Response<Bytes>, String> {
+    async fn authenticated(
+        &self,
+        server: &str,
+        call: &KmsRequest,
+    ) -> Result<Response<Bytes>, String> {
         let Some(spnego) = &self.inner.spnego else {
             return self.exchange(server, call, None).await;
         };
@@ -253,7 +257,7 @@ impl KmsClient {
     async fn exchange(
         &self,
         server: &str,
-        call: &Call,
+        call: &KmsRequest,
         credential: Option<&Credential>,
     ) -> Result<Response<Bytes>, String> {
         let user = match credential {
@@ -280,7 +284,7 @@ impl KmsClient {
     }
 }
 
-impl Call {
+impl KmsRequest {
     fn get(path: String, query: String) -> Self {
         Self { method: Method::GET, path, query, body: Bytes::new() }
     }
@@ -297,12 +301,13 @@ fn first_turn(address: &KmsAddress) -> usize {
     nanos as usize % address.servers().len()
 }
 
-fn refusal(server: &str, status: StatusCode, body: &[u8]) -> KmsError {
-    let told = serde_json::from_slice::<Refusal>(body).ok().map(|refusal| refusal.exception);
-    let kind = told.as_ref().and_then(|told| told.exception.as_deref());
+fn server_error(server: &str, status: StatusCode, body: &[u8]) -> KmsError {
+    let exception =
+        serde_json::from_slice::<ErrorBody>(body).ok().map(|error_body| error_body.exception);
+    let kind = exception.as_ref().and_then(|exception| exception.exception.as_deref());
     // Which user, which operation, which key.
     let denied = matches!(kind, Some("AuthorizationException" | "AccessControlException"));
-    let message = match told.and_then(|told| told.message) {
+    let message = match exception.and_then(|exception| exception.message) {
         Some(message) => message,
         None if status == StatusCode::UNAUTHORIZED => {
             "it requires Kerberos authentication; check hadoop.security.authentication".to_owned()

@@ -94,7 +94,7 @@ impl Decrypted {
 
 /// How the server words a refusal (`HttpExceptionUtils`).
 #[derive(Deserialize)]
-pub(crate) struct Refusal {
+pub(crate) struct ErrorBody {
     #[serde(rename = "RemoteException")]
     pub(crate) exception: RemoteException,
 }

@@ -62,7 +62,7 @@ async fn a_data_key_comes_back_as_it_was_made() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_down_is_told_with_its_address_in_bounded_time() {
+async fn a_server_that_is_down_is_reported_with_its_address_in_bounded_time() {
     let kms = TestKms::start(&["key1"]).await;
     let address = kms.address();
     drop(kms);
@@ -73,7 +73,7 @@ async fn a_server_that_is_down_is_told_with_its_address_in_bounded_time() {
 }
 
 #[tokio::test]
-async fn a_server_that_never_answers_is_given_up() {
+async fn a_server_that_never_answers_times_out() {
     let kms = TestKms::start(&["key1"]).await;
     let timeout = Duration::from_millis(50);
     let settings = KmsSettings { timeout, retries_max: Some(0), ..quick() };
@@ -97,7 +97,7 @@ async fn another_server_stands_in_for_one_that_fails() {
 }
 
 #[tokio::test]
-async fn who_may_not_is_told_so_at_once() {
+async fn a_denied_request_fails_at_once() {
     let kms = TestKms::start(&["key1"]).await;
     let client = client(&kms);
     let said = exception("AuthorizationException", "User:me not allowed to do 'GET_METADATA'");
@@ -109,7 +109,7 @@ async fn who_may_not_is_told_so_at_once() {
 }
 
 #[tokio::test]
-async fn answers_without_sense_are_told_and_show_no_keys() {
+async fn answers_without_sense_are_reported_and_show_no_keys() {
     let kms = TestKms::start(&["key1"]).await;
     let client = client(&kms);
     for answer in ["", "secret", "[{\"iv\": \"secret\"}]", "[]", "{\"material\": \"!secret\"}"] {

@@ -32,15 +32,15 @@ pub struct FrameBuffer {
     /// Limit of a frame's length.
     max: usize,
     /// A frame of length 0 is an error too (on the client).
-    refuse_empty: bool,
+    reject_empty: bool,
     /// Room of the last read; doubled while reads fill it.
     offered: usize,
 }
 
 impl FrameBuffer {
     /// Frames of up to `max` bytes.
-    pub fn new(max: usize, refuse_empty: bool) -> Self {
-        Self { bytes: BytesMut::new(), max, refuse_empty, offered: READ_BYTES_MIN }
+    pub fn new(max: usize, reject_empty: bool) -> Self {
+        Self { bytes: BytesMut::new(), max, reject_empty, offered: READ_BYTES_MIN }
     }
 
     /// Bytes not cut off yet.
@@ -54,13 +54,13 @@ impl FrameBuffer {
     }
 
     /// A buffer with room for a read. Append to it, and say so with [`Self::arrived`].
-    pub fn room(&mut self) -> &mut BytesMut {
+    pub fn read_buffer(&mut self) -> &mut BytesMut {
         let filled = self.bytes.len();
         // What is left of the frame in progress, if its length is known.
         let missing = self.claimed().map_or(0, |length| (length + 4).saturating_sub(filled));
-        let room = missing.min(filled).max(self.offered).min(READ_BYTES_MAX.max(filled));
-        if self.bytes.capacity() - filled < room / 2 {
-            self.bytes.reserve(room);
+        let spare_bytes = missing.min(filled).max(self.offered).min(READ_BYTES_MAX.max(filled));
+        if self.bytes.capacity() - filled < spare_bytes / 2 {
+            self.bytes.reserve(spare_bytes);
         }
         &mut self.bytes
     }
@@ -112,7 +112,7 @@ impl FrameBuffer {
         let Some(prefix) = self.bytes.get(..4) else { return Ok(None) };
         let signed = i32::from_be_bytes(prefix.try_into().unwrap_or_default());
         let length = usize::try_from(signed).map_err(|_| BadLength::Invalid(signed))?;
-        if length == 0 && self.refuse_empty {
+        if length == 0 && self.reject_empty {
             return Err(BadLength::Invalid(0));
         }
         if length > self.max {
@@ -137,7 +137,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn feed(buffer: &mut FrameBuffer, bytes: &[u8]) {
-        buffer.room().extend_from_slice(bytes);
+        buffer.read_buffer().extend_from_slice(bytes);
         buffer.arrived(bytes.len());
     }
 
@@ -147,12 +147,12 @@ mod tests {
         feed(&mut buffer, &(100_i32 << 20).to_be_bytes());
         feed(&mut buffer, &[7; 1000]);
         assert_eq!(buffer.next(), Ok(None));
-        let _ = buffer.room();
+        let _ = buffer.read_buffer();
         assert!(buffer.capacity() < 32 << 10, "{}", buffer.capacity());
     }
 
     #[test]
-    fn lengths_below_zero_and_above_the_limit_are_refused_at_once() {
+    fn lengths_below_zero_and_above_the_limit_are_rejected_at_once() {
         for (length, error) in [
             (-1, BadLength::Invalid(-1)),
             (i32::MIN, BadLength::Invalid(i32::MIN)),

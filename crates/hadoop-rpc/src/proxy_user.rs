@@ -30,8 +30,8 @@ struct Rule {
 #[derive(Clone, Debug, Default)]
 enum List {
     #[default]
-    Nobody,
-    Everybody,
+    Empty,
+    Wildcard,
     Named(Vec<String>),
 }
 
@@ -97,8 +97,8 @@ impl ProxyUsers {
         let allowed = rule.is_some_and(|rule| {
             rule.users.has(short_effective)
                 || match &rule.groups {
-                    List::Nobody => false,
-                    List::Everybody => true,
+                    List::Empty => false,
+                    List::Wildcard => true,
                     named @ List::Named(_) => {
                         let own = self.mapping.as_ref().map(|it| it.of(short_effective));
                         own.unwrap_or_default().iter().any(|group| named.has(group))
@@ -129,16 +129,16 @@ impl fmt::Debug for ProxyUsers {
 impl List {
     fn of(items: Vec<String>) -> Self {
         match items.as_slice() {
-            [] => Self::Nobody,
-            items if items.iter().any(|item| item == "*") => Self::Everybody,
+            [] => Self::Empty,
+            items if items.iter().any(|item| item == "*") => Self::Wildcard,
             _ => Self::Named(items),
         }
     }
 
     fn has(&self, name: &str) -> bool {
         match self {
-            Self::Nobody => false,
-            Self::Everybody => true,
+            Self::Empty => false,
+            Self::Wildcard => true,
             Self::Named(names) => names.iter().any(|item| item == name),
         }
     }
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_acts_for_others_unless_user_or_group_and_host_allow_it() {
+    fn impersonation_is_denied_unless_user_or_group_and_host_allow_it() {
         let ip = "10.1.2.3";
         assert!(!check(&[], "httpfs", "alice", ip));
         assert!(!check(&[("hadoop.proxyuser.httpfs.users", "*")], "httpfs", "alice", ip));

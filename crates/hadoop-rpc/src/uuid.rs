@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn the_uuid_of_a_client_is_that_of_its_bytes_whoever_asked_before() {
+    fn the_uuid_of_a_client_is_that_of_its_bytes_regardless_of_earlier_clients() {
         for client in [[0; 16], [1; 16], [0; 16], [1; 16], [1; 16]] {
             assert_eq!(name_uuid_of_client(client), name_uuid_from_bytes(&client));
         }

@@ -117,7 +117,7 @@ async fn who(client: &RpcClient, address: SocketAddr) -> Result<String, CallErro
 }
 
 /// Class and message of a refusal.
-fn refused(answer: Result<String, CallError>) -> String {
+fn rejected(answer: Result<String, CallError>) -> String {
     match answer {
         Err(CallError::Remote { class, message, fatal: true }) => {
             format!("{}: {message}", class.rsplit('.').next().unwrap())
@@ -157,31 +157,32 @@ async fn a_token_does_as_well_and_a_wrong_one_does_not() {
         let found = who(&with(b"t", b"secret"), server.address()).await.unwrap();
         assert_eq!(found, "alice alice@OZONE.TEST None Token", "{protection}");
         assert_eq!(
-            refused(who(&with(b"t", b"guess"), server.address()).await),
+            rejected(who(&with(b"t", b"guess"), server.address()).await),
             "SaslException: DIGEST-MD5: digest response format violation. Mismatched response."
         );
         assert_eq!(
-            refused(who(&with(b"u", b"secret"), server.address()).await),
+            rejected(who(&with(b"u", b"secret"), server.address()).await),
             "SecretManager$InvalidToken: token (t) can't be found in cache"
         );
     }
 }
 
 #[tokio::test]
-async fn who_proves_nothing_is_told_what_is_wanted() {
+async fn an_unauthenticated_client_gets_the_required_methods() {
     let server = serve("authentication").await;
     let client = RpcClient::new(settings(None), "alice");
     assert_eq!(
-        refused(who(&client, server.address()).await),
+        rejected(who(&client, server.address()).await),
         "AccessControlException: SIMPLE authentication is not enabled.  Available:[TOKEN, KERBEROS]"
     );
-    let nobody = security("authentication").with_login(Login::from_cache_file(&golden("nothing")));
-    let client = RpcClient::new(settings(Some(nobody)), "alice");
-    let text = refused(who(&client, server.address()).await);
+    let without_ticket =
+        security("authentication").with_login(Login::from_cache_file(&golden("nothing")));
+    let client = RpcClient::new(settings(Some(without_ticket)), "alice");
+    let text = rejected(who(&client, server.address()).await);
     assert!(text.contains("no Kerberos ticket") && text.contains("run kinit"), "{text}");
     // A client that wants more than the server has.
     let client = RpcClient::new(settings(Some(security("privacy"))), "alice");
-    let text = refused(who(&client, server.address()).await);
+    let text = rejected(who(&client, server.address()).await);
     assert!(text.contains("hadoop.rpc.protection"), "{text}");
 }
 
@@ -193,7 +194,7 @@ async fn who_may_speaks_for_others() {
     assert_eq!(found, "bob bob Some(\"alice\") Kerberos");
     let client = RpcClient::proxy(settings(Some(security("integrity"))), "carol", "alice");
     assert_eq!(
-        refused(who(&client, server.address()).await),
+        rejected(who(&client, server.address()).await),
         "AuthorizationException: User: alice@OZONE.TEST is not allowed to impersonate carol"
     );
 }
@@ -204,7 +205,7 @@ async fn a_proxy_user_rule_applies_to_the_name_that_the_mapping_rules_give() {
     conf.set("hadoop.security.auth_to_local", "RULE:[1:$1@$0](bob@PARTNER)s/.*/admin/ DEFAULT");
     let server = serve_with(conf).await;
     let client = RpcClient::proxy(settings(Some(security("integrity"))), "bob@PARTNER", "alice");
-    let text = refused(who(&client, server.address()).await);
+    let text = rejected(who(&client, server.address()).await);
     assert!(text.ends_with("is not allowed to impersonate bob@PARTNER"), "{text}");
 }
 
@@ -237,19 +238,19 @@ async fn a_slow_group_lookup_delays_only_its_own_connection() {
         assert!(call("dave").await.unwrap().starts_with("dave"));
         assert!(!slow.is_finished(), "{user}");
         drop(lookup);
-        let text = refused(slow.await.unwrap());
+        let text = rejected(slow.await.unwrap());
         assert!(text.ends_with(reason), "{text}");
     }
 }
 
 #[tokio::test]
-async fn a_protocol_that_is_for_somebody_else_is_closed_whatever_the_connection_began_with() {
+async fn a_protocol_for_another_principal_is_denied_whatever_the_connection_began_with() {
     let server = serve("authentication").await;
     let client = RpcClient::new(settings(Some(security("authentication"))), "alice");
     assert!(who(&client, server.address()).await.is_ok());
     let id = client.next_call();
     let keys = client.call(server.address(), KEYS, "who", id, Bytes::new()).await;
-    let text = refused(keys.map(|answer| format!("{answer:?}")));
+    let text = rejected(keys.map(|answer| format!("{answer:?}")));
     assert!(text.contains("is only accessible by om/_HOST@OZONE.TEST"), "{text}");
 }
 
@@ -261,7 +262,7 @@ async fn a_server_that_the_settings_do_not_name_gets_no_ticket() {
     let security = ClientSecurity::read(&conf).unwrap().unwrap();
     let security = security.with_login(Login::from_cache_file(&golden("alice.ccache")));
     let client = RpcClient::new(settings(Some(security)), "alice");
-    let text = refused(who(&client, server.address()).await);
+    let text = rejected(who(&client, server.address()).await);
     assert!(
         text.contains("Server has invalid Kerberos principal: om/127.0.0.1@OZONE.TEST"),
         "{text}"
@@ -274,7 +275,7 @@ async fn a_client_that_must_be_sure_does_not_speak_to_an_open_server() {
     let address = "127.0.0.1:0".parse().unwrap();
     let server = RpcServer::start(address, ServerSettings::default(), protocols).await.unwrap();
     let client = RpcClient::new(settings(Some(security("authentication"))), "alice");
-    let text = refused(who(&client, server.address()).await);
+    let text = rejected(who(&client, server.address()).await);
     assert!(text.contains("only allow secure connections"), "{text}");
     let mut conf = conf("authentication");
     conf.set("ipc.client.fallback-to-simple-auth-allowed", "true");

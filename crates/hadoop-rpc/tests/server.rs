@@ -204,8 +204,8 @@ async fn calls_go_round_with_all_sizes_of_messages() {
     assert_eq!(call(&client, server.address(), "big", "").await.unwrap().len(), 20 << 20);
     assert_eq!(call(&client, server.address(), "task", "t").await.unwrap(), "t");
     let id = client.next_call().again();
-    let told = client.call(server.address(), ECHO, "who", id, Bytes::new()).await.unwrap();
-    assert_eq!(told, format!("alice None {} 1", id.call));
+    let reply = client.call(server.address(), ECHO, "who", id, Bytes::new()).await.unwrap();
+    assert_eq!(reply, format!("alice None {} 1", id.call));
     server.shutdown().await;
 }
 
@@ -213,15 +213,15 @@ async fn calls_go_round_with_all_sizes_of_messages() {
 async fn errors_and_panics_are_answers_and_the_connection_goes_on() {
     let (server, _) = start(ServerSettings::default()).await;
     let client = client();
-    let told = |error: CallError| match error {
+    let answer_of = |error: CallError| match error {
         CallError::Remote { class, message, fatal: false } => (class, message),
         other => panic!("{other}"),
     };
-    let failed = told(call(&client, server.address(), "fail", "").await.unwrap_err());
+    let failed = answer_of(call(&client, server.address(), "fail", "").await.unwrap_err());
     assert_eq!(failed, ("a.b.NotLeaderException".to_owned(), "ask somebody else".to_owned()));
-    let failed = told(call(&client, server.address(), "panic", "").await.unwrap_err());
+    let failed = answer_of(call(&client, server.address(), "panic", "").await.unwrap_err());
     assert_eq!(failed.0, "java.lang.RuntimeException");
-    let failed = told(call(&client, server.address(), "nothing", "").await.unwrap_err());
+    let failed = answer_of(call(&client, server.address(), "nothing", "").await.unwrap_err());
     assert_eq!(failed.0, "org.apache.hadoop.ipc_.RpcNoSuchMethodException");
     assert_eq!(server.load().connections, 1);
     assert_eq!(call(&client, server.address(), "echo", "x").await.unwrap(), "x");
@@ -360,7 +360,7 @@ async fn connections_beyond_the_limit_are_closed_at_once() {
 }
 
 #[tokio::test]
-async fn a_stop_finishes_calls_in_service_and_refuses_new_ones() {
+async fn a_stop_finishes_calls_in_service_and_rejects_new_ones() {
     let (server, echo) = start(ServerSettings::default()).await;
     let address = server.address();
     let client = client();
@@ -417,7 +417,7 @@ async fn a_call_is_finished_although_its_client_went_away() {
 }
 
 #[tokio::test]
-async fn clients_report_refusals_timeouts_and_broken_connections() {
+async fn clients_report_rejections_timeouts_and_broken_connections() {
     let (server, echo) = start(ServerSettings::default()).await;
     let settings = ClientSettings { call_timeout: Duration::from_millis(50), ..Default::default() };
     let hasty = RpcClient::new(settings, "alice");

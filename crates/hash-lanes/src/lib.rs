@@ -138,7 +138,7 @@ impl<S: State> Hasher<S> {
             return self.lanes.streams.lock().set_state(id, state);
         }
         self.lanes.streams.lock().push(id, data);
-        self.lanes.until(id, |streams| streams.has_room(id).then_some(())).await;
+        self.lanes.until(id, |streams| streams.has_capacity(id).then_some(())).await;
     }
 
     /// Whether [`Self::finish`] may have to wait. The later that is called, the more other streams share the work.

@@ -64,7 +64,7 @@ impl<S: Clone> Streams<S> {
         stream.backlog.push_back(piece);
     }
 
-    pub fn has_room(&self, id: Id) -> bool {
+    pub fn has_capacity(&self, id: Id) -> bool {
         let share = TOTAL_BACKLOG_BYTES / self.all.len().max(1);
         self.all.get(&id).is_none_or(|stream| {
             stream.backlog_bytes < share.clamp(BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX)

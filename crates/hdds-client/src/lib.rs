@@ -1,7 +1,7 @@
 //! Clients of SCM and datanodes; reading and writing blocks.
 //!
 //! ```text
-//!  block::writer ─► ring (Raft client of a pipeline, 9858) ─► leader ─► followers
+//!  block::writer ─► raft_group (Raft client of a pipeline, 9858) ─► leader ─► followers
 //!  block::reader ─► datanode (one gRPC call per command, 9859) ─► any replica
 //!  block::striped ─► datanode ─► each replica of an erasure-coded block group
 //!  scm::…        ─► hadoop-rpc ─► SCM 9860, 9861, 9863         addresses: where they are
@@ -18,7 +18,8 @@ mod datanode;
 pub mod disk_balancer;
 mod error;
 pub mod inventory;
-pub mod ring;
+pub mod raft_group;
+mod released;
 pub mod scan;
 pub mod scm;
 pub mod security;
@@ -31,4 +32,5 @@ pub use block::{
 };
 pub use datanode::{CommandStream, Datanodes, Transport, command};
 pub use error::BlockError;
+pub use released::ring;
 pub use settings::{BlockSettings, WatchLevel};

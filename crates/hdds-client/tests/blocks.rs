@@ -171,10 +171,10 @@ async fn when_every_replica_is_corrupt_the_reader_says_so() {
 }
 
 #[tokio::test]
-async fn a_refused_token_is_not_tried_elsewhere() {
+async fn a_rejected_token_is_not_tried_elsewhere() {
     let cluster = FakeCluster::start(3).await;
     write(&cluster, &text(10)).await.unwrap();
-    cluster.nodes.iter().for_each(|node| node.refuse(Code::BlockTokenVerificationFailed));
+    cluster.nodes.iter().for_each(|node| node.fail_with(Code::BlockTokenVerificationFailed));
     let error = read(&cluster.datanodes, &cluster, 0, 10).await.unwrap_err();
     assert!(error.is_token_refused(), "{error}");
     assert_eq!(cluster.nodes.iter().map(fake::FakeNode::calls).sum::<usize>(), 1);
@@ -184,7 +184,7 @@ async fn a_refused_token_is_not_tried_elsewhere() {
 async fn a_failed_block_gives_back_exactly_what_is_not_acknowledged() {
     // 8 chunks of 64 KB, a PutBlock after each 128 KB: requests are W W P W W P …
     let cluster = FakeCluster::start(3).await;
-    cluster.ring.fail_at(7, Failure::GroupGone);
+    cluster.raft_group.fail_at(7, Failure::GroupGone);
     let data = text(8 * CHUNK);
     let mut writer = BlockWriter::new(&cluster.datanodes, &cluster.location(MB)).unwrap();
     let mut error = None;
@@ -209,9 +209,9 @@ async fn a_failed_block_gives_back_exactly_what_is_not_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_chunk_whose_wait_for_room_was_given_up_is_given_back() {
+async fn a_chunk_whose_wait_for_capacity_was_cancelled_is_returned() {
     let cluster = FakeCluster::start(1).await;
-    let _held = cluster.ring.hold();
+    let _held = cluster.raft_group.hold();
     let mut writer = BlockWriter::new(&cluster.datanodes, &cluster.location(MB)).unwrap();
     let data = text(16 * CHUNK);
     let waits = |chunk| {
@@ -225,7 +225,7 @@ async fn a_chunk_whose_wait_for_room_was_given_up_is_given_back() {
 #[tokio::test]
 async fn a_closed_container_is_excluded_not_its_pipeline() {
     let cluster = FakeCluster::start(1).await;
-    cluster.ring.fail_at(1, Failure::ContainerClosed);
+    cluster.raft_group.fail_at(1, Failure::ContainerClosed);
     let mut writer = BlockWriter::new(&cluster.datanodes, &cluster.location(MB)).unwrap();
     writer.write(text(100), true).await.unwrap();
     let error = writer.finish().await.unwrap_err();
@@ -236,7 +236,7 @@ async fn a_closed_container_is_excluded_not_its_pipeline() {
 #[tokio::test]
 async fn a_command_that_fails_after_commit_fails_the_block() {
     let cluster = FakeCluster::start(1).await;
-    cluster.ring.fail_at(1, Failure::Result(Code::DiskOutOfSpace));
+    cluster.raft_group.fail_at(1, Failure::Result(Code::DiskOutOfSpace));
     let error = write(&cluster, &text(100)).await.unwrap_err();
     assert!(matches!(error, BlockError::Refused { code: Code::DiskOutOfSpace, .. }), "{error}");
 }
@@ -244,7 +244,7 @@ async fn a_command_that_fails_after_commit_fails_the_block() {
 #[tokio::test]
 async fn a_replica_that_lags_is_reported_but_does_not_fail_the_block() {
     let cluster = FakeCluster::start(3).await;
-    cluster.ring.lag(&cluster.pipeline.nodes[2].uuid);
+    cluster.raft_group.lag(&cluster.pipeline.nodes[2].uuid);
     let written = write(&cluster, &text(100)).await.unwrap();
     assert_eq!(written.failed_nodes, [cluster.pipeline.nodes[2].uuid.clone()]);
 }
@@ -252,10 +252,10 @@ async fn a_replica_that_lags_is_reported_but_does_not_fail_the_block() {
 #[tokio::test]
 async fn no_more_than_the_window_is_kept_in_memory() {
     let cluster = FakeCluster::start(1).await;
-    let hold = cluster.ring.hold();
+    let hold = cluster.raft_group.hold();
     let datanodes = cluster.datanodes.clone();
     let location = cluster.location(MB);
-    let ring = Arc::clone(&cluster.ring);
+    let raft_group = Arc::clone(&cluster.raft_group);
     let writing = tokio::spawn(async move {
         let mut writer = BlockWriter::new(&datanodes, &location)?;
         for _ in 0..16 {
@@ -264,8 +264,8 @@ async fn no_more_than_the_window_is_kept_in_memory() {
         writer.finish().await
     });
     // The window is 4 chunks: 4 writes and 2 PutBlocks go out, then the writer waits.
-    fake::until(|| ring.received() == 6).await;
-    assert_eq!(ring.received(), 6);
+    fake::until(|| raft_group.received() == 6).await;
+    assert_eq!(raft_group.received(), 6);
     assert!(!writing.is_finished());
     drop(hold);
     assert_eq!(writing.await.unwrap().unwrap().length, 16 * CHUNK as u64);
@@ -276,7 +276,7 @@ async fn with_piggybacking_a_small_block_takes_one_request() {
     let cluster = FakeCluster::with(3, |settings| settings.piggyback = true).await;
     let data = text(1000);
     let written = write(&cluster, &data).await.unwrap();
-    assert_eq!(cluster.ring.received(), 1);
+    assert_eq!(cluster.raft_group.received(), 1);
     assert_eq!(written.length, 1000);
     assert_eq!(read(&cluster.datanodes, &cluster, 0, 1000).await.unwrap(), data);
 }
@@ -285,7 +285,7 @@ async fn with_piggybacking_a_small_block_takes_one_request() {
 async fn a_pipeline_that_never_answers_is_left() {
     let short = std::time::Duration::from_millis(50);
     let cluster = FakeCluster::with(1, |settings| settings.stall_timeout = short).await;
-    let _hold = cluster.ring.hold();
+    let _hold = cluster.raft_group.hold();
     let error = write(&cluster, &text(100)).await.unwrap_err();
     assert!(matches!(error, BlockError::Pipeline { .. }), "{error}");
 }

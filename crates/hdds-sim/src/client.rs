@@ -39,7 +39,7 @@ struct Writing {
     unsent: VecDeque<Step>,
     sent: Vec<(TermIndex, Option<usize>)>,
     /// Turns after the last request until the client gives up.
-    patience: u32,
+    turns_left: u32,
 }
 
 /// A client.
@@ -195,14 +195,14 @@ impl World {
         for member in &allocated.pipeline.members {
             self.missed.replica_is_written(block.0, node_number(member.uuid()));
         }
-        Some(Writing { block, group, leader, unsent, sent: Vec::new(), patience: 8 })
+        Some(Writing { block, group, leader, unsent, sent: Vec::new(), turns_left: 8 })
     }
 
     fn continue_block(&mut self, mut writing: Writing) -> Option<Writing> {
         let ((node, term), now) = (writing.leader, self.now);
         let Some(step) = writing.unsent.pop_front() else {
-            writing.patience -= 1;
-            if writing.sent.is_empty() || writing.patience == 0 {
+            writing.turns_left -= 1;
+            if writing.sent.is_empty() || writing.turns_left == 0 {
                 self.oracle.block_is_finished(writing.block);
                 return None;
             }

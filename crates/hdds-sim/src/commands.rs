@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use container_store::{Container, ContainerStore, StoreError, is_corruption};
-use datanode::care::{Peer, reconcile};
 use datanode::dispatch::replicas::{Closing, deletion_reason};
 use datanode::dispatch::{self, read, reply};
 use datanode::heartbeat::commands::{deadline, peer};
 use datanode::pipeline::message;
+use datanode::scanner::{Peer, reconcile};
 use hdds_client::command::BlockCommands;
 use hdds_proto::convert;
 use hdds_proto::datanode::{
@@ -55,7 +55,7 @@ impl Peer for StorePeer {
         let container = dispatch::container_id(&request).and_then(|id| self.store.require(id));
         let handled =
             container.and_then(|it| read::run(&self.store, &it, request.cmd_type(), &request));
-        Ok(handled.unwrap_or_else(|error| reply::refusal(&request, &error)))
+        Ok(handled.unwrap_or_else(|error| reply::error_response(&request, &error)))
     }
 }
 
@@ -174,8 +174,8 @@ impl World {
             log_failure(store.require(id).and_then(|it| store.export(&it, &mut archive)));
         let delay = self.latency() * 5;
         match exported {
-            Some(()) => self.tell(target, delay, NodeEvent::Archive(source, id, archive)),
-            None => self.tell(source, delay, NodeEvent::Scan(id)),
+            Some(()) => self.post(target, delay, NodeEvent::Archive(source, id, archive)),
+            None => self.post(source, delay, NodeEvent::Scan(id)),
         }
     }
 
@@ -183,7 +183,7 @@ impl World {
     pub fn import(&mut self, node: usize, source: usize, id: ContainerId, archive: &[u8]) {
         let imported = self.process(node).store.import(id, CONTAINER_BYTES, archive);
         if self.scms.core().rules.push_copies && imported.as_ref().is_err_and(is_corruption) {
-            self.tell(source, 1, NodeEvent::Scan(id));
+            self.post(source, 1, NodeEvent::Scan(id));
         }
         if log_failure(imported).is_some() {
             self.missed.replica_is_imported(id, node);

@@ -135,12 +135,12 @@ impl World {
                 .containers_from(ContainerId(0))
                 .try_for_each(|it| world.check_container(it))?;
             let is_whole = |id: &ContainerId| core.replication.health(*id) == Health::Healthy;
-            let leaving = core.nodes.iter().find(|node| {
+            let decommissioning = core.nodes.iter().find(|node| {
                 node.operational == OperationalState::Decommissioning
                     && node.is_alive()
                     && node.containers.iter().all(is_whole)
             });
-            leaving.map_or(Ok(()), |node| {
+            decommissioning.map_or(Ok(()), |node| {
                 Err(format!("the decommissioning of {} does not end", node.id))
             })
         });

@@ -46,7 +46,7 @@ impl World {
                 self.flip_bit_in(node, &replica, &path);
                 if flipped == 0 || self.random.percent(30) {
                     let delay = self.random.within(1..=3_000);
-                    self.tell(node, delay, NodeEvent::Scan(id));
+                    self.post(node, delay, NodeEvent::Scan(id));
                 }
                 flipped += 1;
             }

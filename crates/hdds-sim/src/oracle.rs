@@ -295,9 +295,9 @@ impl Oracle {
             let Some((_, bcsid)) = block.acknowledged else { continue };
             if !block.is_readable((store, replica), *key) {
                 // The replica of a deposed leader can reach beyond a block that only the lost origins had.
-                let is_given_up = block.is_excused
+                let is_written_off = block.is_excused
                     && (self.closed_by_operator.contains(&id) || block.replicas_needed() > 1);
-                let is_due = is_trusted && !is_given_up && bcsid <= replica.committed_bcsid();
+                let is_due = is_trusted && !is_written_off && bcsid <= replica.committed_bcsid();
                 missing = missing.or(is_due.then_some(*key));
             } else if state.is_closed() || !self.unreliable.contains(&node) {
                 // An UNHEALTHY replica may serve from the page cache what its disk does not have.

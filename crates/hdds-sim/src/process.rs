@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use container_store::{ContainerStore, StorageType, StoreSettings, VolumeSettings};
-use datanode::copy::Scrubber;
 use datanode::dispatch::Dispatcher;
 use datanode::heartbeat::{Leadership, Outbox};
 use datanode::pipeline::Pipelines;
+use datanode::replication::Scrubber;
 use hdds_proto::hdds::ScmCommandProto;
 use hdds_types::{ContainerId, DatanodeId};
 use multiraft::{GroupId, RaftError, StateMachines};
@@ -229,7 +229,7 @@ fn open_store(
         host: machine.host(),
         container_bytes_max: CONTAINER_BYTES,
         sync_chunks: settings.syncs_chunks,
-        fault_patience: Duration::from_millis(500),
+        fault_timeout: Duration::from_millis(500),
         write_threads_per_volume: 1,
         sweep_files_min: 2,
         ..StoreSettings::new(volumes.collect(), MOUNTS[0].into())

@@ -9,7 +9,7 @@ use scm_core::container::named_containers;
 use scm_core::ledger::load::local_id_start;
 use scm_core::log::Answer;
 use scm_core::pipeline::PipelineLimit;
-use scm_core::{Call, Core, Identity, Ledger, Millis, Rules};
+use scm_core::{Core, Identity, Ledger, Millis, ReplicatedCall, Rules};
 
 use crate::process::{CLUSTER, CONTAINER_BYTES};
 use crate::random::Random;
@@ -31,7 +31,7 @@ pub fn rules(random: &mut Random) -> Rules {
         close_resend_ms: 4_000,
         command_deadline_ms: 6_000,
         examine_every_ms: 5_000,
-        order_timeout_ms: 15_000,
+        command_timeout_ms: 15_000,
         push_copies: random.percent(80),
         wait_after_safe_mode_ms: 4_000,
         deletion_timeout_ms: 10_000,
@@ -51,7 +51,7 @@ pub struct Scms {
     pub retired: Vec<Retired>,
     tables: MemoryStore,
     /// Calls that are proposed and not committed.
-    log: VecDeque<Call>,
+    log: VecDeque<ReplicatedCall>,
     rules: Rules,
     term: u64,
     seconds: u64,
@@ -129,15 +129,16 @@ impl Scms {
     }
 
     /// Commits a call at once.
-    pub fn commit_call(&mut self, call: &Call, now: Millis) {
+    pub fn commit_call(&mut self, call: &ReplicatedCall, now: Millis) {
         let applied = self.apply(call, now);
         self.lead(now, |core| core.settled(call, applied, now));
     }
 
-    fn apply(&mut self, call: &Call, now: Millis) -> bool {
+    fn apply(&mut self, call: &ReplicatedCall, now: Millis) -> bool {
         tracing::info!("SCM: {call}");
-        let call = Call::decode(&call.encode()).expect("a call is decoded as it was encoded");
-        if let Call::RemoveTransactions { ids, .. } = &call {
+        let call =
+            ReplicatedCall::decode(&call.encode()).expect("a call is decoded as it was encoded");
+        if let ReplicatedCall::RemoveTransactions { ids, .. } = &call {
             let core = &self.cores[self.leader];
             self.retired.extend(ids.iter().filter_map(|id| Retired::of(core, *id)));
         }
@@ -175,7 +176,7 @@ impl Scms {
         self.seconds += 1;
         for scm in 0..self.cores.len() {
             for service in
-                [Core::check_nodes, Core::bury_some, Core::replicate, Core::follow_leaving]
+                [Core::check_nodes, Core::bury_some, Core::replicate, Core::monitor_decommission]
             {
                 while self.step(scm, now, |core| service(core, now)) {}
             }

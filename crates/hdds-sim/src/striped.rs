@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datanode::copy::{Reconstruction, Task};
+use datanode::replication::{Reconstruction, Task};
 use erasure_code::{Coder, Layout};
 use hdds_client::{BlockError, BlockLocation, Node, Pipeline, StripeReader, StripeWriter};
 use hdds_proto::hdds::{ReconstructEcContainersCommandProto, ReplicationType};
@@ -113,7 +113,7 @@ impl World {
         });
     }
 
-    /// As `datanode::copy::Copies` runs the command.
+    /// As `datanode::replication::ReplicationSupervisor` runs the command.
     pub fn reconstruct(&mut self, node: usize, command: Box<ReconstructEcContainersCommandProto>) {
         let targets = command.targets.iter().map(|target| node_number(target.uuid()));
         let aim = (command.container_id, targets.collect::<Vec<_>>());

@@ -33,7 +33,7 @@ pub type Task = Pin<Box<dyn Future<Output = Continuation>>>;
 pub type Caller = oneshot::Sender<Result<Response, String>>;
 
 /// A command on its way to a port 9859.
-pub struct Call {
+pub struct DatanodeRequest {
     /// The datanode that sends it; `None` for a client.
     from: Option<usize>,
     address: usize,
@@ -43,7 +43,7 @@ pub struct Call {
 
 struct Wire {
     from: Option<usize>,
-    calls: Arc<Mutex<Vec<Call>>>,
+    calls: Arc<Mutex<Vec<DatanodeRequest>>>,
 }
 
 impl Transport for Wire {
@@ -55,7 +55,7 @@ impl Transport for Wire {
         let address = to.ip.rsplit('.').next().and_then(|last| last.parse().ok());
         let address = address.expect("datanodes have IPv4 addresses");
         let (caller, response) = oneshot::channel();
-        self.calls.lock().push(Call { from: self.from, address, request, caller });
+        self.calls.lock().push(DatanodeRequest { from: self.from, address, request, caller });
         Box::pin(response.map(|it| it.unwrap_or_else(|_| Err("the run has ended".to_owned()))))
     }
 }
@@ -64,7 +64,7 @@ impl Transport for Wire {
 pub struct Tasks {
     /// Those of clients.
     pub of_clients: Vec<Task>,
-    calls: Arc<Mutex<Vec<Call>>>,
+    calls: Arc<Mutex<Vec<DatanodeRequest>>>,
     /// When they last had a turn.
     turn_at: Millis,
     is_tick_queued: bool,
@@ -140,7 +140,10 @@ impl World {
     }
 
     /// A command arrives at the datanode that has its address now.
-    pub fn serve_call(&mut self, Call { from, address, request, caller }: Call) {
+    pub fn serve_call(
+        &mut self,
+        DatanodeRequest { from, address, request, caller }: DatanodeRequest,
+    ) {
         let node = self.nodes.iter().rposition(|node| node.address == address);
         let node = node.expect("SCM names only datanodes that exist");
         let (delay, response) = if self.nodes[node].process.is_none() {

@@ -19,7 +19,7 @@ use crate::process::{Process, Settings};
 use crate::random::Random;
 use crate::reclaim::MissedDeletions;
 use crate::scm::{self, Scms};
-use crate::tasks::{Call, Caller, Tasks};
+use crate::tasks::{Caller, DatanodeRequest, Tasks};
 
 /// When a run begins, in milliseconds since 1970.
 pub const START: Millis = 1_795_219_200_000;
@@ -65,7 +65,7 @@ pub enum Event {
     /// The tasks have a turn.
     Tasks { is_tick: bool },
     /// The command of a task arrives.
-    Call(Box<Call>),
+    Call(Box<DatanodeRequest>),
     /// Its response arrives, or it fails.
     Response(Caller, Box<Result<ContainerCommandResponseProto, String>>),
     /// The next fault.
@@ -206,7 +206,7 @@ impl World {
     }
 
     /// Queues an event for the process that runs on a datanode now.
-    pub fn tell(&mut self, node: usize, delay: Millis, event: NodeEvent) {
+    pub fn post(&mut self, node: usize, delay: Millis, event: NodeEvent) {
         self.after(delay, Event::Node(node, self.nodes[node].incarnation, event));
     }
 
@@ -336,7 +336,7 @@ impl World {
             NodeEvent::Heartbeat { is_periodic } => {
                 if is_periodic {
                     self.process(node).maintain(now);
-                    self.tell(node, HEARTBEAT_MS, NodeEvent::Heartbeat { is_periodic });
+                    self.post(node, HEARTBEAT_MS, NodeEvent::Heartbeat { is_periodic });
                 } else {
                     self.nodes[node].is_queued[2] = false;
                 }
@@ -386,13 +386,13 @@ impl World {
         for (kind, (is_wanted, event)) in wanted.into_iter().enumerate() {
             if is_wanted && !std::mem::replace(&mut self.nodes[node].is_queued[kind], true) {
                 let delay = self.latency();
-                self.tell(node, delay, event);
+                self.post(node, delay, event);
             }
         }
         if deadline < self.nodes[node].tick_at {
             let delay = deadline.saturating_sub(self.now).max(1);
             self.nodes[node].tick_at = self.now + delay;
-            self.tell(node, delay, NodeEvent::Tick);
+            self.post(node, delay, NodeEvent::Tick);
         }
     }
 
@@ -402,12 +402,12 @@ impl World {
             let arrival = self.connections.entry((from, to)).or_default();
             *arrival = (self.now + latency).max(*arrival);
             let delay = *arrival - self.now;
-            self.tell(to, delay, NodeEvent::Packet(from, group, Box::new(packet)));
+            self.post(to, delay, NodeEvent::Packet(from, group, Box::new(packet)));
         } else if let Packet::Request(stream, _) = packet
             && self.nodes[to].process.is_none()
         {
             let failed = Packet::Failed(stream, true);
-            self.tell(from, latency, NodeEvent::Packet(to, group, Box::new(failed)));
+            self.post(from, latency, NodeEvent::Packet(to, group, Box::new(failed)));
         }
     }
 
@@ -428,7 +428,7 @@ impl World {
                 self.oracle.has_lost_hardware |= process.store.has_failed_volume();
                 node.process = Some(process);
                 let delay = self.random.within(1..=500);
-                self.tell(number, delay, NodeEvent::Heartbeat { is_periodic: true });
+                self.post(number, delay, NodeEvent::Heartbeat { is_periodic: true });
                 self.follow_up(number);
             }
             Err(_) if node.machine.hardware().is_stopped => self.stop_node(number),

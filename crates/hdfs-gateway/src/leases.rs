@@ -150,7 +150,7 @@ impl Leases {
         self.0.lock().files.len()
     }
 
-    pub fn check_room(&self) -> Result<()> {
+    pub fn check_capacity(&self) -> Result<()> {
         match self.count() < OPEN_FILES_MAX {
             true => Ok(()),
             false => Err(Class::Io

@@ -41,7 +41,7 @@ pub fn decode_anything(bytes: &[u8]) {
     transfer::decode_anything(bytes);
     let text = String::from_utf8_lossy(bytes);
     let (path, query) = text.split_once('?').unwrap_or((&text, ""));
-    if let Ok(call) = webhdfs::Call::parse(path, query) {
+    if let Ok(call) = webhdfs::WebHdfsRequest::parse(path, query) {
         assert!(call.path.starts_with('/') && !call.path.contains("//"));
         let _ = (call.number("offset"), call.flag("overwrite"));
     }

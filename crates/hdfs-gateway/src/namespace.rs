@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use om_proto::Status;
 use ozone_client::fs::{
-    CreateOptions, FileHandle, FileStatus, FsError, OzoneFileSystem, Place, Summary,
+    CreateOptions, FileHandle, FileStatus, FsError, OzoneFileSystem, ResolvedPath, Summary,
 };
 use ozone_client::key::KeyWriter;
 
@@ -141,7 +141,9 @@ impl Namespace {
             );
         }
         // Only administrators may create a volume, but anybody may ask for one that exists.
-        if matches!(self.fs.place(path)?, Place::Volume(_)) && self.find(path).await?.is_some() {
+        if matches!(self.fs.resolve_path(path)?, ResolvedPath::Volume(_))
+            && self.find(path).await?.is_some()
+        {
             return Ok(());
         }
         match Box::pin(self.fs.mkdirs(path)).await {
@@ -209,7 +211,8 @@ impl Namespace {
 
     pub async fn set_times(&self, path: &str, modification: i64, access: i64) -> Result<()> {
         // Volumes and buckets have no time to set.
-        if !matches!(self.fs.place(path)?, Place::Key { key, .. } if !key.is_empty()) {
+        if !matches!(self.fs.resolve_path(path)?, ResolvedPath::Key { key, .. } if !key.is_empty())
+        {
             return self.status(path).await.map(drop);
         }
         Box::pin(self.fs.set_times(path, modification, access)).await.map_err(Exception::at(path))
@@ -265,8 +268,8 @@ impl Namespace {
     }
 
     fn bucket_at(&self, path: &str) -> Result<(String, String)> {
-        match self.fs.place(path)? {
-            Place::Key { volume, bucket, key, .. } if key.is_empty() => Ok((volume, bucket)),
+        match self.fs.resolve_path(path)? {
+            ResolvedPath::Key { volume, bucket, key, .. } if key.is_empty() => Ok((volume, bucket)),
             _ => Err(Class::Io.with(format!(
                 "Directory is not a snapshottable directory: {path}; only a bucket is"
             ))),

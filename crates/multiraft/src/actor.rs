@@ -50,7 +50,7 @@ impl LogListener for DiskReports {
 }
 
 /// A reply owed to a peer.
-pub(crate) enum Owed {
+pub(crate) enum PendingReply {
     Vote(Sink<ratis_proto::common::RequestVoteReplyProto>),
     Append(Sink<ratis_proto::common::AppendEntriesReplyProto>),
     Snapshot(Sink<ratis_proto::common::InstallSnapshotReplyProto>),
@@ -100,7 +100,7 @@ pub(crate) struct Actor {
     pub changes: FxHashMap<RequestId, ChangeWaiter>,
     /// Members of the change of configuration under way: new ones are not in the configuration yet.
     pub staged: Vec<ratis_proto::common::RaftPeerProto>,
-    pub owed: FxHashMap<u64, Owed>,
+    pub owed: FxHashMap<u64, PendingReply>,
     pub serial: u64,
     /// First index of the log as the core knows it.
     pub log_start: u64,
@@ -251,7 +251,7 @@ impl Actor {
 
     fn handle(&mut self, event: Event) {
         if self.broken.is_some() {
-            return self.refuse(event);
+            return self.reject(event);
         }
         let now = self.now();
         match event {
@@ -355,23 +355,23 @@ impl Actor {
         let owed = match request {
             PeerRequest::Vote(request, sink) => {
                 self.core.vote_request(now, to, request);
-                Owed::Vote(sink)
+                PendingReply::Vote(sink)
             }
             PeerRequest::Append(request, sink) => {
                 self.core.append_request(now, to, request);
-                Owed::Append(sink)
+                PendingReply::Append(sink)
             }
             PeerRequest::Snapshot(request, sink) => {
                 self.core.snapshot_request(now, to, request);
-                Owed::Snapshot(sink)
+                PendingReply::Snapshot(sink)
             }
             PeerRequest::StartElection(request, sink) => {
                 self.core.start_election_request(now, to, &request);
-                Owed::StartElection(sink)
+                PendingReply::StartElection(sink)
             }
             PeerRequest::ReadIndex(request, sink) => {
                 self.core.read_index_request(now, to, request);
-                Owed::ReadIndex(sink)
+                PendingReply::ReadIndex(sink)
             }
         };
         self.owed.insert(to.0, owed);
@@ -424,7 +424,7 @@ impl Actor {
         tracing::error!(group = %self.group.id, reason, "raft group failed on this node. SCM replaces a failed pipeline; an OM or SCM must be restarted once the cause is fixed");
         self.stop_here(reason);
         self.group.machine.failed(self.broken.as_deref().unwrap_or_default());
-        self.fail_everybody();
+        self.fail_all_waiters();
     }
 
     /// The other members go on without this one.
@@ -435,7 +435,7 @@ impl Actor {
         tracing::info!(group = %self.group.id, "this node was removed from the raft group");
         self.stop_here("this node was removed from the group".to_owned());
         self.group.machine.left();
-        self.fail_everybody();
+        self.fail_all_waiters();
     }
 
     fn stop_here(&mut self, reason: String) {
@@ -460,10 +460,10 @@ impl Actor {
         self.applier.push(Job::Stop { snapshot, done: drained });
         // An error means that the applier died; there is nothing more to wait for.
         let _ = wait.await;
-        self.fail_everybody();
+        self.fail_all_waiters();
         self.mailbox.close();
         while let Ok(event) = self.mailbox.try_recv() {
-            self.refuse(event);
+            self.reject(event);
         }
         let log = self.log;
         if tokio::task::spawn_blocking(move || log.close()).await.is_err() {

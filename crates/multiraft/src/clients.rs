@@ -32,23 +32,23 @@ impl Actor {
         };
         match self.core.propose(now, entry) {
             Ok(at) => self.writes.push_back(PendingWrite { at, key, context, permit }),
-            Err(refusal) => {
-                let error = self.refusal(&refusal);
+            Err(rejection) => {
+                let error = self.rejection(&rejection);
                 self.group.abort(key, &error);
             }
         }
     }
 
-    pub fn refusal(&self, refusal: &ProposeError) -> RaftError {
+    pub fn rejection(&self, rejection: &ProposeError) -> RaftError {
         let id = self.group.id;
-        match refusal {
+        match rejection {
             ProposeError::NotLeader => self.group.not_leader(),
             ProposeError::NotReady => RaftError::LeaderNotReady(id),
             ProposeError::SteppingDown => RaftError::SteppingDown(id),
-            ProposeError::Busy => RaftError::Busy(refusal.to_string()),
+            ProposeError::Busy => RaftError::Busy(rejection.to_string()),
             ProposeError::Invalid(_) => RaftError::StateMachine(StateMachineError {
                 class: "java.lang.IllegalArgumentException".to_owned(),
-                message: refusal.to_string(),
+                message: rejection.to_string(),
             }),
         }
     }
@@ -63,9 +63,9 @@ impl Actor {
             Ok(()) => {
                 self.changes.insert(id, waiter);
             }
-            Err(refusal) => {
+            Err(rejection) => {
                 // Whoever asked may have gone.
-                let _ = waiter.send(Err(self.refusal(&refusal)));
+                let _ = waiter.send(Err(self.rejection(&rejection)));
             }
         }
     }
@@ -114,13 +114,13 @@ impl Actor {
     /// entry. A genuine server says the same when its watch timeout is over; so long the client stands
     /// still, for every key.
     pub fn serve_hopeless_watches(&mut self) {
-        let Some(patience) = self.silence_timeout() else { return };
+        let Some(timeout) = self.silence_timeout() else { return };
         if !self.watches.any_for_all() {
             return;
         }
         let now = self.now();
         for level in LEVELS_OF_ALL {
-            let reached = self.core.level_without_silent(level, now, patience);
+            let reached = self.core.level_without_silent(level, now, timeout);
             let Some(reached) = reached else { continue };
             while let Some((index, waiter)) = self.watches.pop_reached(level, reached) {
                 let commits = self.core.commit_infos();
@@ -139,7 +139,7 @@ impl Actor {
         let silence = self
             .silence_timeout()
             .filter(|_| self.watches.any_for_all())
-            .and_then(|patience| self.core.silence_deadline(self.now(), patience));
+            .and_then(|timeout| self.core.silence_deadline(self.now(), timeout));
         [expiry, silence].into_iter().flatten().min()
     }
 
@@ -196,7 +196,7 @@ impl Actor {
         }
     }
 
-    pub fn fail_everybody(&mut self) {
+    pub fn fail_all_waiters(&mut self) {
         let error = self.gone();
         self.writes.clear();
         let pending = self.group.retry.lock().abort_all();
@@ -216,7 +216,7 @@ impl Actor {
     }
 
     /// Answers an event of a group that cannot go on. Sinks that are dropped answer for themselves.
-    pub fn refuse(&mut self, event: Event) {
+    pub fn reject(&mut self, event: Event) {
         match event {
             Event::Propose(proposal) => {
                 self.group.gate.taken();

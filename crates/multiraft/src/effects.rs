@@ -4,7 +4,7 @@ use ratis_core::{Effect, Message, PeerId, Reply as PeerReply, ReplyTo, TermIndex
 use ratis_log::Metadata;
 use ratis_proto::common::{LogEntryProto, log_entry_proto::LogEntryBody};
 
-use crate::actor::{Actor, Owed};
+use crate::actor::{Actor, PendingReply};
 use crate::apply::Job;
 use crate::group::Event;
 use crate::types::Leadership;
@@ -178,13 +178,17 @@ impl Actor {
         let Some(owed) = self.owed.remove(&to.0) else { return };
         // A peer that has gone will ask again.
         match (owed, reply) {
-            (Owed::Vote(sink), PeerReply::Vote(reply)) => drop(sink.send(Ok(reply))),
-            (Owed::Append(sink), PeerReply::Append(reply)) => drop(sink.send(Ok(reply))),
-            (Owed::Snapshot(sink), PeerReply::Snapshot(reply)) => drop(sink.send(Ok(reply))),
-            (Owed::StartElection(sink), PeerReply::StartElection(reply)) => {
+            (PendingReply::Vote(sink), PeerReply::Vote(reply)) => drop(sink.send(Ok(reply))),
+            (PendingReply::Append(sink), PeerReply::Append(reply)) => drop(sink.send(Ok(reply))),
+            (PendingReply::Snapshot(sink), PeerReply::Snapshot(reply)) => {
+                drop(sink.send(Ok(reply)))
+            }
+            (PendingReply::StartElection(sink), PeerReply::StartElection(reply)) => {
                 drop(sink.send(Ok(reply)));
             }
-            (Owed::ReadIndex(sink), PeerReply::ReadIndex(reply)) => drop(sink.send(Ok(reply))),
+            (PendingReply::ReadIndex(sink), PeerReply::ReadIndex(reply)) => {
+                drop(sink.send(Ok(reply)))
+            }
             _ => tracing::error!(group = %self.group.id, "a Raft reply does not match its request"),
         }
     }

@@ -29,7 +29,7 @@ use crate::state_machine::StateMachines;
 use crate::types::{ClientRequest, GroupId, GroupInfo, Leadership, Reply};
 
 /// How long a change of members or leadership waits for the one before it.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Between two looks whether it has ended.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -196,29 +196,30 @@ impl MultiRaft {
     ///
     /// # Errors
     /// The peer does not answer or refuses.
-    pub async fn tell_peer_to_add(
+    pub async fn add_group_on_peer(
         &self,
         peer: &RaftPeerProto,
         id: GroupId,
         peers: &[RaftPeerProto],
     ) -> Result<(), RaftError> {
-        let told = async {
+        let request = async {
             AdminClient::new(&self.engine.channels, peer)?.add_group(id, peers.to_vec()).await
         };
-        told.await.map_err(|e| crate::handlers::from_exception(id, e))
+        request.await.map_err(|e| crate::handlers::from_exception(id, e))
     }
 
-    /// See [`Self::tell_peer_to_add`].
+    /// See [`Self::add_group_on_peer`].
     ///
     /// # Errors
     /// The peer does not answer or refuses.
-    pub async fn tell_peer_to_remove(
+    pub async fn remove_group_on_peer(
         &self,
         peer: &RaftPeerProto,
         id: GroupId,
     ) -> Result<(), RaftError> {
-        let told = async { AdminClient::new(&self.engine.channels, peer)?.remove_group(id).await };
-        told.await.map_err(|e| crate::handlers::from_exception(id, e))
+        let request =
+            async { AdminClient::new(&self.engine.channels, peer)?.remove_group(id).await };
+        request.await.map_err(|e| crate::handlers::from_exception(id, e))
     }
 
     /// Replicates and applies a write; answers once it is applied here. Writes enter the log in the
@@ -618,7 +619,7 @@ async fn once_free<F>(change: impl Fn() -> F) -> Result<(), RaftError>
 where
     F: Future<Output = Result<(), RaftError>>,
 {
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + CHANGE_TIMEOUT;
     loop {
         match change().await {
             Err(RaftError::Busy(_)) if tokio::time::Instant::now() < end => {

@@ -389,14 +389,14 @@ impl Group {
                     self.gate.arrived();
                 }
             }
-            Err(refusal) => match self.machine.reply_to_rejected(request.message) {
+            Err(rejection) => match self.machine.reply_to_rejected(request.message) {
                 Some(message) => {
                     let outcome =
                         Outcome { index: self.applied().unwrap_or(0), result: Ok(message) };
                     let waiters = self.retry.lock().abort(key);
                     waiters.into_iter().for_each(|it| self.answer_again(outcome.clone(), it));
                 }
-                None => self.abort(key, &RaftError::StateMachine(refusal)),
+                None => self.abort(key, &RaftError::StateMachine(rejection)),
             },
         }
         Ok(reply)

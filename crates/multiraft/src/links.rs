@@ -22,7 +22,7 @@ const BACKOFF_MIN_MS: Millis = 10;
 /// The longest pause, in milliseconds.
 const BACKOFF_MAX_MS: Millis = 1_000;
 /// Every so many failures in a row the log says why: about every half minute at the longest pause.
-const FAILURES_TOLD: u32 = 32;
+const FAILURES_PER_LOG_LINE: u32 = 32;
 
 /// Pauses before the first questions whether a peer is gone, in milliseconds.
 const GONE_PAUSES_MS: [u64; 5] = [0, 50, 100, 200, 500];
@@ -259,7 +259,7 @@ impl Links {
         let pause = BACKOFF_MIN_MS.saturating_mul(1 << link.failures.min(10)).min(BACKOFF_MAX_MS);
         link.failures += 1;
         link.lacks_group = reason == RaftError::GroupMismatch(self.group.id).to_string();
-        if link.failures.is_multiple_of(FAILURES_TOLD) {
+        if link.failures.is_multiple_of(FAILURES_PER_LOG_LINE) {
             tracing::warn!(
                 group = %self.group.id, %peer, reason, failures = link.failures,
                 "failed to send log entries to a peer; retrying"

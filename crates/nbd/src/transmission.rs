@@ -40,7 +40,7 @@ struct Connection {
 }
 
 /// A request in progress.
-struct Call {
+struct PendingRequest {
     request: Request,
     started: Instant,
     memory: OwnedSemaphorePermit,
@@ -121,7 +121,7 @@ impl Connection {
                 0
             };
             let memory = Arc::clone(&budget).acquire_many_owned(bytes.max(REQUEST_BYTES_MIN)).await;
-            let call = Call {
+            let call = PendingRequest {
                 request,
                 started: Instant::now(),
                 memory: memory.map_err(io::Error::other)?,
@@ -142,7 +142,7 @@ impl Connection {
         request.fault().or(lacks_context.then_some("base:allocation is not negotiated"))
     }
 
-    async fn execute(&self, call: Call, payload: Bytes) {
+    async fn execute(&self, call: PendingRequest, payload: Bytes) {
         let Request { command, offset, length, .. } = call.request;
         let written = match command {
             Command::Write => self.disk.write(offset, payload).await,
@@ -180,7 +180,7 @@ impl Connection {
         ))
     }
 
-    fn finish(&self, call: Call, result: Result<Outcome, DiskError>) {
+    fn finish(&self, call: PendingRequest, result: Result<Outcome, DiskError>) {
         let request = call.request;
         let outcome = result.unwrap_or_else(|error| {
             if matches!(error, DiskError::Corrupt(_) | DiskError::Store(_)) {
@@ -191,7 +191,7 @@ impl Connection {
         self.answer(call, outcome);
     }
 
-    fn answer(&self, call: Call, outcome: Outcome) {
+    fn answer(&self, call: PendingRequest, outcome: Outcome) {
         let has_failed = matches!(outcome, Outcome::Failed(..));
         self.metrics.record(&call.request, call.started.elapsed(), has_failed);
         let (head, data) = wire::reply(&call.request, outcome, self.is_structured);

@@ -57,7 +57,7 @@ pub struct Caller<'a> {
     /// Full name, under which S3 secrets are kept; the same where there is no Kerberos.
     pub principal: &'a str,
     /// Our S3 gateway asks, which has held the call against the user's policies.
-    pub is_judged: bool,
+    pub policies_evaluated: bool,
     /// What the configuration of this host lets callers do.
     pub rules: &'a Rules,
     /// The groups that this host knows.
@@ -245,7 +245,7 @@ pub fn reply_to(request: &OmRequest) -> Box<OmResponse> {
 }
 
 /// Turns a reply into a refusal.
-pub fn refuse(reply: &mut OmResponse, error: OmError) {
+pub fn set_error(reply: &mut OmResponse, error: OmError) {
     reply.success = Some(false);
     reply.status = error.status.into();
     reply.message = error.message;
@@ -357,8 +357,8 @@ pub fn apply(
             capture::finish(&mut ns)?;
             Ok(Outcome { reply, changes: ns.into_edits(), effect })
         }
-        Err(Failure::Refused(error)) => {
-            refuse(&mut reply, error);
+        Err(Failure::Rejected(error)) => {
+            set_error(&mut reply, error);
             Ok(Outcome { reply, changes: Vec::new(), effect: None })
         }
         Err(Failure::Store(error)) => Err(error),
@@ -449,7 +449,7 @@ pub fn read(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Opt
         Ok(Read::Encoded(bytes)) => Answer::Encoded(bytes),
         Ok(Read::Stored(rows)) => Answer::Stored(rows),
         Err(failure) => {
-            refuse(&mut reply, failure.into_error());
+            set_error(&mut reply, failure.into_error());
             Answer::plain(reply)
         }
     })

@@ -48,16 +48,16 @@ impl TreeWalk {
         limit: usize,
     ) -> Result<Option<PurgeDirectoriesRequest>, DbError> {
         let mut request = PurgeDirectoriesRequest::default();
-        let (mut left, mut finished, mut may_begin_anew) = (limit, true, true);
+        let (mut left, mut finished, mut may_restart) = (limit, true, true);
         let mut needed = Needed::default();
         while left > 0 && finished {
             let Some((row, folder)) = self.next_folder(ns, &mut needed)? else {
                 // Folders that came meanwhile may lie before those that were taken.
-                may_begin_anew &= !self.after_folder.is_empty() && request.deleted_path.is_empty();
-                if !may_begin_anew {
+                may_restart &= !self.after_folder.is_empty() && request.deleted_path.is_empty();
+                if !may_restart {
                     break;
                 }
-                may_begin_anew = false;
+                may_restart = false;
                 self.after_folder.clear();
                 continue;
             };

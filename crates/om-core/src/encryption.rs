@@ -99,7 +99,7 @@ pub(crate) fn share_with_part(
             }
             Ok(())
         }
-        Err(Failure::Refused(_)) => Ok(()),
+        Err(Failure::Rejected(_)) => Ok(()),
         Err(failure) => Err(failure),
     }
 }

@@ -31,7 +31,7 @@ impl OmError {
 pub enum Failure {
     /// The request is at fault; the client learns why.
     #[error(transparent)]
-    Refused(#[from] OmError),
+    Rejected(#[from] OmError),
     /// The database is at fault. During apply the replica must stop: better down than diverged.
     #[error(transparent)]
     Store(#[from] DbError),
@@ -46,7 +46,7 @@ impl Failure {
     /// What a reader is told: damage shows as INTERNAL_ERROR.
     pub fn into_error(self) -> OmError {
         match self {
-            Self::Refused(error) => error,
+            Self::Rejected(error) => error,
             Self::Store(error) => OmError::new(Status::InternalError, error.to_string()),
         }
     }

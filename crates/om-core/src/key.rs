@@ -31,7 +31,7 @@ pub fn compact(location: &mut KeyLocation) {
 }
 
 /// Takes out of the blocks that a client commits where they are, and the proof that it may write there.
-pub fn forget_places(args: &mut KeyArgs) {
+pub fn strip_pipelines_and_tokens(args: &mut KeyArgs) {
     for block in &mut args.key_locations {
         block.pipeline = None;
         block.token = None;

@@ -18,7 +18,7 @@ use crate::layout::Bucket;
 use crate::namespace::{At, Namespace};
 use crate::object_model::Operation;
 use crate::quota::{self, Amount};
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::versions::{self, Removal, Versioning};
 use crate::{names, replication, snapshots, tables, trash};
 
@@ -113,7 +113,7 @@ pub(crate) fn put_key(
     let unwanted: Vec<KeyInfo> = superseded.into_iter().chain(unused).collect();
     if !unwanted.is_empty() {
         let row = deleted_row.unwrap_or_else(|| DeletedRow::new(bucket, name, at.object_id(0)));
-        reclaim::retire(ns, &row, unwanted, Unwanted::SupersededBy(&key), at)?;
+        reclaim::retire(ns, &row, unwanted, ReclaimReason::SupersededBy(&key), at)?;
     }
     if bucket.layout.is_tree() {
         names::leaf(name).clone_into(&mut key.key_name);
@@ -210,7 +210,7 @@ fn discard(
 ) -> Result<(), Failure> {
     let Some(key) = release(bucket, key) else { return Ok(()) };
     let row = DeletedRow::new(bucket, &key.key_name, key.object_id.unwrap_or(0));
-    reclaim::retire(ns, &row, vec![key], Unwanted::Deleted, at)
+    reclaim::retire(ns, &row, vec![key], ReclaimReason::Deleted, at)
 }
 
 /// Removes the current version of a key, which must have its full name. With versioning it stays behind the delete

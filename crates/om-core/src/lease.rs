@@ -118,7 +118,7 @@ impl ExpiredLease {
             expected_data_generation: visible.update_id,
             ..KeyArgs::default()
         };
-        key::forget_places(&mut key_args);
+        key::strip_pipelines_and_tokens(&mut key_args);
         let recovery = is_under_recovery.then_some(true);
         CommitKeyRequest { key_args, client_id, recovery, ..CommitKeyRequest::default() }
     }
@@ -150,7 +150,7 @@ pub fn expired(
             let Some(client_id) = key::hsync_client(&visible) else { continue };
             visible.key_name = match current_name(ns, &visible, &open.key_name) {
                 Ok(Some(name)) => name,
-                Ok(None) | Err(Failure::Refused(_)) => continue,
+                Ok(None) | Err(Failure::Rejected(_)) => continue,
                 Err(Failure::Store(error)) => return Err(error),
             };
             let is_under_recovery = key::metadata(&open, mark::LEASE_RECOVERY).is_some();

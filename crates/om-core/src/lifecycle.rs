@@ -51,7 +51,7 @@ pub struct Page {
 
 /// A bucket with rules.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Governed {
+pub struct LifecycleBucket {
     /// Volume.
     pub volume: String,
     /// Bucket.
@@ -60,7 +60,7 @@ pub struct Governed {
     pub rules: String,
 }
 
-impl Governed {
+impl LifecycleBucket {
     /// For the field `agreed` of a request that expires versions: it has no effect once the rules have changed.
     pub fn condition(&self) -> Bytes {
         let rules_digest = Some(Md5::digest(&self.rules).to_vec());
@@ -81,7 +81,7 @@ pub(crate) fn rules_in_force(ns: &Namespace<'_>, volume: &str, bucket: &str) -> 
     rules.unwrap_or_default()
 }
 
-/// Whether a bucket still has the rules of a [`Governed::condition`].
+/// Whether a bucket still has the rules of a [`LifecycleBucket::condition`].
 pub(crate) fn has_rules(info: &BucketInfo, digest: &[u8]) -> bool {
     rules_of(info).is_some_and(|rules| Md5::digest(rules)[..] == *digest)
 }
@@ -90,7 +90,7 @@ pub(crate) fn has_rules(info: &BucketInfo, digest: &[u8]) -> bool {
 ///
 /// # Errors
 /// The store failed.
-pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<Governed>, Failure> {
+pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<LifecycleBucket>, Failure> {
     let mut found = Vec::new();
     // Most buckets have none, and there can be a million.
     let named = Finder::new(PROPERTY);
@@ -101,7 +101,11 @@ pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<Governed>, Failure> {
         // Rows that do not decode are told of by those who need them.
         let Ok(info) = BucketInfo::decode(value) else { return ControlFlow::Continue(()) };
         if let Some(rules) = rules_of(&info).map(str::to_owned) {
-            found.push(Governed { volume: info.volume_name, bucket: info.bucket_name, rules });
+            found.push(LifecycleBucket {
+                volume: info.volume_name,
+                bucket: info.bucket_name,
+                rules,
+            });
         }
         ControlFlow::Continue(())
     })?;
@@ -163,7 +167,7 @@ fn behind(row: &[u8]) -> Vec<u8> {
 /// The bucket is gone, or the store failed.
 pub fn page(
     ns: &Namespace<'_>,
-    governed: &Governed,
+    governed: &LifecycleBucket,
     rules: &Rules,
     now: u64,
     at: Option<Next>,
@@ -279,7 +283,7 @@ impl Wanted<'_> {
     ) -> Result<(), Failure> {
         let current = self.ns.get(&tables::KEY, &self.bucket.flat_row(name))?;
         // The version `null` has its row behind the others, wherever it belongs.
-        older.sort_by_key(|version| std::cmp::Reverse(versions::place(version)));
+        older.sort_by_key(|version| std::cmp::Reverse(versions::position(version)));
         let mut older = older.into_iter();
         let newest = match current {
             Some(current) => current,

@@ -197,7 +197,7 @@ pub(crate) struct Page {
 
 /// What becomes of a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Room {
+pub(crate) enum Admission {
     /// It goes into the page.
     Take,
     /// It is left out.
@@ -217,17 +217,17 @@ impl Page {
     }
 
     /// Makes room for a row of so many bytes, if there is some.
-    pub fn offer(&mut self, is_start: bool, bytes: usize) -> Room {
+    pub fn offer(&mut self, is_start: bool, bytes: usize) -> Admission {
         if is_start && bytes > REPEATED_START_BYTES_MAX {
-            return Room::Skip;
+            return Admission::Skip;
         }
         let sum = self.bytes.saturating_add(bytes);
         if self.rows >= self.rows_max || (self.new_rows > 0 && sum > PAGE_BYTES_MAX) {
-            return Room::Full;
+            return Admission::Full;
         }
         self.rows += 1;
         self.new_rows += usize::from(!is_start);
         self.bytes = sum;
-        Room::Take
+        Admission::Take
     }
 }

@@ -4,7 +4,7 @@
 //! [`crate::FeatureLevel::OBJECT_MODEL`] every overwrite is an [`Operation::OverwriteOwn`], as in Java Ozone.
 
 use om_proto::object::ETAG;
-use om_proto::s3::{COMMIT_TIME, Property, VERSION_ID, VERSION_PLACE};
+use om_proto::s3::{COMMIT_TIME, Property, VERSION_ID, VERSION_POSITION};
 use om_proto::{KeyArgs, KeyInfo, OzoneAclInfo};
 
 use crate::command::Transaction;
@@ -77,7 +77,7 @@ impl Operation {
     pub fn is_copy(open: &KeyInfo, tx: &Transaction<'_, '_>) -> bool {
         // A key that another API wrote has no ETag, but may have been given an S3 ACL since.
         let is_of_object =
-            |name: &str| [ETAG, VERSION_ID, VERSION_PLACE, s3_authz::OBJECT_ACL].contains(&name);
+            |name: &str| [ETAG, VERSION_ID, VERSION_POSITION, s3_authz::OBJECT_ACL].contains(&name);
         tx.ns.has_object_model()
             && !tx.is_s3
             && !is_conditional(open.expected_data_generation)

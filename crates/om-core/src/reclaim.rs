@@ -1,6 +1,6 @@
 //! The one way into the deleted table, from which the key deleting service hands blocks to SCM.
 //!
-//! Every caller states why the blocks are [`Unwanted`]. A request that would delete a block of a key that stays is
+//! Every caller states why the blocks are [`ReclaimReason`]. A request that would delete a block of a key that stays is
 //! rejected and changes nothing. Before the transaction ends, [`crate::snapshots`] takes out the blocks that a snapshot or a
 //! restored key refers to.
 
@@ -20,7 +20,7 @@ const GDPR_METADATA: [&str; 3] = ["gdprEnabled", "algorithm", "secret"];
 
 /// Why no key needs some blocks any more.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Unwanted<'a> {
+pub(crate) enum ReclaimReason<'a> {
     /// This transaction removes their key or version for good.
     Deleted,
     /// This key or part replaces theirs, or was committed without them.
@@ -33,7 +33,7 @@ pub(crate) enum Unwanted<'a> {
     Unreferenced,
 }
 
-impl Unwanted<'_> {
+impl ReclaimReason<'_> {
     /// Rejects the deletion of a block that a remaining key refers to.
     fn check(self, keys: &[KeyInfo]) -> Result<(), Failure> {
         let remaining = match self {
@@ -96,7 +96,7 @@ pub(crate) fn retire(
     ns: &mut Namespace<'_>,
     row: &DeletedRow,
     mut keys: Vec<KeyInfo>,
-    why: Unwanted<'_>,
+    why: ReclaimReason<'_>,
     at: At,
 ) -> Result<(), Failure> {
     why.check(&keys)?;

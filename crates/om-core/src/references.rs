@@ -153,7 +153,7 @@ impl Scan<'_> {
         for (_, name) in self.buckets(ns, &tables::bucket_key(volume, ""))? {
             let bucket = match ns.resolve(volume, &name) {
                 // A link that leads nowhere has no data.
-                Err(Failure::Refused(_)) => continue,
+                Err(Failure::Rejected(_)) => continue,
                 bucket => bucket?,
             };
             if seen.insert(bucket.flat_row("")) {

@@ -272,7 +272,7 @@ pub fn check_links(
 pub fn check_list_all(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
     match Gate::new(ns, caller) {
         Some(gate) if !gate.standing(Right::List).unwrap_or(caller.rules.list_all_volumes) => {
-            Err(gate.refusal(&on_volume("/", Right::List)))
+            Err(gate.permission_denied(&on_volume("/", Right::List)))
         }
         _ => Ok(()),
     }

@@ -274,7 +274,7 @@ fn folders(
         };
         let page = match list::children(&request, ns) {
             Ok(page) => page,
-            Err(Failure::Refused(error)) if error.status == Status::FileNotFound => break,
+            Err(Failure::Rejected(error)) if error.status == Status::FileNotFound => break,
             Err(error) => return Err(error),
         };
         let Some((last, _)) = page.last() else { break };

@@ -112,7 +112,7 @@ pub fn read(
         return Ok(response);
     }
     // No gateway has evaluated policies for these requests.
-    let caller = &Caller { is_judged: false, ..*caller };
+    let caller = &Caller { policies_evaluated: false, ..*caller };
     match request {
         Extended::Usage(query) => response.usage = Some(query::usage(query, ns, caller)?),
         Extended::ContainerKeys(query) => {

@@ -16,8 +16,8 @@ use std::ops::ControlFlow;
 use chrono::DateTime;
 use om_proto::object_lock::{Configuration, LegalHold, Lock, Period, Retention};
 use om_proto::s3::{
-    COMMIT_TIME, DELETE_MARKER, NULL_VERSION, OBJECT_LOCK, VERSION_ID, VERSION_PLACE, VERSIONING,
-    VERSIONS_ON, VERSIONS_SUSPENDED,
+    COMMIT_TIME, DELETE_MARKER, NULL_VERSION, OBJECT_LOCK, VERSION_ID, VERSION_POSITION,
+    VERSIONING, VERSIONS_ON, VERSIONS_SUSPENDED,
 };
 use om_proto::{BucketInfo, KeyInfo, KeyVersion, Status};
 
@@ -31,7 +31,7 @@ use crate::rules::Agreed;
 use crate::tables;
 
 /// Properties of a version that only the Ozone Manager sets.
-pub const OWN_PROPERTIES: [&str; 3] = [VERSION_ID, VERSION_PLACE, DELETE_MARKER];
+pub const OWN_PROPERTIES: [&str; 3] = [VERSION_ID, VERSION_POSITION, DELETE_MARKER];
 
 /// Whether clients may not set a property.
 pub fn is_reserved(name: &str) -> bool {
@@ -75,8 +75,8 @@ pub fn is_marker(key: &KeyInfo) -> bool {
 }
 
 /// Its place among the versions of its key: later ones have higher numbers.
-pub fn place(key: &KeyInfo) -> u64 {
-    let number = key::metadata(key, VERSION_ID).or_else(|| key::metadata(key, VERSION_PLACE));
+pub fn position(key: &KeyInfo) -> u64 {
+    let number = key::metadata(key, VERSION_ID).or_else(|| key::metadata(key, VERSION_POSITION));
     number.and_then(number_of).unwrap_or(0)
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn stamp(
         key.metadata.extend(kept.cloned());
         return;
     }
-    let name = if versioning == Versioning::On { VERSION_ID } else { VERSION_PLACE };
+    let name = if versioning == Versioning::On { VERSION_ID } else { VERSION_POSITION };
     key::set_metadata(key, name, &format!("{:016x}", at.index));
     if !Lock::of(key).has_mode()
         && let Some((mode, period)) = property(&bucket.info, OBJECT_LOCK)
@@ -222,14 +222,14 @@ pub(crate) fn mark_deleted(
             .map_or(bucket.info.owner.clone(), |key| key.owner_name.clone()),
         ..KeyInfo::default()
     };
-    let given_up = displace(ns, bucket, name, deleted)?;
+    let displaced = displace(ns, bucket, name, deleted)?;
     let name_of_number =
-        if bucket.versioning == Versioning::On { VERSION_ID } else { VERSION_PLACE };
+        if bucket.versioning == Versioning::On { VERSION_ID } else { VERSION_POSITION };
     key::set_metadata(&mut marker, name_of_number, &format!("{:016x}", at.index));
     key::set_metadata(&mut marker, DELETE_MARKER, "true");
     keep(ns, bucket, name, &marker);
     let version = KeyVersion { key: name.to_owned(), version_id: id(&marker).to_owned() };
-    Ok((given_up, Some(version)))
+    Ok((displaced, Some(version)))
 }
 
 /// Whether a name has noncurrent versions or delete markers.
@@ -289,7 +289,7 @@ pub fn older(
 ///
 /// # Errors
 /// The store failed.
-pub fn place_of(
+pub fn position_of(
     ns: &Namespace<'_>,
     bucket: &Bucket,
     name: &str,
@@ -298,13 +298,13 @@ pub fn place_of(
     if wanted != NULL_VERSION {
         return Ok(number_of(wanted).unwrap_or(0));
     }
-    Ok(find(ns, bucket, name, wanted)?.as_ref().map_or(u64::MAX, place))
+    Ok(find(ns, bucket, name, wanted)?.as_ref().map_or(u64::MAX, position))
 }
 
 /// The row that a version of this place has, unless it is `null`.
-pub fn row_at(bucket: &Bucket, name: &str, place: u64) -> Vec<u8> {
+pub fn row_at(bucket: &Bucket, name: &str, position: u64) -> Vec<u8> {
     let mut row = rows_of(bucket, name);
-    row.extend_from_slice(format!("{:016x}", !place).as_bytes());
+    row.extend_from_slice(format!("{:016x}", !position).as_bytes());
     row
 }
 
@@ -384,7 +384,7 @@ fn newest(
         return Ok(Some((row, version)));
     }
     match ns.get(&tables::VERSION, &null)? {
-        Some(other) if place(&other) > place(&version) => Ok(Some((null, other))),
+        Some(other) if position(&other) > position(&version) => Ok(Some((null, other))),
         _ => Ok(Some((row, version))),
     }
 }
@@ -434,8 +434,8 @@ impl Removal {
         if !is_newest {
             return Ok(Some(version));
         }
-        if place(&version) > 0 {
-            *start = row_at(bucket, name, place(&version));
+        if position(&version) > 0 {
+            *start = row_at(bucket, name, position(&version));
         }
         if let Some((row, next)) = newest(ns, bucket, name, start)?
             && !is_marker(&next)

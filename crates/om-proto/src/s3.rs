@@ -14,7 +14,7 @@ pub const VERSION_ID: &str = "Version-Id";
 /// The version that keys have where none are kept.
 pub const NULL_VERSION: &str = "null";
 /// Of a version `null` in a bucket that kept others before: its place among them.
-pub const VERSION_PLACE: &str = "Version-Place";
+pub const VERSION_POSITION: &str = "Version-Place";
 /// Of a mark that says when a key was deleted.
 pub const DELETE_MARKER: &str = "Delete-Marker";
 /// Of a key whose modification time was set: when it was committed, in milliseconds since 1970.
@@ -92,6 +92,6 @@ impl Property {
 /// Whether an entry of a bucket's or key's metadata holds state of S3, and none of the user's metadata.
 pub fn is_gateway_property(name: &str) -> bool {
     name.starts_with("s3.")
-        || [VERSION_ID, VERSION_PLACE, DELETE_MARKER, COMMIT_TIME].contains(&name)
+        || [VERSION_ID, VERSION_POSITION, DELETE_MARKER, COMMIT_TIME].contains(&name)
         || Property::of_metadata(name).is_some()
 }

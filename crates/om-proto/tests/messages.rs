@@ -155,7 +155,7 @@ fn facts_of_golden(file: &Value) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_message_field_and_enum_is_that_of_the_genuine_system() {
+fn every_message_field_and_enum_is_that_of_java_ozone() {
     let golden = std::fs::read_to_string(root().join("golden/messages.json")).unwrap();
     let golden: Value = serde_json::from_str(&golden).unwrap();
     let mut compared = BTreeMap::new();

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::outstanding::Session;
 use crate::parts::Service;
-use crate::submit::{encode, refusal};
+use crate::submit::{encode, error_response};
 
 /// Open keys whose writers are remembered; beyond, the oldest are forgotten.
 const WRITERS_MAX: usize = 100_000;
@@ -62,7 +62,7 @@ impl Service {
                 match self.tables.look(|ns| abort::plan(ns, &id, user, opened_by.as_deref())) {
                     Ok(Some(plan)) => Some(self.delete_open_key(&id, plan).await?),
                     Ok(None) => None,
-                    Err(failure) => return Ok(refusal(request, failure.into_error())),
+                    Err(failure) => return Ok(error_response(request, failure.into_error())),
                 }
             }
             Abort::UnusedBlocks { mut local_ids, .. } => {

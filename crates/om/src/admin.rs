@@ -14,8 +14,8 @@ use om_proto::{
 use prost::Message;
 
 use crate::compaction::Compactions;
+use crate::ha::change::Membership;
 use crate::reference_scan::ReferenceScans;
-use crate::ring::change::Membership;
 use crate::security::AccessControl;
 use crate::service::Context;
 
@@ -97,13 +97,13 @@ impl Protocol for OmAdminProtocol {
         Ok(match method {
             "getOMConfiguration" => encode(&self.membership.configuration()),
             "decommission" => {
-                if let Err(refusal) =
+                if let Err(rejection) =
                     self.access.check_admin(&context, "decommission an Ozone Manager")
                 {
-                    let error_msg = refusal.message;
+                    let error_msg = rejection.message;
                     return Ok(encode(&DecommissionOmResponse { success: false, error_msg }));
                 }
-                encode(&self.membership.let_go(parse(request)?).await?)
+                encode(&self.membership.remove_member(parse(request)?).await?)
             }
             fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
             recovery::METHOD => encode(&self.epoch(&context, parse(request)?).await?),
@@ -134,7 +134,7 @@ impl Protocol for OmInterServiceProtocol {
     }
 
     async fn call(&self, _: CallContext, _: &str, request: Bytes) -> Result<Bytes, RpcError> {
-        Ok(encode(&self.0.take_in(parse(request)?).await?))
+        Ok(encode(&self.0.add_member(parse(request)?).await?))
     }
 }
 

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_tells_what_it_is_about() {
+    fn a_request_reports_what_it_is_about() {
         let request = OmRequest {
             cmd_type: Type::InfoBucket.into(),
             info_bucket_request: Some(Box::new(InfoBucketRequest {

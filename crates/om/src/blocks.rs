@@ -68,7 +68,7 @@ pub struct BlockPool {
 
 #[derive(Default)]
 struct Pool {
-    shelf: Mutex<Shelf>,
+    state: Mutex<PoolState>,
     /// Held by the one who asks SCM, so that a burst asks once; with the last failure and when it came.
     asking: tokio::sync::Mutex<Option<(Instant, ScmError)>>,
     /// A task is about to ask, or does.
@@ -76,7 +76,7 @@ struct Pool {
 }
 
 #[derive(Default)]
-struct Shelf {
+struct PoolState {
     /// By pipeline, oldest first; none is empty.
     blocks: BTreeMap<Option<PipelineId>, VecDeque<(Instant, Allocated)>>,
     taken: VecDeque<(Instant, usize)>,
@@ -264,8 +264,8 @@ impl BlockPool {
                     return Ok(());
                 }
                 // Too few datanodes are left; the oldest suspect is the most likely to have recovered.
-                Ok(_) => drop(pool.shelf.lock().suspects.pop_front()),
-                Err(_) => pool.shelf.lock().suspects.clear(),
+                Ok(_) => drop(pool.state.lock().suspects.pop_front()),
+                Err(_) => pool.state.lock().suspects.clear(),
             }
         }
         let late = self.outstanding.lock().late(now);
@@ -279,7 +279,7 @@ impl BlockPool {
                     // SCM gives an excluded pipeline rather than none.
                     let is_other = |block| pipeline_of(block).is_none_or(|id| !late.contains(&id));
                     if !blocks.iter().any(is_other) {
-                        pool.shelf.lock().no_other_since = Some(now);
+                        pool.state.lock().no_other_since = Some(now);
                     }
                     pool.add(blocks, Instant::now());
                     return Ok(());
@@ -289,7 +289,7 @@ impl BlockPool {
                     tracing::debug!(%error, %replication, "failed to allocate blocks on another pipeline")
                 }
             }
-            pool.shelf.lock().no_other_since = Some(now);
+            pool.state.lock().no_other_since = Some(now);
         }
         let blocks = self.ask(replication, count, None).await?;
         pool.add(blocks, Instant::now());
@@ -352,19 +352,19 @@ impl Pool {
         now: Instant,
     ) -> (Vec<Allocated>, bool) {
         outstanding.expire(now);
-        let mut shelf = self.shelf.lock();
-        shelf.drop_stale(now);
-        shelf.open = outstanding.count();
+        let mut state = self.state.lock();
+        state.drop_stale(now);
+        state.open = outstanding.count();
         if demand == Demand::New {
-            shelf.taken.push_back((now, count));
+            state.taken.push_back((now, count));
         }
-        let may_have_other = shelf.may_have_other(now);
+        let may_have_other = state.may_have_other(now);
         let mut blocks = Vec::with_capacity(count);
         while blocks.len() < count {
             let burden = |pipeline: Option<PipelineId>| {
                 (outstanding.is_late(pipeline, now), outstanding.load(pipeline))
             };
-            let next = shelf.blocks.iter().filter_map(|(pipeline, queue)| {
+            let next = state.blocks.iter().filter_map(|(pipeline, queue)| {
                 let order = queue.front()?.1.container_block_id.as_ref().map(|id| id.local_id);
                 Some((burden(*pipeline), order, *pipeline))
             });
@@ -374,24 +374,24 @@ impl Pool {
             }
             let by_bytes = match outstanding.class(writer.bytes) {
                 SizeClass::Small => None,
-                class => shelf.pop_by_bytes(class, outstanding, now),
+                class => state.pop_by_bytes(class, outstanding, now),
             };
-            let Some((_, block)) = by_bytes.or_else(|| shelf.pop(best, outstanding)) else { break };
+            let Some((_, block)) = by_bytes.or_else(|| state.pop(best, outstanding)) else { break };
             outstanding.handed_out(&block, writer, now);
             blocks.push(block);
         }
-        drop(shelf);
+        drop(state);
         let ahead = self.ahead();
-        let shelf = self.shelf.lock();
-        let pipelines = shelf.blocks.len().max(1);
-        let low = shelf.blocks.values().any(|queue| queue.len() < ahead / 2 / pipelines);
-        (blocks, low || shelf.blocks.is_empty())
+        let state = self.state.lock();
+        let pipelines = state.blocks.len().max(1);
+        let low = state.blocks.values().any(|queue| queue.len() < ahead / 2 / pipelines);
+        (blocks, low || state.blocks.is_empty())
     }
 
     fn add(&self, blocks: Vec<Allocated>, now: Instant) {
-        let mut shelf = self.shelf.lock();
+        let mut state = self.state.lock();
         for block in blocks {
-            let queue = shelf.blocks.entry(pipeline_of(&block)).or_default();
+            let queue = state.blocks.entry(pipeline_of(&block)).or_default();
             if queue.len() < AHEAD_MAX {
                 queue.push_back((now, block));
             }
@@ -401,19 +401,19 @@ impl Pool {
     /// How many blocks to keep: as many as were taken lately, and enough for a choice of containers.
     fn ahead(&self) -> usize {
         let now = Instant::now();
-        let mut shelf = self.shelf.lock();
-        while shelf.taken.front().is_some_and(|(since, _)| now - *since > FRESH) {
-            shelf.taken.pop_front();
+        let mut state = self.state.lock();
+        while state.taken.front().is_some_and(|(since, _)| now - *since > FRESH) {
+            state.taken.pop_front();
         }
-        if shelf.taken.len() >= AHEAD_MAX {
+        if state.taken.len() >= AHEAD_MAX {
             return AHEAD_MAX;
         }
-        let taken: usize = shelf.taken.iter().map(|(_, count)| count).sum();
-        taken.max(2 * shelf.open).clamp(AHEAD_MIN, AHEAD_MAX)
+        let taken: usize = state.taken.iter().map(|(_, count)| count).sum();
+        taken.max(2 * state.open).clamp(AHEAD_MIN, AHEAD_MAX)
     }
 
     fn suspect(&self, datanodes: &[String], now: Instant) {
-        let suspects = &mut self.shelf.lock().suspects;
+        let suspects = &mut self.state.lock().suspects;
         let ids = datanodes.iter().filter(|id| id.parse::<DatanodeId>().is_ok());
         for id in ids.take(SUSPECTS_MAX) {
             suspects.retain(|(_, other)| other != id);
@@ -423,27 +423,27 @@ impl Pool {
     }
 
     fn may_have_other(&self, now: Instant) -> bool {
-        self.shelf.lock().may_have_other(now)
+        self.state.lock().may_have_other(now)
     }
 
     /// The datanodes that SCM should avoid, if any.
     fn suspects(&self, now: Instant) -> Option<ExcludeListProto> {
-        let mut shelf = self.shelf.lock();
-        shelf.suspects.retain(|(since, _)| now - *since < SUSPECT);
-        let datanodes: Vec<_> = shelf.suspects.iter().map(|(_, id)| id.clone()).collect();
+        let mut state = self.state.lock();
+        state.suspects.retain(|(since, _)| now - *since < SUSPECT);
+        let datanodes: Vec<_> = state.suspects.iter().map(|(_, id)| id.clone()).collect();
         (!datanodes.is_empty()).then(|| ExcludeListProto { datanodes, ..Default::default() })
     }
 
     fn drop_excluded(&self, exclude: &ExcludeListProto) {
-        let mut shelf = self.shelf.lock();
-        for queue in shelf.blocks.values_mut() {
+        let mut state = self.state.lock();
+        for queue in state.blocks.values_mut() {
             queue.retain(|(_, block)| !is_excluded(block, exclude));
         }
-        shelf.blocks.retain(|_, queue| !queue.is_empty());
+        state.blocks.retain(|_, queue| !queue.is_empty());
     }
 }
 
-impl Shelf {
+impl PoolState {
     fn drop_stale(&mut self, now: Instant) {
         for queue in self.blocks.values_mut() {
             while queue.front().is_some_and(|(since, _)| now - *since > FRESH) {
@@ -661,7 +661,7 @@ mod tests {
         let later = then + LATE;
         assert_eq!(outstanding.late(later), [stuck]);
         assert!(pool.take(1, Demand::New, Writer::small(1), &mut outstanding, later).0.is_empty());
-        pool.shelf.lock().no_other_since = Some(later);
+        pool.state.lock().no_other_since = Some(later);
         assert_eq!(
             pool.take(1, Demand::New, Writer::small(1), &mut outstanding, later).0.len(),
             1,

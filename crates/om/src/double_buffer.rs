@@ -55,8 +55,8 @@ struct Shared {
     writing: Mutex<()>,
     flushed: Condvar,
     /// Why the last batch could not be written.
-    refusal: Mutex<Option<String>>,
-    is_refused: AtomicBool,
+    write_error: Mutex<Option<String>>,
+    is_failing: AtomicBool,
     metrics: BufferMetrics,
 }
 
@@ -91,8 +91,8 @@ impl DoubleBuffer {
             wake: Condvar::new(),
             writing: Mutex::new(()),
             flushed: Condvar::new(),
-            refusal: Mutex::default(),
-            is_refused: AtomicBool::new(false),
+            write_error: Mutex::default(),
+            is_failing: AtomicBool::new(false),
             metrics: BufferMetrics::default(),
         });
         let worker = shared.clone();
@@ -131,11 +131,11 @@ impl DoubleBuffer {
     /// # Errors
     /// Why not, for the client.
     pub fn check(&self) -> Result<(), String> {
-        if !self.shared.is_refused.load(Ordering::Acquire) {
+        if !self.shared.is_failing.load(Ordering::Acquire) {
             return Ok(());
         }
-        let refusal = self.shared.refusal.lock();
-        refusal.as_ref().map_or(Ok(()), |reason| {
+        let write_error = self.shared.write_error.lock();
+        write_error.as_ref().map_or(Ok(()), |reason| {
             Err(format!(
                 "The Ozone Manager rejects writes because its database cannot be written: {reason}. Writes resume automatically \
                  when the disk recovers"
@@ -180,7 +180,7 @@ impl DoubleBuffer {
     /// # Errors
     /// RocksDB failed.
     pub fn write_for_usage(&self) -> Result<(), DbError> {
-        if self.shared.is_refused.load(Ordering::Acquire) {
+        if self.shared.is_failing.load(Ordering::Acquire) {
             self.shared.flush()?;
         }
         self.shared.flush()?;
@@ -280,13 +280,13 @@ impl Shared {
 
     /// What [`DoubleBuffer::check`] says from now on.
     fn note(&self, written: &Result<(), DbError>) {
-        if written.is_ok() && !self.is_refused.load(Ordering::Acquire) {
+        if written.is_ok() && !self.is_failing.load(Ordering::Acquire) {
             return;
         }
-        let mut refusal = self.refusal.lock();
-        *refusal = written.as_ref().err().map(ToString::to_string);
-        self.is_refused.store(refusal.is_some(), Ordering::Release);
-        if refusal.is_some() {
+        let mut write_error = self.write_error.lock();
+        *write_error = written.as_ref().err().map(ToString::to_string);
+        self.is_failing.store(write_error.is_some(), Ordering::Release);
+        if write_error.is_some() {
             // Whoever met it, the thread tries again: nothing is applied meanwhile that would wake it.
             self.signals.lock().dirty = true;
             self.wake.notify_one();
@@ -373,7 +373,7 @@ mod tests {
             state.1 -= 1;
         }
 
-        fn await_somebody(&self) {
+        fn await_waiter(&self) {
             let mut state = self.state.lock();
             while state.1 == 0 {
                 self.changed.wait(&mut state);
@@ -466,7 +466,7 @@ mod tests {
             let buffer = buffer.clone();
             move || buffer.flush_all()
         });
-        store.flushes.await_somebody();
+        store.flushes.await_waiter();
         for index in 2..100 {
             apply(&cache, &buffer, index, 10, &value);
         }
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_disk_refuses_new_writes_until_it_is_well_and_loses_no_old_one() {
+    fn a_broken_disk_rejects_new_writes_until_it_is_well_and_loses_no_old_one() {
         let (store, cache, buffer) = start();
         let value = Bytes::from_static(b"value");
         apply(&cache, &buffer, 1, 1, &value);

@@ -100,7 +100,7 @@ impl KeyProvider {
     }
 
     async fn cipher(&self, key_name: String) -> Result<BucketEncryptionInfoProto, OmError> {
-        let Some(metadata) = self.client.metadata(&key_name).await.map_err(refusal)? else {
+        let Some(metadata) = self.client.metadata(&key_name).await.map_err(to_om_error)? else {
             let message = format!("Bucket encryption key {key_name} doesn't exist.");
             return Err(OmError::new(Status::BucketEncryptionKeyNotFound, message));
         };
@@ -111,7 +111,7 @@ impl KeyProvider {
             );
             return Err(OmError::new(Status::UnknownCipherSuite, message));
         }
-        self.ready.warm_up(&key_name).await.map_err(refusal)?;
+        self.ready.warm_up(&key_name).await.map_err(to_om_error)?;
         Ok(BucketEncryptionInfoProto {
             key_name,
             suite: Some(CipherSuiteProto::AesCtrNopadding.into()),
@@ -125,7 +125,7 @@ impl KeyProvider {
     ) -> Result<FileEncryptionInfoProto, OmError> {
         let (suite, version) = (bucket.suite(), bucket.crypto_protocol_version());
         let EncryptedKey { key_name, version_name, iv, material } =
-            self.ready.next(&bucket.key_name).await.map_err(refusal)?;
+            self.ready.next(&bucket.key_name).await.map_err(to_om_error)?;
         Ok(FileEncryptionInfoProto {
             suite: suite.into(),
             crypto_protocol_version: version.into(),
@@ -146,7 +146,7 @@ impl KeyProvider {
 }
 
 /// The server's trouble is not the client's fault.
-fn refusal(error: KmsError) -> OmError {
+fn to_om_error(error: KmsError) -> OmError {
     OmError::new(Status::InternalError, error.to_string())
 }
 
@@ -206,14 +206,14 @@ pub(crate) async fn warm_up(
 /// The names of the keys of all buckets.
 fn keys_of_buckets(current: &Tables) -> Result<BTreeSet<String>, DbError> {
     let mut names = BTreeSet::new();
-    let mut damaged = None;
+    let mut malformed = None;
     let mut visit = |key: &[u8], value: &[u8]| {
         match tables::BUCKET.decode(key, value.to_vec().into()) {
             Ok(bucket) => names.extend(bucket.beinfo.map(|info| info.key_name)),
-            Err(error) => damaged = Some(error),
+            Err(error) => malformed = Some(error),
         }
         ControlFlow::Continue(())
     };
     current.look(|ns| ns.scan_prefix(tables::BUCKET.slot, b"", None, &mut visit))?;
-    damaged.map_or(Ok(names), Err)
+    malformed.map_or(Ok(names), Err)
 }

@@ -156,7 +156,7 @@ impl tower::Service<http::Request<Body>> for Submit {
         if request.uri().path() != SUBMIT_PATH {
             return Box::pin(async { Ok(Status::unimplemented("no such method").into_http()) });
         }
-        let (call, limit) = (Call(self.clone()), self.message_bytes_max);
+        let (call, limit) = (SubmitService(self.clone()), self.message_bytes_max);
         Box::pin(async move {
             let grpc = Grpc::new(Raw).apply_max_message_size_config(Some(limit), Some(limit));
             let mut grpc = grpc;
@@ -165,9 +165,9 @@ impl tower::Service<http::Request<Body>> for Submit {
     }
 }
 
-struct Call(Submit);
+struct SubmitService(Submit);
 
-impl UnaryService<Bytes> for Call {
+impl UnaryService<Bytes> for SubmitService {
     type Response = Bytes;
     type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
 

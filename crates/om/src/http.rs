@@ -14,10 +14,10 @@ use ozone_http::health::{self, Condition, Probe, Readiness};
 use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests};
 use serde_json::{Map, Value, json};
 
+use crate::ha::checkpoint::Checkpoints;
+use crate::ha::feature_level;
 use crate::ids::now_ms;
 use crate::parts::Service;
-use crate::ring::checkpoint::Checkpoints;
-use crate::ring::feature_level;
 use crate::service_list::ServiceList;
 
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(3);

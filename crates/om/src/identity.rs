@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use hdds_client::addresses::{self, HostPort};
 use ozone_config::Configuration;
 
-use crate::ring::members;
+use crate::ha::members;
 
 /// Service id of an OM without `ozone.om.service.ids` (`OzoneConsts.OM_SERVICE_ID_DEFAULT`).
 pub const SERVICE_DEFAULT: &str = "omServiceIdDefault";
@@ -56,11 +56,11 @@ fn local(
     known: Option<&str>,
     is_local: impl Fn(&HostPort) -> bool,
 ) -> anyhow::Result<Identity> {
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for (service, nodes) in every {
         let here: Vec<_> = nodes.iter().filter(|(_, address)| is_local(address)).collect();
         match &here[..] {
-            [] => told.extend(nodes.iter().map(|(_, address)| format!("{service}: {address}"))),
+            [] => reported.extend(nodes.iter().map(|(_, address)| format!("{service}: {address}"))),
             [(node, _)] => return Ok((service, node.clone())),
             several => {
                 let names: Vec<_> = several.iter().map(|(node, _)| node.as_str()).collect();
@@ -73,13 +73,13 @@ fn local(
         }
     }
     match known {
-        Some(known) if told.is_empty() => bail!(
+        Some(known) if reported.is_empty() => bail!(
             "ozone.om.node.id = {known}, but no ozone.om.nodes.<service> of this configuration lists it"
         ),
         _ => bail!(
             "no ozone.om.address.<service>.<node> belongs to this machine ({}); correct them, or set \
              ozone.om.node.id to the one of this Ozone Manager",
-            told.join(", ")
+            reported.join(", ")
         ),
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_decide_it_is_told() {
+    fn what_does_not_decide_it_is_reported() {
         let ids = ("ozone.om.service.ids", "first");
         let several = on(&["a", "b"], &[ids]).unwrap_err();
         assert!(several.contains("(om1, om2); set ozone.om.node.id"), "{several}");

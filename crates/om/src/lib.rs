@@ -10,7 +10,7 @@
 //! ```
 //! Invariants: a write is answered once the log holds it and it is applied; RocksDB follows behind,
 //! and the row `#TRANSACTIONINFO` in each batch says how far, so that a restart replays the rest.
-//! Apply reads no clock and makes no call. Several Ozone Managers are one Raft group (`ring/`): a follower that the
+//! Apply reads no clock and makes no call. Several Ozone Managers are one Raft group (`ha/`): a follower that the
 //! log does not reach any more takes over the state of the leader. Start reading at `server.rs` and `parts.rs`.
 
 mod abort;
@@ -27,6 +27,7 @@ mod double_buffer;
 mod encryption;
 mod epoch;
 mod grpc;
+mod ha;
 mod history;
 mod http;
 mod identity;
@@ -44,7 +45,6 @@ mod reconfig;
 pub mod recovery;
 mod reference_scan;
 mod reserved_blocks;
-mod ring;
 mod rpc;
 mod security;
 mod server;
@@ -66,8 +66,8 @@ mod users;
 mod vault;
 mod write_metrics;
 
+pub use ha::empty::choose_start;
 pub use init::{Initialized, init};
-pub use ring::empty::choose_start;
 pub use server::{Om, Start};
 pub use settings::Settings;
 pub use upgrade::cancel_prepare;

@@ -49,8 +49,12 @@ impl Topology {
     }
 
     /// Where the client with this address is, seen from datanodes.
-    pub async fn place(&self, ip: &Arc<str>) -> Place {
-        Place { ip: ip.clone(), rack: self.racks.of(ip).await, network: self.network.clone() }
+    pub async fn client_location(&self, ip: &Arc<str>) -> ClientLocation {
+        ClientLocation {
+            ip: ip.clone(),
+            rack: self.racks.of(ip).await,
+            network: self.network.clone(),
+        }
     }
 }
 
@@ -250,7 +254,7 @@ fn not_found(container: ContainerId) -> ScmError {
 }
 
 /// Where a client is.
-pub struct Place {
+pub struct ClientLocation {
     /// Its address.
     pub ip: Arc<str>,
     /// The rack that it stands in, unless a datanode has its address.
@@ -261,7 +265,7 @@ pub struct Place {
 
 /// Orders the members of every pipeline from near to far as seen from a client, by `memberOrders`
 /// (`KeyManagerImpl.sortDatanodes`); equal distances in an order that `draw` decides.
-pub fn nearest_first(keys: Vec<&mut KeyInfo>, client: &Place, draw: [u8; 32]) {
+pub fn nearest_first(keys: Vec<&mut KeyInfo>, client: &ClientLocation, draw: [u8; 32]) {
     let latest = keys.into_iter().filter_map(|key| key.key_location_list.last_mut());
     for block in latest.flat_map(|list| list.key_locations.iter_mut()) {
         if let Some(pipeline) = &mut block.pipeline {
@@ -271,13 +275,13 @@ pub fn nearest_first(keys: Vec<&mut KeyInfo>, client: &Place, draw: [u8; 32]) {
 }
 
 /// [`nearest_first`] of a pipeline that is encoded already.
-pub fn encoded_nearest_first(pipeline: Bytes, client: &Place, draw: [u8; 32]) -> Bytes {
+pub fn encoded_nearest_first(pipeline: Bytes, client: &ClientLocation, draw: [u8; 32]) -> Bytes {
     let Ok(mut decoded) = Pipeline::decode(pipeline.clone()) else { return pipeline };
     order_members(&mut decoded, client, draw);
     Bytes::from(decoded.encode_to_vec())
 }
 
-fn order_members(pipeline: &mut Pipeline, client: &Place, draw: [u8; 32]) {
+fn order_members(pipeline: &mut Pipeline, client: &ClientLocation, draw: [u8; 32]) {
     let members = &pipeline.members;
     let rack_of = |at: usize| members[at].network_location.as_deref().unwrap_or(DEFAULT_RACK);
     let here = members.iter().position(|member| member.ip_address == *client.ip);
@@ -309,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_told_from_near_to_far_and_equals_in_a_drawn_order() {
+    fn members_are_sorted_from_near_to_far_and_equals_at_random() {
         let member = |ip: &str, rack: &str| DatanodeDetailsProto {
             ip_address: ip.into(),
             network_location: Some(rack.into()),
@@ -320,7 +324,8 @@ mod tests {
         let members = members.map(|text| text.split_once(' ').unwrap());
         let order = |client: &str, draw: [u8; 32]| {
             let (ip, rack) = client.split_once(' ').unwrap_or((client, DEFAULT_RACK));
-            let client = Place { ip: ip.into(), rack: rack.into(), network: Arc::default() };
+            let client =
+                ClientLocation { ip: ip.into(), rack: rack.into(), network: Arc::default() };
             let members = members.iter().map(|(ip, rack)| member(ip, rack)).collect();
             let pipeline = Some(Pipeline { members, ..Default::default() });
             let block = KeyLocation { pipeline, ..Default::default() };

@@ -15,7 +15,7 @@ use crate::blocks::{Allocated, pipeline_of};
 
 /// A block that is not committed for this long is not counted any more: its writer has gone, or
 /// writes slowly.
-const PATIENCE: Duration = Duration::from_secs(120);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Blocks that are remembered; beyond, the oldest are forgotten.
 const BLOCKS_MAX: usize = 65_536;
 
@@ -232,12 +232,12 @@ impl Outstanding {
     /// Forgets what takes too long.
     pub fn expire(&mut self, now: Instant) {
         while let Some((since, id)) = self.order.front().copied()
-            && (now - since > PATIENCE || !self.blocks.contains_key(&id))
+            && (now - since > COMMIT_TIMEOUT || !self.blocks.contains_key(&id))
         {
             self.order.pop_front();
             self.release(id);
         }
-        if self.accounts_expired.is_none_or(|then| now - then > PATIENCE) {
+        if self.accounts_expired.is_none_or(|then| now - then > COMMIT_TIMEOUT) {
             self.accounts_expired = Some(now);
             self.pipeline_accounts.expire(now);
             self.container_accounts.expire(now);
@@ -301,7 +301,7 @@ mod tests {
         let limit = Duration::from_secs(1);
         assert!(!outstanding.is_late(Some(pipeline), start + limit), "the old one is done");
         assert!(outstanding.is_late(Some(pipeline), start + 2 * limit));
-        outstanding.expire(start + PATIENCE + 2 * limit);
+        outstanding.expire(start + COMMIT_TIMEOUT + 2 * limit);
         assert_eq!(outstanding.load(Some(pipeline)), 0);
         assert!(outstanding.order.is_empty() && outstanding.pipelines.is_empty());
         assert!(outstanding.blocks.is_empty() && outstanding.sessions.is_empty());
@@ -329,6 +329,6 @@ mod tests {
         outstanding.ended(7);
         assert_eq!(outstanding.load(Some(pipeline)), 1, "the other key goes on");
         outstanding.ended(8);
-        assert!(outstanding.late(now + PATIENCE).is_empty());
+        assert!(outstanding.late(now + COMMIT_TIMEOUT).is_empty());
     }
 }

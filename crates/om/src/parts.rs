@@ -19,6 +19,7 @@ use ozone_http::{Ports, digests};
 
 use crate::allocator::BlockAllocator;
 use crate::encryption::KeyProvider;
+use crate::ha::change::Membership;
 use crate::history::History;
 use crate::ids::UniqueIds;
 use crate::locations::{Locations, Topology};
@@ -26,7 +27,6 @@ use crate::metrics::OmMetrics;
 use crate::prepare::Preparer;
 use crate::quota_repair::QuotaRepair;
 use crate::raft_handle::RaftHandle;
-use crate::ring::change::Membership;
 use crate::security::{AccessControl, Secured, Security, Tokens};
 use crate::service::Context;
 use crate::service_list::ServiceList;
@@ -170,7 +170,7 @@ impl Opened<'_> {
             conf: conf.clone(),
             raft: self.raft.clone(),
             pages: self.storage.installer.pages.clone(),
-            ours: digests::Ours::default(),
+            ours: digests::OzonideMembers::default(),
             changing: tokio::sync::Mutex::default(),
         })
     }

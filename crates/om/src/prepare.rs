@@ -7,10 +7,10 @@ use om_proto::OmRequest;
 
 use crate::allocator::{self, BlockAllocator};
 use crate::encryption::KeyProvider;
+use crate::ha::agreement;
+use crate::ha::change::Membership;
 use crate::raft_handle::{kind_of, stamp_layout_version};
 use crate::reserved_blocks::Reserved;
-use crate::ring::agreement;
-use crate::ring::change::Membership;
 use crate::security::AccessControl;
 use crate::settings::Settings;
 use crate::tables::Tables;

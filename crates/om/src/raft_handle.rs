@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::double_buffer::DoubleBuffer;
-use crate::ring::feature_level::FeatureLevels;
+use crate::ha::feature_level::FeatureLevels;
 use crate::service::Stopped;
 use crate::settings::Settings;
 use crate::submit::encode;
@@ -26,7 +26,7 @@ const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderExcep
 const NOT_READY: &str = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
 
 /// The client id and call id by which a retried write is recognized.
-pub(crate) type Call = ([u8; 16], u64);
+pub(crate) type RetryKey = ([u8; 16], u64);
 
 /// This OM's member of the Raft group.
 pub(crate) struct RaftHandle {
@@ -142,7 +142,7 @@ impl RaftHandle {
     }
 
     /// Client id and a new call id for an entry of the OM itself.
-    pub fn own_call(&self) -> Call {
+    pub fn own_call(&self) -> RetryKey {
         (*self.own_client.as_bytes(), self.own_calls.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -170,23 +170,27 @@ impl RaftHandle {
         if reply.status == i32::from(Status::Ok) {
             return Ok(());
         }
-        Err(Stopped::Refused(reply.message.unwrap_or_default()))
+        Err(Stopped::Rejected(reply.message.unwrap_or_default()))
     }
 
     /// Logs a prepared request, and returns its response once it is applied.
-    pub async fn propose(&self, call: Call, request: Box<OmRequest>) -> Result<Bytes, RpcError> {
+    pub async fn propose(
+        &self,
+        call: RetryKey,
+        request: Box<OmRequest>,
+    ) -> Result<Bytes, RpcError> {
         let kind = kind_of(&request);
         let entries = [self.entry(call, request)];
         match self.upgrade.prepared.pass(kind, || self.server.propose_all(self.group, entries)) {
             Ok([outcome]) => self.response(kind, outcome.await),
-            Err(error) => Ok(refused(kind, error)),
+            Err(error) => Ok(unlogged_response(kind, error)),
         }
     }
 
     /// Logs two prepared writes of keys in this order, without waiting for the first: they can share a sync.
     pub async fn propose_pair(
         &self,
-        writes: [(Call, Box<OmRequest>); 2],
+        writes: [(RetryKey, Box<OmRequest>); 2],
     ) -> [Result<Bytes, RpcError>; 2] {
         let kinds = writes.each_ref().map(|(_, request)| kind_of(request));
         let entries = writes.map(|(call, request)| self.entry(call, request));
@@ -196,12 +200,12 @@ impl RaftHandle {
                 let (first, second) = (first.await, second.await);
                 [self.response(kinds[0], first), self.response(kinds[1], second)]
             }
-            Err(error) => kinds.map(|kind| Ok(refused(kind, error.clone()))),
+            Err(error) => kinds.map(|kind| Ok(unlogged_response(kind, error.clone()))),
         }
     }
 
     /// The log entry of a request, with the leader's stamp.
-    fn entry(&self, (client, call): Call, mut request: Box<OmRequest>) -> ClientRequest {
+    fn entry(&self, (client, call): RetryKey, mut request: Box<OmRequest>) -> ClientRequest {
         let stamp = self.levels.stamp();
         request.agreed = Some(match &request.agreed {
             Some(extension) => [&stamp[..], &extension[..]].concat().into(),
@@ -219,7 +223,7 @@ impl RaftHandle {
         match outcome {
             Ok(reply) => Ok(reply.message),
             Err(RaftError::StateMachine(error)) => {
-                Ok(refused(kind, OmError::new(Status::InternalError, error.message)))
+                Ok(unlogged_response(kind, OmError::new(Status::InternalError, error.message)))
             }
             Err(error) => Err(self.rpc_error(&error)),
         }
@@ -267,9 +271,9 @@ pub(crate) fn kind_of(request: &OmRequest) -> Type {
 }
 
 /// The response to a write that did not enter the log.
-fn refused(kind: Type, error: OmError) -> Bytes {
+fn unlogged_response(kind: Type, error: OmError) -> Bytes {
     let mut reply = OmResponse { cmd_type: kind.into(), ..OmResponse::default() };
-    command::refuse(&mut reply, error);
+    command::set_error(&mut reply, error);
     encode(&reply)
 }
 

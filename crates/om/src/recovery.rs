@@ -11,14 +11,14 @@ use om_core::{Agreed, Applied, deletion, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
 use ozone_daemon::recovery::{Backup, Repair, require_stopped};
-use ozone_daemon::{durable, outvoted, properties, removed};
+use ozone_daemon::{diverged, durable, properties, removed};
 use ozone_db::{Batch, Durability};
 use ozone_http::PageClient;
 
+use crate::ha::Member;
+use crate::ha::install::ORIGIN;
 use crate::ids::now_ms;
 use crate::reference_scan::scan_all;
-use crate::ring::Member;
-use crate::ring::install::ORIGIN;
 use crate::settings::Settings;
 use crate::snapshots::FOLDER as SNAPSHOTS;
 pub use crate::snapshots::export::export as export_snapshots;
@@ -245,7 +245,7 @@ fn state(settings: &Settings) -> Vec<PathBuf> {
     let database = database::path(directory);
     let replaced = database.with_added_extension("replaced");
     let mut paths = vec![database, replaced, directory.join(SNAPSHOTS), directory.join(ORIGIN)];
-    paths.extend(logs.into_iter().chain(outvoted::markers(directory, "om")));
+    paths.extend(logs.into_iter().chain(diverged::markers(directory, "om")));
     paths.push(removed::marker(directory, "om"));
     paths.dedup();
     paths

@@ -168,7 +168,7 @@ fn spawn(
         let (state, message) = match scan(checkpoint.path(), &agreed, &scope, &mut pager) {
             Ok(()) => (ScanState::Finished, String::new()),
             Err(Failure::Store(error)) => (ScanState::Failed, error.to_string()),
-            Err(Failure::Refused(error)) => {
+            Err(Failure::Rejected(error)) => {
                 let status = error.status.as_str_name();
                 (ScanState::NotFound, format!("{status} {}", error.message.unwrap_or_default()))
             }

@@ -27,9 +27,9 @@ use prost::Message;
 use uuid::Uuid;
 
 use crate::ids::random_bytes;
-use crate::locations::Place;
+use crate::locations::ClientLocation;
 use crate::parts::Service;
-use crate::submit::{encode, refusal};
+use crate::submit::{encode, error_response};
 use crate::users::RecordedUsers;
 use crate::{audit, locations, updates, vault};
 
@@ -48,8 +48,9 @@ impl OzoneManagerProtocol {
         request.s3_authentication.take_if(|signed| signed.access_id().is_empty());
         let Some(signed) = request.s3_authentication.as_mut() else {
             // Port 8981: nobody has proven anything there.
-            let is_stranger = self.0.access.secured.is_some() && context.proof == Proof::Claimed;
-            return if is_stranger { Err(unsigned("nobody")) } else { Ok(()) };
+            let is_unauthenticated =
+                self.0.access.secured.is_some() && context.proof == Proof::Claimed;
+            return if is_unauthenticated { Err(unsigned("nobody")) } else { Ok(()) };
         };
         let (access_id, rules): (Arc<str>, _) =
             (signed.access_id().into(), self.0.settings.current_rules());
@@ -118,7 +119,10 @@ impl Protocol for OzoneManagerProtocol {
             request.set_cmd_type(extended::CARRIER);
             if Extended::from_request(&request).is_none() {
                 let message = "This Ozone Manager does not support the requested operation";
-                return Ok(refusal(&request, OmError::new(Status::NotSupportedOperation, message)));
+                return Ok(error_response(
+                    &request,
+                    OmError::new(Status::NotSupportedOperation, message),
+                ));
             }
         } else if Extended::from_request(&request).is_some() {
             request.agreed = None;
@@ -127,7 +131,7 @@ impl Protocol for OzoneManagerProtocol {
             self.0.access.resolve_groups(&context.user).await;
         }
         if let Err(error) = self.identify(&mut context, &mut request) {
-            return Ok(refusal(&request, error));
+            return Ok(error_response(&request, error));
         }
         self.0.access.resolve_groups(&context.user).await;
         if request.get_acl_request.as_ref().is_some_and(|body| body.explained_user.is_some()) {
@@ -255,7 +259,9 @@ impl Service {
         if route_of(request) == Route::SnapshotDiff {
             drop(tables);
             let reply = Box::pin(self.snapshot_diff(context, request)).await;
-            return Ok(reply.map_or_else(|error| refusal(request, error), |reply| encode(&reply)));
+            return Ok(
+                reply.map_or_else(|error| error_response(request, error), |reply| encode(&reply))
+            );
         }
         let answer = if inside::is_inside(request) {
             Box::pin(self.read_snapshot(&tables, context, request)).await?
@@ -323,7 +329,7 @@ impl Service {
                         reply = unlocated(request, &error);
                     }
                 }
-                if let Some(client) = self.place(context, request).await {
+                if let Some(client) = self.client_location(context, request).await {
                     let keys = command::keys_in(&mut reply);
                     locations::nearest_first(keys, &client, random_bytes());
                 }
@@ -331,7 +337,7 @@ impl Service {
             }
             Some(Answer::Stored(rows)) => match self.locations.encoded_known(rows.containers()) {
                 Some(known) => {
-                    let client = self.place(context, request).await;
+                    let client = self.client_location(context, request).await;
                     encode_stored(&*rows, &known, client.as_ref())
                 }
                 None => Box::pin(self.locate_stored(context, request, rows)).await,
@@ -340,11 +346,15 @@ impl Service {
     }
 
     /// Where a client is that wants to know the nearest datanodes first.
-    async fn place(&self, context: &CallContext, request: &OmRequest) -> Option<Place> {
+    async fn client_location(
+        &self,
+        context: &CallContext,
+        request: &OmRequest,
+    ) -> Option<ClientLocation> {
         if !wants_nearest_first(request) {
             return None;
         }
-        Some(self.topology.place(&context.remote_ip).await)
+        Some(self.topology.client_location(&context.remote_ip).await)
     }
 
     /// Asks SCM where the blocks of rows are.
@@ -356,7 +366,7 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         match self.locations.encoded(rows.containers()).await {
             Ok(known) => {
-                let client = self.place(context, request).await;
+                let client = self.client_location(context, request).await;
                 encode_stored(&*rows, &known, client.as_ref())
             }
             Err(error) => Ok(encode(&unlocated(request, &error))),
@@ -368,7 +378,7 @@ impl Service {
 fn encode_stored(
     rows: &dyn Unlocated,
     known: &HashMap<i64, Bytes>,
-    client: Option<&Place>,
+    client: Option<&ClientLocation>,
 ) -> Result<Bytes, RpcError> {
     rows.encode(&|container| {
         let pipeline = known.get(&container)?.clone();
@@ -390,7 +400,7 @@ impl Service {
             .tables
             .look(|ns| om_core::rights::check(request, ns, &self.access.caller(&context.user)))
         {
-            command::refuse(&mut reply, failure.into_error());
+            command::set_error(&mut reply, failure.into_error());
             return reply;
         }
         let done = match request.cmd_type() {
@@ -407,8 +417,8 @@ impl Service {
                 let to = body.map(|body| body.new_leader_id.clone()).unwrap_or_default();
                 let allowed = self.access.check_admin(context, "transfer leadership");
                 match allowed {
-                    Ok(()) => self.membership.hand_over(&to).await,
-                    refused => refused,
+                    Ok(()) => self.membership.transfer_leadership(&to).await,
+                    rejected => rejected,
                 }
                 .map(|()| reply.transfer_om_leadership_response = Some(Box::default()))
             }
@@ -452,7 +462,7 @@ impl Service {
             }
         };
         if let Err(error) = done {
-            command::refuse(&mut reply, error);
+            command::set_error(&mut reply, error);
         }
         reply
     }
@@ -487,10 +497,10 @@ impl Service {
 
 /// The answer when SCM does not tell where containers are.
 fn unlocated(request: &OmRequest, error: &ScmError) -> Box<OmResponse> {
-    let mut refusal = command::reply_to(request);
+    let mut error_reply = command::reply_to(request);
     let error = OmError::new(Status::ScmGetPipelineException, error.to_string());
-    command::refuse(&mut refusal, error);
-    refusal
+    command::set_error(&mut error_reply, error);
+    error_reply
 }
 
 fn wants_refresh(request: &OmRequest) -> bool {
@@ -515,7 +525,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_takes_long_is_told_by_its_first_bytes() {
+    fn a_slow_request_is_recognized_by_its_first_bytes() {
         let of = |kind: Type| {
             takes_long(&OmRequest { cmd_type: kind.into(), ..OmRequest::default() }.encode_to_vec())
         };

@@ -19,11 +19,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol};
 use crate::grpc::GrpcServer;
+use crate::ha::change::Bootstrapper;
+use crate::ha::{agreement, empty, feature_level};
 use crate::history::History;
 use crate::parts::{Opened, Service};
 use crate::reference_scan::ReferenceScans;
-use crate::ring::change::Newcomer;
-use crate::ring::{agreement, empty, feature_level};
 use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
 use crate::service::expired_leases::LeaseRecovery;
@@ -46,7 +46,7 @@ pub enum Start {
     #[default]
     Member,
     /// New to a service that runs: it asks to be taken in.
-    Newcomer {
+    Bootstrap {
         /// Does not ask first whether the others have it in their configuration.
         force: bool,
     },
@@ -129,7 +129,9 @@ impl Om {
         background.extend(spawn_member_services(&service, &stop));
         match start {
             Start::Member => {}
-            Start::Newcomer { .. } => Newcomer::of(conf, &service.settings)?.join(&pages).await?,
+            Start::Bootstrap { .. } => {
+                Bootstrapper::of(conf, &service.settings)?.join(&pages).await?
+            }
             Start::Replacement => {
                 background
                     .push(tokio::spawn(empty::rejoin(service.membership.clone(), stop.clone())));
@@ -196,11 +198,11 @@ async fn initialize(
     settings: &Settings,
     start: Start,
 ) -> anyhow::Result<init::Version> {
-    if let Start::Newcomer { force } = start {
-        let newcomer = Newcomer::of(conf, settings)?;
+    if let Start::Bootstrap { force } = start {
+        let bootstrapper = Bootstrapper::of(conf, settings)?;
         crate::recovery::reset_if_removed(settings)?;
         if !force {
-            newcomer.check().await?;
+            bootstrapper.check().await?;
         }
         init::init(conf).await?;
     }
@@ -240,8 +242,13 @@ async fn serve_rpc(
     let host = &service.settings.rpc.host;
     let tokens = service.access.secured.as_ref().map(|secured| &secured.tokens);
     let passwords = tokens.map(|tokens| tokens.clone() as Arc<dyn TokenPasswords>);
-    let security =
-        SecuritySettings::door(conf, Daemon::OzoneManager, host, &security::RULES, passwords)?;
+    let security = SecuritySettings::server_security(
+        conf,
+        Daemon::OzoneManager,
+        host,
+        &security::RULES,
+        passwords,
+    )?;
     let settings = ServerSettings { security, ..ServerSettings::read(conf)? };
     let rpc = RpcServer::start(address, settings, protocols(conf, service))
         .await

@@ -11,8 +11,8 @@ use om_proto::{
     service_port,
 };
 
+use crate::ha::Member;
 use crate::raft_handle::RaftHandle;
-use crate::ring::Member;
 use crate::security::Secured;
 use crate::settings::Settings;
 use crate::submit::encode;

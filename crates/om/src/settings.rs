@@ -19,9 +19,9 @@ use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 use crate::encryption;
 use crate::grpc::GrpcSettings;
+use crate::ha::{self, Member, Tuning};
 use crate::identity;
 use crate::reconfig::Live;
-use crate::ring::{self, Member, Tuning};
 use crate::service::trash::Schedule;
 use crate::snapshots::DiffSettings;
 use crate::users::Groups;
@@ -127,7 +127,7 @@ impl Settings {
             address("ozone.om.http-address", 9874)?,
             address("ozone.om.https-address", 9875)?,
         );
-        let ratis_port = conf.integer(&own("ozone.om.ratis.port"), ring::RATIS_PORT)?;
+        let ratis_port = conf.integer(&own("ozone.om.ratis.port"), ha::RATIS_PORT)?;
         let only = Member {
             node: node.clone(),
             rpc: rpc.clone(),
@@ -136,7 +136,7 @@ impl Settings {
             ratis_port,
             is_listener: false,
         };
-        let members = ring::change::listed(conf, &service, &only)?;
+        let members = ha::change::listed(conf, &service, &only)?;
         let encryption = encryption::Settings::read(conf)?;
         let directory = metadata_directory(conf, "ozone.om.db.dirs")?;
         let metadata_directory = match "ozone.metadata.dirs" {

@@ -29,9 +29,9 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use crate::parts::Service;
-use crate::raft_handle::Call;
+use crate::raft_handle::RetryKey;
 use crate::reserved_blocks::{Reserved, Taken};
-use crate::submit::{encode, refusal};
+use crate::submit::{encode, error_response};
 
 /// How long a client may take to commit a reserved block, unless open keys expire sooner. Ours begin none after 60 s.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(120);
@@ -47,7 +47,7 @@ impl Service {
     pub(crate) async fn commit_more(
         &self,
         context: &CallContext,
-        call: Call,
+        call: RetryKey,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         let Some(commit) = request.commit_key_request.as_mut() else {
@@ -59,7 +59,7 @@ impl Service {
         let take = || self.blocks.reserved.take(&context.user, self.raft.term(), args);
         let taken = if creates { take() } else { None };
         if creates && taken.is_none() {
-            return Ok(refusal(&request, not_open()));
+            return Ok(error_response(&request, not_open()));
         }
         let replication = args.r#type.and_then(|kind| {
             convert::replication(kind, args.factor, args.ec_replication_config.as_ref())
@@ -115,18 +115,18 @@ impl Service {
     async fn create_and_commit(
         &self,
         context: &CallContext,
-        call: Call,
+        call: RetryKey,
         mut request: Box<OmRequest>,
         taken: Taken<'_>,
     ) -> Result<Bytes, RpcError> {
         let (user, principal, begun) = (&context.user, &context.principal, Instant::now());
         let mut create = match self.open_with(user, principal, &mut request, &taken.block).await {
             Ok(create) => create,
-            Err(error) => return Ok(refusal(&request, error)),
+            Err(error) => return Ok(error_response(&request, error)),
         };
         // Nothing is awaited from here until the entry has its place in the log.
         if self.raft.term() != taken.block.term {
-            return Ok(refusal(&request, not_open()));
+            return Ok(error_response(&request, not_open()));
         }
         let change = ReservationChange { reserve: None, release: vec![taken.block.local_id()] };
         create.agreed = Some(change.encoded());
@@ -148,9 +148,9 @@ impl Service {
             }
             return committed;
         }
-        let refused =
+        let rejected =
             OmResponse::decode(created).map_err(|error| RpcError::io(error.to_string()))?;
-        Ok(encode(&OmResponse { cmd_type: Type::CommitKey.into(), ..refused }))
+        Ok(encode(&OmResponse { cmd_type: Type::CommitKey.into(), ..rejected }))
     }
 
     /// The request that opens the key of a commit with a reserved block, ready for the log.
@@ -200,7 +200,7 @@ fn close(commit: &mut CommitKeyRequest, created: &CreateKeyRequest) {
     args.bucket_name.clone_from(&of_created.bucket_name);
     args.key_name.clone_from(&of_created.key_name);
     args.modification_time = of_created.modification_time;
-    key::forget_places(args);
+    key::strip_pipelines_and_tokens(args);
     // What was asked of the key that is replaced is asked when the new one is opened.
     args.expected_data_generation = None;
     args.expected_e_tag = None;

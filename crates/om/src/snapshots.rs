@@ -18,7 +18,7 @@ pub(crate) use checkpoints::{FOLDER, SnapshotCheckpoints};
 pub(crate) use diff_jobs::{DiffJobs, DiffSettings};
 
 use crate::parts::Service;
-use crate::submit::refusal;
+use crate::submit::error_response;
 
 impl Service {
     /// Serves a read whose name begins with `.snapshot/<name>`.
@@ -31,12 +31,12 @@ impl Service {
         let (inside, view) = match self.enter(context, request).await {
             Ok(Some(entered)) => entered,
             Ok(None) => return self.read_from(tables, None, context, request).await,
-            Err(failure) => return Ok(refusal(request, failure.into_error())),
+            Err(failure) => return Ok(error_response(request, failure.into_error())),
         };
         let reply = self.read_from(tables, Some(view), context, &inside.request).await?;
         Ok(match self.tables.look(|ns| inside.snapshot.check_still_active(ns)) {
             Ok(()) => inside.answer(&reply).into(),
-            Err(failure) => refusal(request, failure.into_error()),
+            Err(failure) => error_response(request, failure.into_error()),
         })
     }
 

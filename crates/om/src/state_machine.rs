@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use crate::current::CurrentTables;
 use crate::double_buffer::DoubleBuffer;
-use crate::ring::install::Installer;
+use crate::ha::install::Installer;
 use crate::takeover;
 use crate::upgrade::Upgrade;
 use crate::users::{Groups, RetryingGroups};
@@ -141,8 +141,12 @@ impl OmStateMachine {
     /// tables as they were when it was logged.
     fn stop_before(&self, at: TermIndex, what: &str) -> ! {
         let flushed = self.buffer.flush_all();
-        let refusal = takeover::refusal(at, what);
-        tracing::error!(?flushed, "{refusal}; this Ozone Manager stops. {}", takeover::WAY_OUT);
+        let stop_message = takeover::stop_message(at, what);
+        tracing::error!(
+            ?flushed,
+            "{stop_message}; this Ozone Manager stops. {}",
+            takeover::WAY_OUT
+        );
         std::process::abort();
     }
 
@@ -190,22 +194,22 @@ impl StateMachine for OmStateMachine {
     }
 
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>> {
-        let mut place = self.installer.place.lock();
+        let mut last_applied = self.installer.last_applied.lock();
         let tables = self.tables.get();
         let replies = entries
             .into_iter()
             .map(|entry| {
                 let at = entry.at;
-                if *place >= Some(at) {
+                if *last_applied >= Some(at) {
                     // An installed state has it already, and nobody waits for the answer.
                     return Ok(Bytes::new());
                 }
                 let reply = self.apply_one(&tables, entry).unwrap_or_else(|error| stop(at, &error));
-                *place = Some(at);
+                *last_applied = Some(at);
                 Ok(reply)
             })
             .collect();
-        drop((place, tables));
+        drop((last_applied, tables));
         self.buffer.applied();
         replies
     }
@@ -215,13 +219,13 @@ impl StateMachine for OmStateMachine {
     }
 
     fn advance(&self, at: TermIndex) {
-        let mut place = self.installer.place.lock();
-        if *place < Some(at) {
+        let mut last_applied = self.installer.last_applied.lock();
+        if *last_applied < Some(at) {
             let applied = Applied { term: at.term, index: at.index };
             self.tables.get().apply(applied, Vec::new());
-            *place = Some(at);
+            *last_applied = Some(at);
         }
-        drop(place);
+        drop(last_applied);
         self.buffer.applied();
     }
 

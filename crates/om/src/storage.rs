@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use hadoop_rpc::name_uuid_from_bytes;
 use multiraft::{GroupId, Leadership, MultiRaft, PeerId, RaftSettings, Role, TermIndex};
 use om_core::{TableCache, command, tables};
-use ozone_daemon::{durable, outvoted, permissions};
+use ozone_daemon::{diverged, durable, permissions};
 use ozone_http::PageClient;
 use ozone_transport::Credentials;
 use parking_lot::Mutex;
@@ -17,10 +17,10 @@ use uuid::Uuid;
 
 use crate::current::CurrentTables;
 use crate::double_buffer::DoubleBuffer;
+use crate::ha::Member;
+use crate::ha::install::Installer;
 use crate::ids::now_ms;
 use crate::raft_handle::RaftHandle;
-use crate::ring::Member;
-use crate::ring::install::Installer;
 use crate::server::Start;
 use crate::settings::Settings;
 use crate::snapshots::SnapshotCheckpoints;
@@ -38,7 +38,7 @@ const GATHER_MAX: Duration = Duration::from_millis(1);
 /// Finishes what a crash has interrupted, and rejects directories that this OM must not run on.
 pub(crate) fn recover(settings: &Settings) -> anyhow::Result<()> {
     let group = group_id(&settings.service);
-    outvoted::check(&settings.directory, "om")?;
+    diverged::check(&settings.directory, "om")?;
     ozone_daemon::removed::check(&settings.directory, "om")?;
     ozone_daemon::recovery::check(&settings.directory, "om")?;
     database::recover(&settings.directory)?;
@@ -70,7 +70,7 @@ impl Storage {
         create_s3_volume(&tables.get(), settings)?;
         let upgrade = Upgrade::restore(settings, version, &**tables.get().store())?;
         let buffer = Arc::new(DoubleBuffer::start(tables.clone())?);
-        let place = tables.get().flushed()?.map(|at| TermIndex::new(at.term, at.index));
+        let last_applied = tables.get().flushed()?.map(|at| TermIndex::new(at.term, at.index));
         let installer = Arc::new(Installer {
             tables,
             upgrade: Arc::new(upgrade),
@@ -78,7 +78,7 @@ impl Storage {
             checkpoints: Arc::new(SnapshotCheckpoints::new(&settings.directory)),
             directory: settings.directory.clone(),
             pages,
-            place: Mutex::new(place),
+            last_applied: Mutex::new(last_applied),
         });
         let groups = settings.groups.clone();
         let machine = Arc::new(OmStateMachine::new(
@@ -158,7 +158,7 @@ async fn start_server(
         // A newcomer learns from the leader who the members are.
         let peers = match start {
             Start::Member => settings.members.iter().map(Member::peer).collect(),
-            Start::Newcomer { .. } | Start::Replacement => Vec::new(),
+            Start::Bootstrap { .. } | Start::Replacement => Vec::new(),
         };
         // One that is there and could not be opened is tried again, and says why.
         raft.add_group(group, peers).await.with_context(|| {

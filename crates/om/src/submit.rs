@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::allocator::{session_that_ends, session_that_opens};
 use crate::parts::Service;
-use crate::raft_handle::Call;
+use crate::raft_handle::RetryKey;
 use crate::small_keys;
 use crate::write_metrics::Counted;
 
@@ -35,11 +35,14 @@ impl Service {
             if let Some(redirect) = self.raft.giving_way(&reason) {
                 return Err(redirect);
             }
-            return Ok(refusal(&request, OmError::new(Status::MetadataError, reason)));
+            return Ok(error_response(&request, OmError::new(Status::MetadataError, reason)));
         }
         if self.history.is_read_only {
             let message = "This Ozone Manager was restored for inspection and is read-only";
-            return Ok(refusal(&request, OmError::new(Status::NotSupportedOperation, message)));
+            return Ok(error_response(
+                &request,
+                OmError::new(Status::NotSupportedOperation, message),
+            ));
         }
         if let Some(abort) = Abort::from_request(&request) {
             return Box::pin(self.abort(&context.user, &request, abort)).await;
@@ -75,7 +78,7 @@ impl Service {
     pub(crate) async fn prepare_and_propose(
         &self,
         context: &CallContext,
-        call: Call,
+        call: RetryKey,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         let begun = Instant::now();
@@ -88,7 +91,7 @@ impl Service {
         let proposed = Instant::now();
         self.metrics.prepare.took(proposed - begun);
         if let Err(error) = prepared {
-            return Ok(refusal(&request, error));
+            return Ok(error_response(&request, error));
         }
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
@@ -132,7 +135,7 @@ impl Service {
             Err(error) => {
                 let error = OmError::new(Status::ScmGetPipelineException, error.to_string());
                 reply.recover_lease_response = None;
-                command::refuse(&mut reply, error);
+                command::set_error(&mut reply, error);
                 encode(&reply)
             }
         }
@@ -145,9 +148,9 @@ fn changes_conversion(request: &OmRequest) -> bool {
 }
 
 /// The answer to a request that is refused.
-pub(crate) fn refusal(request: &OmRequest, error: OmError) -> Bytes {
+pub(crate) fn error_response(request: &OmRequest, error: OmError) -> Bytes {
     let mut reply = command::reply_to(request);
-    command::refuse(&mut reply, error);
+    command::set_error(&mut reply, error);
     encode(&reply)
 }
 

@@ -11,7 +11,7 @@ use ozone_db::DbError;
 use crate::current::CurrentTables;
 use crate::database;
 use crate::double_buffer::DoubleBuffer;
-use crate::ring::feature_level::FeatureLevels;
+use crate::ha::feature_level::FeatureLevels;
 use crate::service::Stopped;
 use crate::snapshots::SnapshotCheckpoints;
 

@@ -27,14 +27,14 @@ pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
     let mut unserved = None;
     let after = flushed.map(|at| at.index);
     multiraft::look_behind(&settings.ratis_directory, group, after, &mut |at, entry| {
-        unserved = served(&entry.log_data).err().map(|what| refusal(at, &what));
+        unserved = served(&entry.log_data).err().map(|what| stop_message(at, &what));
         if unserved.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
     .with_context(|| {
         format!("failed to read the Raft log in {}", settings.ratis_directory.display())
     })?;
     match unserved {
-        Some(refusal) => bail!("{refusal}. Nothing was changed. {WAY_OUT}"),
+        Some(stop_message) => bail!("{stop_message}. Nothing was changed. {WAY_OUT}"),
         None => Ok(()),
     }
 }
@@ -54,7 +54,7 @@ pub(crate) fn served(log_data: &[u8]) -> Result<(Box<OmRequest>, Option<Agreed>)
 }
 
 /// Names an entry that stops this Ozone Manager.
-pub(crate) fn refusal(at: TermIndex, what: &str) -> String {
+pub(crate) fn stop_message(at: TermIndex, what: &str) -> String {
     format!(
         "entry {} (term {}) of the Raft log is {what}, which this release does not support",
         at.index, at.term
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_java_carries_out_and_this_one_cannot_is_named_and_what_both_refuse_passes() {
+    fn what_java_carries_out_and_this_one_cannot_is_named_and_what_both_reject_passes() {
         let of = |cmd_type: i32| {
             served(&OmRequest { cmd_type, ..OmRequest::default() }.encode_to_vec()).err()
         };
@@ -79,8 +79,8 @@ mod tests {
         assert!(of(9999).is_some_and(|what| what.contains("9999")));
         assert!(served(b"\xff\xff").is_err());
         let later = OmRequest { agreed: Some(b"\xff".as_slice().into()), ..OmRequest::default() };
-        let refusal = served(&later.encode_to_vec()).err();
-        assert_eq!(refusal.as_deref(), Some("a request of a newer feature level"));
+        let stop_message = served(&later.encode_to_vec()).err();
+        assert_eq!(stop_message.as_deref(), Some("a request of a newer feature level"));
         for kind in [
             Type::CreateKey,
             Type::CreateSnapshot,

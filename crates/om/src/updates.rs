@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_that_is_not_positive_is_refused() {
+    fn a_count_that_is_not_positive_is_rejected() {
         let with = |limit_count| {
             let body = DbUpdatesRequest { sequence_number: 1, limit_count };
             let kind = Type::DbUpdates.into();

@@ -13,7 +13,7 @@ use om_proto::extended::Extended;
 use om_proto::usage::{Capacity, Response};
 
 use crate::parts::Service;
-use crate::submit::{encode, refusal};
+use crate::submit::{encode, error_response};
 
 /// How long a client waits for the capacity while SCM is unreachable.
 const SCM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -78,6 +78,6 @@ fn reply(request: &OmRequest, response: Result<Response, Failure>) -> Bytes {
             response.write_to(&mut reply);
             encode(&reply)
         }
-        Err(failure) => refusal(request, failure.into_error()),
+        Err(failure) => error_response(request, failure.into_error()),
     }
 }

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_user_of_this_process_has_a_primary_group_and_nobody_else_is_made_up() {
+    fn the_user_of_this_process_has_a_primary_group_and_unknown_users_have_none() {
         let (groups, user) = (groups(), process_user());
         assert_eq!(groups.primary(&user).as_deref(), primary_group(&user).as_deref());
         assert!(groups.primary(&user).is_some());

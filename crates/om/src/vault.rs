@@ -116,7 +116,7 @@ pub(crate) fn open(rules: &Rules, bytes: Bytes) -> Bytes {
     {
         match rules.open_secret(access_id, std::mem::take(secret)) {
             Ok(plain) => *secret = plain,
-            Err(error) => om_core::command::refuse(&mut reply, error),
+            Err(error) => om_core::command::set_error(&mut reply, error),
         }
     }
     encode(&reply)

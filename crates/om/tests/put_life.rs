@@ -1,9 +1,9 @@
 //! The life of a key over RPC: a whole OM with RocksDB and its Raft log, against a stand-in for SCM.
 
 mod encrypted;
+mod ha;
 mod other_cluster;
 mod outages;
-mod ring;
 mod scm;
 mod taken_over;
 mod unused_blocks;
@@ -280,7 +280,7 @@ async fn a_restart_keeps_everything_and_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn trees_that_were_deleted_and_keys_that_were_given_up_free_their_blocks() {
+async fn deleted_trees_and_abandoned_keys_free_their_blocks() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let (om, client) = start(directory.path(), &scm).await;
@@ -431,7 +431,7 @@ async fn a_missing_pipeline_gets_the_status_that_clients_retry_from_any_scm() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn safe_mode_and_services_are_told_as_they_are() {
+async fn safe_mode_and_services_are_reported_as_they_are() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let (om, client) = start(directory.path(), &scm).await;
@@ -455,7 +455,7 @@ async fn safe_mode_and_services_are_told_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn quotas_are_counted_over_a_copy_and_the_outcome_is_told() {
+async fn quotas_are_counted_over_a_copy_and_the_outcome_is_reported() {
     let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
     let (om, client) = start(directory.path(), &scm).await;
     client.ok(create_volume("vol")).await;
@@ -476,19 +476,19 @@ async fn quotas_are_counted_over_a_copy_and_the_outcome_is_told() {
         client.ok(request).await;
         let deadline = Instant::now() + DEADLINE;
         loop {
-            let told = status().await;
-            if !told.contains(r#""lastRunFinishedTime":"""#) {
-                return told;
+            let reported = status().await;
+            if !reported.contains(r#""lastRunFinishedTime":"""#) {
+                return reported;
             }
-            assert!(Instant::now() < deadline, "{told}");
+            assert!(Instant::now() < deadline, "{reported}");
         }
     };
-    let told = repair(&[]).await;
+    let reported = repair(&[]).await;
     // The bucket has no quota yet and gets one without a limit; its account was right.
     let right = r#"{"/vol/buck":{"DiffUsedBytes":0,"DiffUsedNamespace":0}}"#;
-    assert!(told.contains(r#""taskId":1"#) && told.contains(right), "{told}");
-    let told = repair(&["/vol/none"]).await;
-    assert!(told.contains("no matching buckets"), "{told}");
+    assert!(reported.contains(r#""taskId":1"#) && reported.contains(right), "{reported}");
+    let reported = repair(&["/vol/none"]).await;
+    assert!(reported.contains("no matching buckets"), "{reported}");
     let body = Some(Box::new(SetSafeModeRequest { safe_mode: SafeMode::Get.into() }));
     let request = OmRequest { set_safe_mode_request: body, ..kind(Type::SetSafeMode) };
     let reply = client.ok(request).await.set_safe_mode_response.unwrap();
@@ -509,14 +509,14 @@ async fn a_prepared_manager_takes_no_writes_until_that_is_cancelled_also_over_a_
     let status = async |client: &Client| {
         let body = Some(Box::new(PrepareStatusRequest { txn_id: 1 }));
         let request = OmRequest { prepare_status_request: body, ..kind(Type::PrepareStatus) };
-        let told = client.ok(request).await.prepare_status_response.unwrap();
-        (told.status(), told.current_txn_index.unwrap())
+        let reported = client.ok(request).await.prepare_status_response.unwrap();
+        (reported.status(), reported.current_txn_index.unwrap())
     };
     let index = client.ok(prepare.clone()).await.prepare_response.unwrap().txn_id;
     let completed = prepare_status_response::PrepareStatus::PrepareCompleted;
     assert_eq!(status(&client).await, (completed, index));
-    let refused = client.send(create_key("other", 3)).await;
-    assert_eq!(refused.status(), Status::NotSupportedOperationWhenPrepared);
+    let rejected = client.send(create_key("other", 3)).await;
+    assert_eq!(rejected.status(), Status::NotSupportedOperationWhenPrepared);
     assert_eq!(client.info("key").await.status(), Status::Ok, "reads go on");
     let marker = directory.path().join("current/prepareMarker");
     assert_eq!(std::fs::read_to_string(&marker).unwrap(), index.to_string());

@@ -10,7 +10,7 @@ use hdds_proto::container::{
 use hdds_proto::hdds::ContainerBalancerConfigurationProto;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 
 use super::scm::{ScmOption, failed};
 use super::shapes::size;
@@ -145,9 +145,9 @@ fn start(session: &Session, args: StartArgs) -> Result<(), Failure> {
     if answer.start {
         return session.print("Container Balancer started successfully.");
     }
-    tell!("Failed to start Container Balancer.");
+    stderr_line!("Failed to start Container Balancer.");
     if let Some(reason) = answer.message {
-        tell!("Failure reason: {reason}");
+        stderr_line!("Failure reason: {reason}");
     }
     Err(Failure::Said)
 }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use hdds_proto::hdds::NodeType;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use serde_json::{Map, Value, json};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
@@ -100,14 +100,14 @@ fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
     let pems = async { client.list_certificates(role, args.start, count).await.map_err(failed) };
     let pems = session.block_on(pems)?;
     if pems.len() == count as usize {
-        tell!(
+        stderr_line!(
             "The certificate list could be longer than the batch size: {count}. Please use the \"-c\" option to see more \
              certificates."
         );
     }
     let title = format!("Certificate list:(BatchSize={count}, CertCount={})", pems.len());
     if args.json {
-        tell!("{title}");
+        stderr_line!("{title}");
         return session.print_json(&Value::Array(each(&pems, to_json)));
     }
     print_table(session, &title, &pems)
@@ -124,7 +124,7 @@ fn print_table(session: &Session, title: &str, pems: &[String]) -> Result<(), Fa
 
 /// Formats the certificates, and reports those that are malformed.
 fn each<T>(pems: &[String], format: fn(&X509Certificate<'_>) -> T) -> Vec<T> {
-    let one = |pem: &String| parsed(pem, format).inspect_err(|error| tell!("{error}")).ok();
+    let one = |pem: &String| parsed(pem, format).inspect_err(|error| stderr_line!("{error}")).ok();
     pems.iter().filter_map(one).collect()
 }
 

@@ -13,7 +13,7 @@ use hdds_types::{ContainerId, ReplicationConfig, ReplicationFactor};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_cli::json;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::OzoneClient;
 use ozone_client::usage::CONTAINER_KEYS_MAX;
 use serde_json::{Map, Value, json};
@@ -232,7 +232,7 @@ fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
         let (mut start, mut shown) = (args.start, 0_u64);
         let most = client_limit(session)?;
         if !args.all && args.count > most {
-            tell!(
+            stderr_line!(
                 "Attempting to list the first {} records of containers. However it exceeds the cluster's current \
                  limit of {most}. The results will be capped at the maximum allowed count.",
                 args.count
@@ -254,7 +254,7 @@ fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
                 _ => {
                     session.print(&(text + if shown == 0 { "]" } else { " ]" }))?;
                     if let Some(total) = total.filter(|total| !args.all && *total > shown) {
-                        tell!(
+                        stderr_line!(
                             "Displaying {shown} out of {total} containers. Container list has more containers."
                         );
                     }
@@ -456,7 +456,7 @@ fn force_close(session: &Session, args: &CloseArgs) -> Result<(), Failure> {
                     "Container {id} is being closed with its most complete replica"
                 ))?,
                 Err(ScmError::Remote { message, .. }) => {
-                    tell!("{message}");
+                    stderr_line!("{message}");
                     rejected += 1;
                 }
                 Err(error) => return Err(failed(error)),
@@ -485,7 +485,7 @@ fn suppress(session: &Session, args: &ReportArgs) -> Result<(), Failure> {
     let mut done = 0;
     for id in ids {
         if failures.contains(&id.cast_signed()) {
-            tell!("Failed to {action} container {id}");
+            stderr_line!("Failed to {action} container {id}");
         } else {
             session.print(&format!("{verb} container: {id}"))?;
             done += 1;
@@ -510,7 +510,7 @@ fn report(session: &Session, args: &ReportArgs) -> Result<(), Failure> {
     let report = async { client.replication_report(request).await.map_err(failed) };
     let report = session.block_on(report)?.report;
     if report.timestamp == 0 {
-        tell!(
+        stderr_line!(
             "The Container Report is not available until Replication Manager completes its first run after startup or \
              fail over. All values will be zero until that time.\n"
         );

@@ -12,11 +12,11 @@ use hdds_proto::hdds::{DatanodeUsageInfoProto, Node, NodeOperationalState, NodeS
 use hdds_types::DatanodeId;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use serde_json::{Value, json};
 
+use super::decommission::{self, StatusArgs};
 use super::disk_balancer::{self, DiskBalancerCommand};
-use super::leaving::{self, StatusArgs};
 use super::scm::{ScmOption, failed};
 use super::topology::{health, operational, state_of};
 use super::{items, shapes};
@@ -197,7 +197,7 @@ pub fn run(session: &Session, command: DatanodeCommand) -> Result<(), Failure> {
                 Ok(client.recommission_nodes(request).await.map_err(failed)?.failed_hosts)
             })
         }
-        DatanodeCommand::Status(args) => leaving::run(session, &args),
+        DatanodeCommand::Status(args) => decommission::run(session, &args),
         DatanodeCommand::UsageInfo(args) => usage(session, &args),
     }
 }
@@ -226,10 +226,10 @@ fn change_state(
         session.print(&format!("{heading}\n{}", hosts.join("\n")))?;
     }
     for failure in &failures {
-        tell!("Error: {}: {}", failure.host, failure.error);
+        stderr_line!("Error: {}: {}", failure.host, failure.error);
     }
     if is_unchanged {
-        tell!("Nothing was started: no datanode has changed its operational state");
+        stderr_line!("Nothing was started: no datanode has changed its operational state");
     }
     if failures.is_empty() { Ok(()) } else { Err(Failure::new(error)) }
 }

@@ -12,7 +12,7 @@ use hdds_proto::hdds::{
 };
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use serde_json::{Map, Value, json};
 
 use super::items;
@@ -180,7 +180,7 @@ fn targets(session: &Session, args: &TargetArgs) -> Result<Vec<(String, String)>
     let found = nodes.iter().filter_map(|node| {
         let port = node.node_id.ports.iter().find(|port| port.name == "CLIENT_RPC");
         if port.is_none() {
-            tell!(
+            stderr_line!(
                 "host: {}({}) CLIENT_RPC port not found",
                 node.node_id.host_name,
                 node.node_id.ip_address
@@ -213,7 +213,7 @@ fn change(
     action: &Action,
     act: impl AsyncFn(&DiskBalancerClient) -> Result<(), ScmError>,
 ) -> Result<(), Failure> {
-    let (mut done, mut refused, mut results) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut done, mut failed_nodes, mut results) = (Vec::new(), Vec::new(), Vec::new());
     for (address, name) in targets(session, args)? {
         let client = client(session, &address)?;
         let ended = session.block_on(async { Ok::<_, Failure>(act(&client).await) })?;
@@ -223,11 +223,11 @@ fn change(
             Err(error) => {
                 let why = reason(&error);
                 if !args.json {
-                    tell!("Error on node [{name}]: {why}");
+                    stderr_line!("Error on node [{name}]: {why}");
                 }
                 result["status"] = "failure".into();
                 result["errorMsg"] = why.into();
-                refused.push(name);
+                failed_nodes.push(name);
             }
         }
         if !action.config.is_empty() {
@@ -237,15 +237,19 @@ fn change(
     }
     if args.json {
         session.print_json(&Value::Array(results))?;
-    } else if args.in_service_datanodes && refused.is_empty() {
+    } else if args.in_service_datanodes && failed_nodes.is_empty() {
         session.print(&format!("{} on all IN_SERVICE and HEALTHY nodes.", action.done))?;
     } else if !done.is_empty() && !args.in_service_datanodes {
         session.print(&format!("{} on nodes: [{}]", action.done, done.join(", ")))?;
     }
-    if refused.is_empty() {
+    if failed_nodes.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(format!("Failed to {} on nodes: [{}]", action.failed, refused.join(", "))))
+    Err(Failure::new(format!(
+        "Failed to {} on nodes: [{}]",
+        action.failed,
+        failed_nodes.join(", ")
+    )))
 }
 
 fn show(
@@ -255,7 +259,7 @@ fn show(
     to_json: impl Fn(&DatanodeDiskBalancerInfoProto) -> Value,
     to_text: impl Fn(&[DatanodeDiskBalancerInfoProto]) -> String,
 ) -> Result<(), Failure> {
-    let (mut infos, mut results, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut infos, mut results, mut failed_nodes) = (Vec::new(), Vec::new(), Vec::new());
     for (address, name) in targets(session, args)? {
         let client = client(session, &address)?;
         match session.block_on(async { Ok::<_, Failure>(client.info().await) })? {
@@ -266,12 +270,12 @@ fn show(
             Err(error) => {
                 let why = reason(&error);
                 if !args.json {
-                    tell!("Error on node [{name}]: {why}");
+                    stderr_line!("Error on node [{name}]: {why}");
                 }
                 results.push(json!({
                     "datanode": name, "action": action, "status": "failure", "errorMsg": why
                 }));
-                refused.push(name);
+                failed_nodes.push(name);
             }
         }
     }
@@ -280,12 +284,12 @@ fn show(
     } else if !infos.is_empty() {
         session.print(&to_text(&infos))?;
     }
-    if refused.is_empty() {
+    if failed_nodes.is_empty() {
         return Ok(());
     }
     Err(Failure::new(format!(
         "Failed to get DiskBalancer {action} from nodes: [{}]",
-        refused.join(", ")
+        failed_nodes.join(", ")
     )))
 }
 

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use clap::{Args, Subcommand};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::OzoneClient;
 use ozone_client::usage::{CHILDREN_MAX, Child, PathKind, Usage, UsageError, UsageQuery};
 
@@ -78,7 +78,7 @@ pub(super) fn run(session: &Session, args: &NamespaceArgs) -> Result<(), Failure
     };
     // Java's commands exit with 0 here, and for a missing path.
     let Some(path) = target.path.as_deref().filter(|path| !path.is_empty()) else {
-        tell!("The path parameter is empty.\nIf you mean the root path, use / instead.");
+        stderr_line!("The path parameter is empty.\nIf you mean the root path, use / instead.");
         return Ok(());
     };
     let path = match path.strip_prefix("ofs://") {
@@ -91,7 +91,7 @@ pub(super) fn run(session: &Session, args: &NamespaceArgs) -> Result<(), Failure
         let lines = match client.usage(&query).await {
             Ok(usage) => {
                 if usage.is_partial {
-                    tell!("Volumes and buckets that you may not list are not included.");
+                    stderr_line!("Volumes and buckets that you may not list are not included.");
                 }
                 match &args.command {
                     NamespaceCommand::Summary(_) => summary(&usage),
@@ -101,7 +101,7 @@ pub(super) fn run(session: &Session, args: &NamespaceArgs) -> Result<(), Failure
                 }
             }
             Err(UsageError::NotFound) => {
-                tell!("Path not found in the system.\nDid you remove any protocol prefix before the path?");
+                stderr_line!("Path not found in the system.\nDid you remove any protocol prefix before the path?");
                 return Ok(());
             }
             Err(error) => return Err(failed(error)),
@@ -118,7 +118,7 @@ fn size(bytes: u64) -> String {
 }
 
 fn not_applicable(request: &str) -> Vec<String> {
-    tell!(
+    stderr_line!(
         "Path found in the system.\nBut the entity type is not applicable to the {request} request"
     );
     Vec::new()

@@ -11,8 +11,8 @@ use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use serde_json::json;
 
+use super::ha::{self, NewLeader, RolesForm};
 use super::open_files::{self, OpenFilesArgs};
-use super::ring::{self, NewLeader, RolesForm};
 use super::table::framed;
 use super::{Service, ServiceOrHost, upgrade};
 
@@ -165,7 +165,7 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
         }
         OmAdminCommand::Roles(args) => {
             let client = session.client_of(&args.service.address(session)?)?;
-            let roles = session.block_on(ring::probed(
+            let roles = session.block_on(ha::probed(
                 &session.conf,
                 async |it| it.ozone_managers(args.service.id.as_deref()).await,
                 Box::pin(async { Ok(client.om_roles().await?) }),

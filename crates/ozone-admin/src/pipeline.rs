@@ -10,7 +10,7 @@ use hdds_proto::hdds::{Pipeline, ReplicationFactor, ReplicationType};
 use hdds_types::{PipelineId, ReplicationConfig};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use serde_json::Value;
 
 use super::scm::{ScmOption, failed};
@@ -245,7 +245,7 @@ fn close_all(session: &Session, client: &ScmClient, filter: &Filter) -> Result<(
         for pipeline in &pipelines {
             let Some(id) = convert::pipeline_id(&pipeline.id) else { continue };
             if let Err(error) = client.close_pipeline(id).await {
-                tell!("Error closing pipeline: PipelineID={id}, cause: {error}");
+                stderr_line!("Error closing pipeline: PipelineID={id}, cause: {error}");
                 is_whole = false;
             }
         }

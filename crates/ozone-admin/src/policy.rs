@@ -107,7 +107,7 @@ pub fn run(session: &Session, args: PolicyArgs) -> Result<(), Failure> {
                         session.block_on(async {
                 set(user.clone(), name, Some(document(&file)?)).await?;
                 if args.group && !has_members(&client, &user).await? {
-                    ozone_cli::tell!("Warning: the group {user} has no members; `ozone admin group list` shows all groups");
+                    ozone_cli::stderr_line!("Warning: the group {user} has no members; `ozone admin group list` shows all groups");
                 }
                 Ok(())
             })

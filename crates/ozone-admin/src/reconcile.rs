@@ -6,7 +6,7 @@ use hdds_proto::container::ReconcileContainerRequestProto;
 use hdds_proto::convert;
 use hdds_types::ContainerId;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::{Session, model};
 use serde_json::{Value, json};
 
@@ -48,7 +48,7 @@ pub fn run(session: &Session, args: &ReconcileArgs) -> Result<(), Failure> {
                 }
                 Ok(()) => {}
                 Err(error @ ScmError::Remote { .. }) => {
-                    tell!("{}", failed(error));
+                    stderr_line!("{}", failed(error));
                     failures += 1;
                 }
                 Err(error) => return Err(failed(error)),
@@ -58,11 +58,11 @@ pub fn run(session: &Session, args: &ReconcileArgs) -> Result<(), Failure> {
         if args.status {
             session.print_json(&json!(rows))?;
             if failures > 0 {
-                tell!("Failed to process reconciliation status for {failures} container{plural}");
+                stderr_line!("Failed to process reconciliation status for {failures} container{plural}");
             }
         } else {
             if failures > 0 {
-                tell!("Failed to trigger reconciliation for {failures} container{plural}");
+                stderr_line!("Failed to trigger reconciliation for {failures} container{plural}");
             }
             session.print(
                 "\nUse \"ozone admin container reconcile --status\" to see the checksums of each container replica",

@@ -9,7 +9,7 @@ use hdds_client::addresses::{self, HostPort};
 use hdds_proto::hdds::{GetReconfigureStatusResponseProto, NodeOperationalState, NodeState};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_reconfig::Client;
 
 use super::scm::{ScmOption, failed};
@@ -75,7 +75,7 @@ pub(crate) fn run(session: &Session, args: &ReconfigArgs) -> Result<(), Failure>
                     session.print(&format!(
                         "An error occurred while executing the command for :{address}"
                     ))?;
-                    tell!("{}", format!("{error:#}").lines().next().unwrap_or_default());
+                    stderr_line!("{}", format!("{error:#}").lines().next().unwrap_or_default());
                 }
             }
         }

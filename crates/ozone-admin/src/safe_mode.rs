@@ -7,7 +7,7 @@ use hdds_client::addresses::{self, HostPort, ScmNode};
 use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 
 use super::scm::{ScmOption, client_of, failed};
 
@@ -96,9 +96,9 @@ fn wait(session: &Session, args: &WaitArgs) -> Result<(), Failure> {
 
 fn status(session: &Session, args: &StatusArgs) -> Result<(), Failure> {
     let conf = args.scm.configuration(session);
-    let told = |error: addresses::AddressError| Failure::new(error.to_string());
-    let service = addresses::scm_service(&conf).map_err(told)?;
-    let nodes = addresses::scm_nodes(&conf).map_err(told)?;
+    let to_failure = |error: addresses::AddressError| Failure::new(error.to_string());
+    let service = addresses::scm_service(&conf).map_err(to_failure)?;
+    let nodes = addresses::scm_nodes(&conf).map_err(to_failure)?;
     if let Some(service) = &service {
         session.print(&format!("Service ID: {service}"))?;
     }
@@ -134,7 +134,7 @@ fn status(session: &Session, args: &StatusArgs) -> Result<(), Failure> {
         return Err(failed(error));
     }
     for (node, error) in failures {
-        tell!("{}: {error}", name(&node));
+        stderr_line!("{}: {error}", name(&node));
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use hdds_proto::hdds::{self, LifeCycleState, ScmContainerReplicaProto};
 use hdds_types::ContainerId;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 
 use super::items;
 use super::scm::{ScmOption, failed};
@@ -85,7 +85,7 @@ pub fn run(session: &Session, args: &ScanArgs) -> Result<(), Failure> {
                 let replicas = match scanner.ask_replicas(id, starts).await {
                     Ok(replicas) => replicas,
                     Err(error @ ScmError::Remote { .. }) => {
-                        tell!("{}", failed(error));
+                        stderr_line!("{}", failed(error));
                         worst = worst.max(Outcome::Failed);
                         continue;
                     }

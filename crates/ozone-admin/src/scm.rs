@@ -9,15 +9,15 @@ use hdds_client::security::{ScmSecurityClient, Service};
 use hdds_proto::container::GetDeletedBlocksTxnSummaryRequestProto;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::user;
 use ozone_config::Configuration;
 
-use super::scm_ring::{self, DecommissionArgs, RolesArgs, TransferArgs};
+use super::scm_ha::{self, DecommissionArgs, RolesArgs, TransferArgs};
 use super::{cert, upgrade};
 
 /// How long an SCM that does not answer is tried, unless the configuration says it: somebody waits for the answer.
-const PATIENCE: [(&str, &str); 2] =
+const RETRY_DEFAULTS: [(&str, &str); 2] =
     [("hdds.scmclient.max.retry.timeout", "6s"), ("hdds.scmclient.failover.max.retry", "3")];
 
 /// Which SCM.
@@ -40,7 +40,8 @@ impl ScmOption {
     /// The configuration with what the options say.
     pub(super) fn configuration(&self, session: &Session) -> Configuration {
         let mut conf = session.conf.clone();
-        for (key, value) in PATIENCE.into_iter().filter(|(key, _)| !session.conf.is_set(key)) {
+        for (key, value) in RETRY_DEFAULTS.into_iter().filter(|(key, _)| !session.conf.is_set(key))
+        {
             conf.set(key, value);
         }
         if let Some(scm) = &self.scm {
@@ -82,7 +83,7 @@ pub(super) fn client_of(
 }
 
 pub(super) fn observed(client: ScmClient) -> ScmClient {
-    client.observe(Arc::new(|reason| tell!("{reason}")));
+    client.observe(Arc::new(|reason| stderr_line!("{reason}")));
     client
 }
 
@@ -169,9 +170,9 @@ pub fn run(session: &Session, command: ScmAdminCommand) -> Result<(), Failure> {
             let look = async { client.finalization(&own, false, true).await.map_err(failed) };
             session.print(session.block_on(look)?.status().as_str_name())
         }
-        ScmAdminCommand::Roles(args) => scm_ring::roles(session, &args),
-        ScmAdminCommand::Transfer(args) => scm_ring::transfer(session, &args),
-        ScmAdminCommand::Decommission(args) => scm_ring::decommission(session, &args),
+        ScmAdminCommand::Roles(args) => scm_ha::roles(session, &args),
+        ScmAdminCommand::Transfer(args) => scm_ha::transfer(session, &args),
+        ScmAdminCommand::Decommission(args) => scm_ha::decommission(session, &args),
         ScmAdminCommand::Rotate { force, scm } => {
             let client = scm.security_client(session)?;
             let rotated = async { client.rotate_secret_key(force).await.map_err(cert::failed) };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::admin::UpgradeFinalizationStatus;
 use uuid::Uuid;
 
@@ -32,14 +32,14 @@ pub async fn follow(
         }
         "STARTING_FINALIZATION" => {}
         other => {
-            tell!("Invalid response from {whose}.");
-            tell!("Current finalization status is: {other}");
+            stderr_line!("Invalid response from {whose}.");
+            stderr_line!("Current finalization status is: {other}");
             return Err(Failure::new("Exiting..."));
         }
     }
     loop {
         tokio::time::sleep(LOOK).await;
-        if told(session, &look().await?)? {
+        if print_progress(session, &look().await?)? {
             break;
         }
     }
@@ -47,7 +47,10 @@ pub async fn follow(
 }
 
 /// Tells how far it is; true at the end.
-fn told(session: &Session, progress: &UpgradeFinalizationStatus) -> Result<bool, Failure> {
+fn print_progress(
+    session: &Session,
+    progress: &UpgradeFinalizationStatus,
+) -> Result<bool, Failure> {
     let status = progress.status().as_str_name();
     if status == "ALREADY_FINALIZED" {
         session.print("Finalization already finished.\nExiting...")?;

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::s3_secret;
 use ozone_client::s3_secret::{Identity, SignFor};
 use serde_json::{Value, json};
@@ -88,7 +88,7 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
         }
         UserCommand::Add { user, export, .. } => {
             if !s3_secret::checks_keys(&session.conf)? {
-                tell!(
+                stderr_line!(
                     "Access keys are not verified: set ozonide.s3.access.control for the gateways"
                 );
             }

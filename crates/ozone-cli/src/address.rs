@@ -222,13 +222,13 @@ mod tests {
     }
 
     #[test]
-    fn what_an_address_lacks_is_told_in_the_genuine_words() {
-        let refused = |text, kind| Address::parse(text).unwrap().require(kind).unwrap_err();
-        assert_eq!(refused("v", Kind::Bucket), "Bucket name is required.");
-        assert_eq!(refused("v/b", Kind::Key), "Key name is missing.");
-        assert_eq!(refused("/", Kind::Volume), "Volume name is required");
-        assert!(refused("v/b", Kind::Volume).starts_with("Invalid volume name."));
-        assert!(refused("v/b/k", Kind::Bucket).starts_with("Invalid bucket name."));
+    fn what_an_address_lacks_is_reported_in_the_java_words() {
+        let rejected = |text, kind| Address::parse(text).unwrap().require(kind).unwrap_err();
+        assert_eq!(rejected("v", Kind::Bucket), "Bucket name is required.");
+        assert_eq!(rejected("v/b", Kind::Key), "Key name is missing.");
+        assert_eq!(rejected("/", Kind::Volume), "Volume name is required");
+        assert!(rejected("v/b", Kind::Volume).starts_with("Invalid volume name."));
+        assert!(rejected("v/b/k", Kind::Bucket).starts_with("Invalid bucket name."));
         assert!(Address::parse("v/b/.snapshot/s").unwrap().require(Kind::VolumeOrBucket).is_ok());
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::output::tell;
+use crate::output::stderr_line;
 use ozone_client::ClientError;
 use ozone_config::ConfigError;
 
@@ -86,18 +86,18 @@ impl Failure {
             Self::Said => ExitCode::from(EXIT_FAILED),
             Self::Status(code) => ExitCode::from(*code),
             Self::Usage { line, hint } => {
-                tell!("{line}");
+                stderr_line!("{line}");
                 if !hint.is_empty() {
-                    tell!("{hint}");
+                    stderr_line!("{hint}");
                 }
                 ExitCode::from(EXIT_USAGE)
             }
             Self::Failed { line, causes } => {
                 let shown = if verbose { line } else { line.lines().next().unwrap_or_default() };
-                tell!("{shown}");
+                stderr_line!("{shown}");
                 if verbose {
                     for cause in causes {
-                        tell!("Caused by: {cause}");
+                        stderr_line!("Caused by: {cause}");
                     }
                 }
                 ExitCode::from(EXIT_FAILED)

@@ -7,7 +7,6 @@ pub mod failure;
 mod global;
 pub mod infile;
 pub mod json;
-pub mod leaving;
 pub mod model;
 pub mod outfile;
 pub mod output;
@@ -15,6 +14,7 @@ pub mod progress;
 pub mod s3_secret;
 pub mod service;
 mod session;
+pub mod signals;
 
 pub use failure::Failure;
 pub use global::GlobalArgs;

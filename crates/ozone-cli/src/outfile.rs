@@ -15,7 +15,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::leaving::{Step, Temporary};
+use crate::signals::{Step, Temporary};
 
 /// What a file is called while it is written, as with Hadoop.
 const COPYING: &str = "._COPYING_";
@@ -39,12 +39,12 @@ pub enum Existing {
 #[derive(Debug)]
 pub struct OutFile {
     file: File,
-    place: Option<Place>,
+    destination: Option<Destination>,
 }
 
 /// Where a file goes that is written beside its place.
 #[derive(Debug)]
-struct Place {
+struct Destination {
     target: PathBuf,
     /// What is there.
     old: Option<Metadata>,
@@ -67,7 +67,9 @@ impl OutFile {
     /// It is a directory, may not be written, or is there and to be kept.
     pub fn create(path: &Path, existing: Existing) -> io::Result<Self> {
         let (target, old) = match follow(path)? {
-            Found::Stream(path) => return Ok(Self { file: open_stream(&path)?, place: None }),
+            Found::Stream(path) => {
+                return Ok(Self { file: open_stream(&path)?, destination: None });
+            }
             Found::File(target, old) => (target, old),
         };
         match (&old, existing) {
@@ -77,16 +79,16 @@ impl OutFile {
             _ => {}
         }
         let (file, temporary) = match beside(&target, old.as_ref()) {
-            Err(error) if old.is_some() && is_refused(&error) => elsewhere()?,
+            Err(error) if old.is_some() && is_denied(&error) => elsewhere()?,
             other => other?,
         };
-        let place = Place { target, old, existing, temporary };
-        Ok(Self { file, place: Some(place) })
+        let destination = Destination { target, old, existing, temporary };
+        Ok(Self { file, destination: Some(destination) })
     }
 
     /// Whether it is a file, not a device or pipe.
     pub fn is_file(&self) -> bool {
-        self.place.is_some()
+        self.destination.is_some()
     }
 
     /// Puts the file into its place.
@@ -95,13 +97,13 @@ impl OutFile {
     /// What was there is there still.
     pub fn finish(mut self) -> io::Result<()> {
         self.file.flush()?;
-        let Some(place) = &self.place else { return Ok(()) };
-        if place.old.is_some() {
+        let Some(destination) = &self.destination else { return Ok(()) };
+        if destination.old.is_some() {
             // After a power cut there is the old file or the new one, and not an empty one.
             self.file.sync_data()?;
         }
-        match place.temporary.settle(|path| place.take(path)) {
-            Err(_) if place.old.is_some() => place.overwrite(),
+        match destination.temporary.settle(|path| destination.take(path)) {
+            Err(_) if destination.old.is_some() => destination.overwrite(),
             other => other,
         }
     }
@@ -117,7 +119,7 @@ impl Write for OutFile {
     }
 }
 
-impl Place {
+impl Destination {
     /// Makes the whole file at `path` the one in this place.
     fn take(&self, path: &Path) -> io::Result<()> {
         if self.existing == Existing::Keep {
@@ -196,7 +198,7 @@ fn open_stream(path: &Path) -> io::Result<File> {
     }
 }
 
-fn is_refused(error: &io::Error) -> bool {
+fn is_denied(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem)
 }
 
@@ -345,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_leave_no_room_and_leftovers_are_no_hindrance() {
+    fn names_of_maximum_length_and_leftovers_are_no_hindrance() {
         let directory = tempfile::tempdir().unwrap();
         let long = directory.path().join("n".repeat(255));
         let stale = directory.path().join("s._COPYING_");

@@ -6,21 +6,21 @@ use crate::failure::Failure;
 
 /// Prints a line on stderr. Whether anybody reads it makes no difference.
 #[macro_export]
-macro_rules! tell {
+macro_rules! stderr_line {
     ($($text:tt)*) => {
         $crate::output::to_stderr(format_args!("{}\n", format_args!($($text)*)))
     };
 }
-pub use tell;
+pub use stderr_line;
 
-/// As [`tell`], without an end of the line.
+/// As [`stderr_line`], without an end of the line.
 #[macro_export]
-macro_rules! tell_part {
+macro_rules! stderr_text {
     ($($text:tt)*) => { $crate::output::to_stderr(format_args!($($text)*)) };
 }
-pub use tell_part;
+pub use stderr_text;
 
-/// Writes to stderr, as [`tell`] does; unlike `eprint!` it does not panic when nobody reads it.
+/// Writes to stderr, as [`stderr_line`] does; unlike `eprint!` it does not panic when nobody reads it.
 pub fn to_stderr(text: std::fmt::Arguments<'_>) {
     let _ = io::stderr().lock().write_fmt(text);
 }

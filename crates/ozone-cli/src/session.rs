@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::address::{Address, Kind};
 use crate::failure::Failure;
-use crate::output::tell;
+use crate::output::stderr_line;
 use crate::{json, output};
 
 /// What every command works with.
@@ -35,7 +35,7 @@ impl Session {
             _ => trace::new(),
         };
         if verbose {
-            tell!("trace {}", trace::id_of(&trace).unwrap_or_default());
+            stderr_line!("trace {}", trace::id_of(&trace).unwrap_or_default());
         }
         Self { conf, verbose, trace, clients: parking_lot::Mutex::default() }
     }
@@ -69,12 +69,12 @@ impl Session {
     /// The configuration does not say where they are.
     pub fn client_of(&self, om: &OmAddress) -> Result<OzoneClient, Failure> {
         let client = OzoneClient::new(&self.conf, om)?;
-        let told = parking_lot::Mutex::new(String::new());
+        let last_reason = parking_lot::Mutex::new(String::new());
         client.om().observe(Arc::new(move |reason| {
-            let mut told = told.lock();
-            if *told != reason {
-                tell!("{reason}; retrying");
-                reason.clone_into(&mut told);
+            let mut last_reason = last_reason.lock();
+            if *last_reason != reason {
+                stderr_line!("{reason}; retrying");
+                reason.clone_into(&mut last_reason);
             }
         }));
         self.clients.lock().push(client.clone());

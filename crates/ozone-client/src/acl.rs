@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_acl_is_refused_with_a_reason() {
+    fn a_wrong_acl_is_rejected_with_a_reason() {
         assert_eq!(Acl::parse("user:anna").unwrap_err(), "ACLs are not in expected format");
         assert_eq!(Acl::parse("user:anna:q").unwrap_err(), "[q] ACL right is not recognized");
         assert_eq!(Acl::parse("user::r").unwrap_err(), "user name is required");

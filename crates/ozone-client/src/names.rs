@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_refused_in_the_words_of_the_genuine_client() {
+    fn names_are_rejected_in_the_words_of_the_java_client() {
         let cases = [
             ("VOL", "volume name does not support uppercase characters"),
             ("v1", "volume name 'v1' is too short, valid length is 3-63 characters"),

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_of_a_command_line_are_refused_in_the_genuine_words() {
+    fn options_of_a_command_line_are_rejected_in_the_java_words() {
         let conf = Configuration::default();
         let words = |kind, text| match from_options(kind, text, &conf) {
             Err(error) => error.to_string(),

@@ -167,7 +167,7 @@ async fn a_dead_ozone_manager_is_left_for_a_living_one() {
 }
 
 #[tokio::test]
-async fn statuses_are_told_with_their_genuine_names_and_never_fail_over() {
+async fn statuses_are_reported_with_their_java_names_and_never_fail_over() {
     let (om, server) = om(|request, _| {
         Ok(OmResponse {
             status: Status::VolumeNotFound.into(),
@@ -183,7 +183,7 @@ async fn statuses_are_told_with_their_genuine_names_and_never_fail_over() {
 }
 
 #[tokio::test]
-async fn requests_carry_what_the_genuine_client_sends() {
+async fn requests_carry_what_the_java_client_sends() {
     let (om, server) = om(|_, _| Ok(volume_answer("vol1"))).await;
     client(&[&server]).volume("vol1").await.unwrap();
     let (context, request) = om.calls.lock()[0].clone();
@@ -427,7 +427,7 @@ async fn a_key_larger_than_a_block_takes_several_and_commits_them_in_order() {
     let cluster = FakeCluster::start(3).await;
     let (om, server) = om_with_blocks(vec![wire(&cluster)]).await;
     let client = OzoneClient::new(&small_chunks(&[&server]), &OmAddress::Configured).unwrap();
-    client.datanodes().install_ring(cluster.pipeline.id, cluster.ring.clone());
+    client.datanodes().install_raft_group(cluster.pipeline.id, cluster.raft_group.clone());
     let mut writer = client.create_key("vol1", "buck1", "k", NewKey::default()).await.unwrap();
     // Uneven pieces, as a pipe delivers them.
     let size = 2 * BLOCK_BYTES as usize + 12_345;
@@ -462,11 +462,11 @@ async fn an_empty_key_is_committed_without_blocks() {
 async fn a_pipeline_that_breaks_is_excluded_and_nothing_is_lost_or_sent_twice() {
     let (bad, good) = (FakeCluster::start(3).await, FakeCluster::start(3).await);
     // W W P W | the pipeline dies
-    bad.ring.fail_at(5, Failure::GroupGone);
+    bad.raft_group.fail_at(5, Failure::GroupGone);
     let (om, server) = om_with_blocks(vec![wire(&bad), wire(&good)]).await;
     let client = OzoneClient::new(&small_chunks(&[&server]), &OmAddress::Configured).unwrap();
     for cluster in [&bad, &good] {
-        client.datanodes().install_ring(cluster.pipeline.id, cluster.ring.clone());
+        client.datanodes().install_raft_group(cluster.pipeline.id, cluster.raft_group.clone());
     }
     let mut writer = client.create_key("vol1", "buck1", "k", NewKey::default()).await.unwrap();
     let data: Bytes = (0..240_000_u32).map(|n| (n * 7 + n / 257) as u8).collect();
@@ -486,25 +486,25 @@ async fn a_pipeline_that_breaks_is_excluded_and_nothing_is_lost_or_sent_twice() 
     let lengths: Vec<u64> = commit.key_args.key_locations.iter().map(|at| at.length).collect();
     // The first PutBlock was acknowledged; everything after it went to the second block.
     assert_eq!(lengths, [128 << 10, 240_000 - (128 << 10)]);
-    let mut stored = bad.ring.stored(1);
+    let mut stored = bad.raft_group.stored(1);
     stored.truncate(128 << 10);
-    stored.extend(good.ring.stored(2));
+    stored.extend(good.raft_group.stored(2));
     assert_eq!(stored, data);
 }
 
 #[tokio::test]
 async fn a_writer_passes_by_many_pipelines_without_a_majority_and_avoids_their_dead() {
     let (bad, good) = (FakeCluster::start(3).await, FakeCluster::start(3).await);
-    bad.ring.fail_at(1, Failure::NoMajority);
+    bad.raft_group.fail_at(1, Failure::NoMajority);
     let (om, server) = om_with_blocks([vec![wire(&bad); 8], vec![wire(&good)]].concat()).await;
     let client = OzoneClient::new(&small_chunks(&[&server]), &OmAddress::Configured).unwrap();
     for cluster in [&bad, &good] {
-        client.datanodes().install_ring(cluster.pipeline.id, cluster.ring.clone());
+        client.datanodes().install_raft_group(cluster.pipeline.id, cluster.raft_group.clone());
     }
     let mut writer = client.create_key("vol1", "buck1", "k", NewKey::default()).await.unwrap();
     writer.write(Bytes::from_static(b"hello")).await.unwrap();
     writer.close().await.unwrap();
-    assert_eq!(good.ring.stored(9), b"hello");
+    assert_eq!(good.raft_group.stored(9), b"hello");
     let calls = om.calls.lock();
     let allocate = calls.iter().find_map(|(_, r)| r.allocate_block_request.clone()).unwrap();
     let dead: Vec<_> = bad.pipeline.nodes[1..].iter().map(|node| node.uuid.clone()).collect();
@@ -514,12 +514,12 @@ async fn a_writer_passes_by_many_pipelines_without_a_majority_and_avoids_their_d
 #[tokio::test]
 async fn a_writer_gives_up_after_the_configured_number_of_blocks() {
     let bad = FakeCluster::start(1).await;
-    bad.ring.fail_at(1, Failure::GroupGone);
+    bad.raft_group.fail_at(1, Failure::GroupGone);
     let (om, server) = om_with_blocks(vec![wire(&bad)]).await;
     let mut conf = small_chunks(&[&server]);
     conf.set("ozone.client.max.retries", "2");
     let client = OzoneClient::new(&conf, &OmAddress::Configured).unwrap();
-    client.datanodes().install_ring(bad.pipeline.id, bad.ring.clone());
+    client.datanodes().install_raft_group(bad.pipeline.id, bad.raft_group.clone());
     let mut writer = client.create_key("vol1", "buck1", "k", NewKey::default()).await.unwrap();
     writer.write(Bytes::from_static(b"hello")).await.unwrap();
     let error = writer.close().await.unwrap_err();
@@ -529,7 +529,7 @@ async fn a_writer_gives_up_after_the_configured_number_of_blocks() {
 }
 
 #[tokio::test]
-async fn a_host_that_nobody_knows_is_told_at_once() {
+async fn an_unknown_host_is_reported_at_once() {
     let (_, server) = om(|_, _| Ok(volume_answer("vol1"))).await;
     let mut conf = configuration(&[&server]);
     // Waiting for it would take an hour.

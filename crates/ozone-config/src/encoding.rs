@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_with_the_line_and_the_way_out() {
+    fn what_cannot_be_read_is_rejected_with_the_line_and_the_way_out() {
         let error = decode(b"<a>\n\xC4</a>").unwrap_err();
         assert!(error.starts_with("line 2: byte 0xC4") && error.contains("ISO-8859-1"), "{error}");
         assert!(

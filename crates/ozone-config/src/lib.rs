@@ -19,6 +19,7 @@ mod environment;
 mod error;
 mod expand;
 mod load;
+mod released;
 mod site;
 mod standing;
 mod system;
@@ -350,8 +351,8 @@ impl Configuration {
     ///
     /// # Errors
     /// All of them, with their places and the way out.
-    pub fn refuse_unguarded(&self, daemon: Daemon) -> Result<(), ConfigError> {
-        standing::refuse_unguarded(self, daemon.name())
+    pub fn reject_unsupported_security(&self, daemon: Daemon) -> Result<(), ConfigError> {
+        standing::reject_unsupported_security(self, daemon.name())
     }
 
     /// Whether the groups of a user can decide what the user may do.
@@ -362,12 +363,12 @@ impl Configuration {
         standing::groups_affect_rights(self)
     }
 
-    /// As [`Self::refuse_unguarded`], for an S3 gateway.
+    /// As [`Self::reject_unsupported_security`], for an S3 gateway.
     ///
     /// # Errors
-    /// See [`Self::refuse_unguarded`].
-    pub fn refuse_unguarded_gateway(&self) -> Result<(), ConfigError> {
-        standing::refuse_unguarded(self, "s3g")
+    /// See [`Self::reject_unsupported_security`].
+    pub fn reject_unsupported_gateway_security(&self) -> Result<(), ConfigError> {
+        standing::reject_unsupported_security(self, "s3g")
     }
 
     /// Written keys that look like ours but exist nowhere, each with the nearest that does.

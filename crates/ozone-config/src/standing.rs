@@ -164,7 +164,7 @@ const POLICY_FILE: &str = "hadoop-policy.xml";
 ///
 /// # Errors
 /// All of them, with their places and the way out.
-pub fn refuse_unguarded(conf: &Configuration, name: &str) -> Result<(), ConfigError> {
+pub fn reject_unsupported_security(conf: &Configuration, name: &str) -> Result<(), ConfigError> {
     let mut found = Vec::new();
     for (key, _) in conf.written() {
         let guard = GUARDS.iter().find(|guard| guard.key == known(key).unwrap_or(key));

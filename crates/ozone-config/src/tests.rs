@@ -45,7 +45,7 @@ fn integers_are_decimal_or_hexadecimal_and_must_fit() {
 }
 
 #[test]
-fn references_expand_and_loops_of_several_keys_are_refused() {
+fn references_expand_and_loops_of_several_keys_are_rejected() {
     let conf = conf(&[
         ("base", "/data"),
         ("dir", "${base}/om"),
@@ -115,7 +115,7 @@ fn property(key: &str, value: &str) -> String {
 }
 
 #[test]
-fn a_file_address_with_escapes_is_included_and_another_kind_of_address_is_refused() {
+fn a_file_address_with_escapes_is_included_and_another_kind_of_address_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let other = tempfile::tempdir().unwrap();
     site(other.path(), "my site.xml", &property("a.b", "1"));
@@ -132,7 +132,7 @@ fn a_file_address_with_escapes_is_included_and_another_kind_of_address_is_refuse
 }
 
 #[test]
-fn a_file_that_includes_itself_is_refused() {
+fn a_file_that_includes_itself_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for times in [1, 2] {
         let body = "<xi:include href='ozone-site.xml'/>".repeat(times);
@@ -212,7 +212,7 @@ fn guards_that_are_missing_are_named_all_at_once() {
     site(dir.path(), "core-site.xml", &property("ozone.security.crypto.compliance.mode", "a"));
     let conf = Configuration::load(&site(dir.path(), "ozone-site.xml", &body)).unwrap();
     for daemon in Daemon::ALL {
-        let error = conf.refuse_unguarded(daemon).unwrap_err().to_string();
+        let error = conf.reject_unsupported_security(daemon).unwrap_err().to_string();
         for part in ["ozone-site.xml, line 1", "ozone-site.xml, line 2", "mode = FIPS"] {
             assert!(error.contains(part), "{error}");
         }
@@ -221,9 +221,9 @@ fn guards_that_are_missing_are_named_all_at_once() {
 }
 
 #[test]
-fn only_the_daemon_that_a_guard_is_for_refuses_and_only_values_that_close_something() {
-    let refuses = |key: &str, value: &str, daemon: Daemon| {
-        conf(&[(key, value)]).refuse_unguarded(daemon).is_err()
+fn only_the_daemon_that_a_guard_is_for_rejects_and_only_values_that_close_something() {
+    let rejects = |key: &str, value: &str, daemon: Daemon| {
+        conf(&[(key, value)]).reject_unsupported_security(daemon).is_err()
     };
     let om = Daemon::OzoneManager;
     for (key, closed, open) in [
@@ -233,20 +233,24 @@ fn only_the_daemon_that_a_guard_is_for_refuses_and_only_values_that_close_someth
         ("ozone.security.crypto.compliance.mode", "fips", "unrestricted"),
         ("ozone.replication.allowed-configs", "^RATIS/THREE$", ""),
     ] {
-        assert!(refuses(key, closed, om), "{key} = {closed}");
-        assert!(!refuses(key, open, om), "{key} = {open}");
+        assert!(rejects(key, closed, om), "{key} = {closed}");
+        assert!(!rejects(key, open, om), "{key} = {open}");
     }
-    assert!(!refuses("ozone.om.group.rights", "NONE", Daemon::Datanode));
-    assert!(refuses("ozone.om.user.rights.service.om1", "READ", om));
-    assert!(!refuses("hadoop.security.group.mapping.ldap.bind.password.file", "/secret", om));
+    assert!(!rejects("ozone.om.group.rights", "NONE", Daemon::Datanode));
+    assert!(rejects("ozone.om.user.rights.service.om1", "READ", om));
+    assert!(!rejects("hadoop.security.group.mapping.ldap.bind.password.file", "/secret", om));
 }
 
 #[test]
 fn every_daemon_rejects_hadoop_classes_that_would_change_rights() {
     let is_rejected = |entries: &[(&str, &str)]| {
         let conf = conf(entries);
-        let results = Daemon::ALL.map(|daemon| conf.refuse_unguarded(daemon).is_err());
-        assert_eq!(results, [conf.refuse_unguarded_gateway().is_err(); 3], "{entries:?}");
+        let results = Daemon::ALL.map(|daemon| conf.reject_unsupported_security(daemon).is_err());
+        assert_eq!(
+            results,
+            [conf.reject_unsupported_gateway_security().is_err(); 3],
+            "{entries:?}"
+        );
         results[0]
     };
     let mapping =
@@ -270,7 +274,7 @@ fn a_hadoop_key_is_not_taken_for_a_shorter_one_with_a_suffix() {
     for name in ["ldap.conversion.rule", "ldap.unknown", "providers"] {
         let key = format!("hadoop.security.group.mapping.{name}");
         assert_eq!(standing(&key), None, "{key}");
-        conf(&[(key.as_str(), "x")]).refuse_unguarded(Daemon::OzoneManager).unwrap();
+        conf(&[(key.as_str(), "x")]).reject_unsupported_security(Daemon::OzoneManager).unwrap();
     }
     let password = "hadoop.security.group.mapping.ldap.bind.password";
     assert_eq!(standing(password), Some(Standing::InEffect));

@@ -6,7 +6,7 @@
 //! ```
 //! The operation never waits: when the disk is behind and the queue full, a line is dropped and counted.
 
-mod place;
+mod destination;
 mod rolling;
 
 use std::path::{Path, PathBuf};
@@ -71,10 +71,12 @@ impl AuditLog {
         logger: &'static str,
         host: &str,
     ) -> anyhow::Result<Option<Arc<Self>>> {
-        let Some(place) = place::find(conf, kind, logger, host)? else { return Ok(None) };
-        match Self::start(&place.path, logger) {
-            Err(error) if !place.is_required => {
-                tracing::error!(path = %place.path.display(), %error, "failed to open the audit log; audit logging is disabled");
+        let Some(destination) = destination::find(conf, kind, logger, host)? else {
+            return Ok(None);
+        };
+        match Self::start(&destination.path, logger) {
+            Err(error) if !destination.is_required => {
+                tracing::error!(path = %destination.path.display(), %error, "failed to open the audit log; audit logging is disabled");
                 Ok(None)
             }
             started => started.map(Some),

@@ -9,7 +9,7 @@
 //! - [`durable`]: small files and new directories that survive a power cut.
 //! - [`discard`]: the one checked way to remove a database or a checkpoint.
 //! - [`archive`], [`exchange`]: a database handed from one member of a ring to another, and put in the place of its own.
-//! - [`outvoted`]: keeps a member whose rows differ from those of the others from starting.
+//! - [`diverged`]: keeps a member whose rows differ from those of the others from starting.
 //! - [`recovery`]: the steps of `ozone repair restore`, `recover` and `reset`.
 //! - [`permissions`]: directories for their owner only.
 //! - [`properties`]: Java properties text, the form of `VERSION` and `raft-meta` files.
@@ -18,6 +18,7 @@ pub mod archive;
 pub mod audit;
 pub mod directories;
 pub mod discard;
+pub mod diverged;
 pub mod durable;
 pub mod exchange;
 mod host;
@@ -25,7 +26,6 @@ pub mod limits;
 pub mod location;
 pub mod logging;
 pub mod master_keys;
-pub mod outvoted;
 pub mod pace;
 pub mod permissions;
 pub mod properties;

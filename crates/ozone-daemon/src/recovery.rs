@@ -44,8 +44,8 @@ impl Backup {
     /// # Errors
     /// A link cannot be created.
     pub fn link(&self, target: &Path) -> std::io::Result<()> {
-        self.files.iter().try_for_each(|(place, source)| {
-            let path = target.join(place);
+        self.files.iter().try_for_each(|(relative_path, source)| {
+            let path = target.join(relative_path);
             fs::create_dir_all(path.parent().unwrap_or(target))?;
             std::os::unix::fs::symlink(source.canonicalize()?, path)
         })
@@ -56,25 +56,26 @@ impl Backup {
     /// # Errors
     /// A file cannot be read or written.
     pub fn copy(&self, folder: &str, target: &Path) -> anyhow::Result<()> {
-        for (place, source) in &self.files {
-            let Ok(below) = Path::new(place).strip_prefix(folder) else { continue };
+        for (relative_path, source) in &self.files {
+            let Ok(below) = Path::new(relative_path).strip_prefix(folder) else { continue };
             let path = target.join(below);
             let directory = path.parent().unwrap_or(target);
             let copied = durable::create_directory(directory)
                 .and_then(|()| fs::copy(source, &path))
                 .and_then(|_| File::open(&path)?.sync_all())
                 .and_then(|()| sync_directory(directory));
-            copied.with_context(|| format!("failed to copy {place} to {}", path.display()))?;
+            copied
+                .with_context(|| format!("failed to copy {relative_path} to {}", path.display()))?;
         }
         Ok(())
     }
 
-    /// The layout version in the `VERSION` file at `place`, if the backup has it.
+    /// The layout version in the `VERSION` file at `relative_path`, if the backup has it.
     ///
     /// # Errors
     /// The file cannot be read.
-    pub fn layout_version(&self, place: &str) -> anyhow::Result<Option<u32>> {
-        let Some(path) = self.files.get(place) else { return Ok(None) };
+    pub fn layout_version(&self, relative_path: &str) -> anyhow::Result<Option<u32>> {
+        let Some(path) = self.files.get(relative_path) else { return Ok(None) };
         Ok(properties::read(path)?.and_then(|pairs| pairs.get("layoutVersion")?.parse().ok()))
     }
 }

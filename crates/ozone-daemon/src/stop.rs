@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_signal_that_comes_while_nobody_waits_is_not_lost() {
+    async fn a_signal_that_comes_while_no_task_waits_is_not_lost() {
         let mut stop = Stop::listen().unwrap();
         assert_eq!(stop.before(async { 7 }).await, Ok(7));
         let me = std::process::id().to_string();

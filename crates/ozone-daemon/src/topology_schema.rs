@@ -154,13 +154,13 @@ mod tests {
 
     #[test]
     fn a_mistake_is_named() {
-        for (text, told) in [
+        for (text, expected) in [
             (XML.replace("/site/", "/room/"), "undefined layer room"),
             (XML.replace("/world/site", "/site/world"), "must be one root"),
             (YAML.replace("10", "-1"), "integer, got -1"),
             (YAML.replace("LEAF_NODE", "twig"), "invalid layer type twig"),
         ] {
-            assert!(parse(&text).unwrap_err().to_string().contains(told), "{told}");
+            assert!(parse(&text).unwrap_err().to_string().contains(expected), "{expected}");
         }
         assert!(of_file("none.xml").unwrap_err().to_string().contains("file none.xml not found"));
     }

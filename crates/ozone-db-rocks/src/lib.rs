@@ -641,7 +641,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_found_without_reading_rows() {
+    fn a_corrupt_file_is_found_without_reading_rows() {
         let dir = tempfile::tempdir().unwrap();
         let settings = RocksSettings::default();
         let path = dir.path().join("x.db");

@@ -198,8 +198,8 @@ impl RocksStore {
         if state.db.is_some() && self.opened.unlogged() > flushed {
             return Err(reason.clone());
         }
-        if let Err(refusal) = probe(&self.path) {
-            tracing::warn!(path = %self.path.display(), %reason, %refusal, "database recovery failed: the disk is not writable; check its free space and health");
+        if let Err(probe_error) = probe(&self.path) {
+            tracing::warn!(path = %self.path.display(), %reason, refusal = %probe_error, "database recovery failed: the disk is not writable; check its free space and health");
             return Err(reason.clone());
         }
         if let Some(db) = state.db.take() {
@@ -353,8 +353,8 @@ mod tests {
             spare.push(file);
         }
         assert!(store.flush().is_err());
-        let refused = put(&store, "meanwhile").unwrap_err().to_string();
-        assert!(refused.contains("Too many open files"), "{refused}");
+        let failure = put(&store, "meanwhile").unwrap_err().to_string();
+        assert!(failure.contains("Too many open files"), "{failure}");
         assert_eq!(store.get("a", b"before").unwrap().as_deref(), Some(&b"v"[..]));
         drop(spare);
         await_write(&store, "after");
@@ -388,11 +388,11 @@ mod tests {
             eprintln!("not tried: only root can freeze files, and not on every file system");
             return;
         }
-        let refused = put(&store, "meanwhile");
+        let failure = put(&store, "meanwhile");
         let again = put(&store, "meanwhile");
         let read = store.get("a", b"before");
         assert!(freeze("-i"));
-        assert!(refused.is_err() && again.is_err(), "{refused:?} {again:?}");
+        assert!(failure.is_err() && again.is_err(), "{failure:?} {again:?}");
         assert_eq!(read.unwrap().as_deref(), Some(&b"v"[..]));
         await_write(&store, "after");
         assert!(store.get("a", b"before").unwrap().is_some());
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_only_memory_has_are_not_given_up_for_a_reopening() {
+    fn rows_that_only_memory_has_are_not_dropped_for_a_reopening() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x.db");
         let store = RocksStore::open(&path, &["a"], &RocksSettings::default()).unwrap();

@@ -182,16 +182,16 @@ impl Digests {
 
 /// Which of the `others` the copy `own` differs from, and whether a majority of all `members` agrees on something
 /// else than it: then it is the one that is wrong.
-pub fn judge(own: &Digests, others: &[Digests], members: usize) -> Judgement {
+pub fn evaluate(own: &Digests, others: &[Digests], members: usize) -> Judgement {
     let differing: Vec<(usize, Difference)> = (0..others.len())
         .filter_map(|other| Some((other, own.compare(&others[other]).err()?)))
         .collect();
     let agrees = |a: usize, b: usize| a == b || others[a].compare(&others[b]) == Ok(true);
-    let outvoted = differing.iter().any(|(one, _)| {
+    let diverged = differing.iter().any(|(one, _)| {
         let alike = differing.iter().filter(|(other, _)| agrees(*one, *other)).count();
         alike > members / 2
     });
-    Judgement { differing, outvoted }
+    Judgement { differing, diverged }
 }
 
 /// How one copy compares with others.
@@ -200,7 +200,7 @@ pub struct Judgement {
     /// Positions of the others that it differs from.
     pub differing: Vec<(usize, Difference)>,
     /// A majority agrees with each other, and not with it.
-    pub outvoted: bool,
+    pub diverged: bool,
 }
 
 #[cfg(test)]
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_go_on_after_a_restart_unless_somebody_else_changed_the_tables() {
+    fn sums_go_on_after_a_restart_unless_another_program_changed_the_tables() {
         let before = copy(0, 10_000, None);
         let text = before.to_text();
         assert_eq!(Digests::restore(Some(text.as_bytes()), 10_000), before);
@@ -275,17 +275,17 @@ mod tests {
     #[test]
     fn a_copy_is_wrong_when_a_majority_agrees_without_it() {
         let (right, wrong) = (copy(0, 9_000, None), copy(0, 9_000, Some(5_000)));
-        let judged = |own: &Digests, others: &[&Digests], members| {
+        let verdict_of = |own: &Digests, others: &[&Digests], members| {
             let others: Vec<Digests> = others.iter().copied().cloned().collect();
-            let judgement = judge(own, &others, members);
-            (judgement.differing.len(), judgement.outvoted)
+            let judgement = evaluate(own, &others, members);
+            (judgement.differing.len(), judgement.diverged)
         };
-        assert_eq!(judged(&right, &[&right, &right], 3), (0, false));
-        assert_eq!(judged(&right, &[&wrong, &right], 3), (1, false));
-        assert_eq!(judged(&wrong, &[&right, &right], 3), (2, true));
+        assert_eq!(verdict_of(&right, &[&right, &right], 3), (0, false));
+        assert_eq!(verdict_of(&right, &[&wrong, &right], 3), (1, false));
+        assert_eq!(verdict_of(&wrong, &[&right, &right], 3), (2, true));
         // One is away: nobody can tell who is wrong.
-        assert_eq!(judged(&wrong, &[&right], 3), (1, false));
-        assert_eq!(judged(&wrong, &[&right, &right, &wrong], 5), (2, false));
-        assert_eq!(judged(&wrong, &[&right, &right, &wrong, &right], 5), (3, true));
+        assert_eq!(verdict_of(&wrong, &[&right], 3), (1, false));
+        assert_eq!(verdict_of(&wrong, &[&right, &right, &wrong], 5), (2, false));
+        assert_eq!(verdict_of(&wrong, &[&right, &right, &wrong, &right], 5), (3, true));
     }
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use ozone_cli::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_db::{DbError, Range, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use prost::Message;
@@ -35,7 +35,10 @@ impl Database {
             if is_stable || attempts == OPEN_ATTEMPTS_MAX {
                 let store = opened.map_err(failed)?;
                 if !is_stable {
-                    tell!("Warning: {} keeps changing; recent rows may be missing", path.display());
+                    stderr_line!(
+                        "Warning: {} keeps changing; recent rows may be missing",
+                        path.display()
+                    );
                 }
                 return Ok(Self { store });
             }

@@ -1,13 +1,13 @@
 //! Commands whose arguments are judged, but which Ozone's file systems have no operation for: `-setfacl`, `-getfattr`,
 //! `-setfattr`, `-truncate`, `-appendToFile`, `-concat`.
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
-use super::trouble::Trouble;
 use super::walk::{Command, Outcome};
 
-fn unsupported(operation: &str) -> Trouble {
-    Trouble::Fatal(format!("Ozone's file systems do not support {operation}"))
+fn unsupported(operation: &str) -> CommandError {
+    CommandError::Fatal(format!("Ozone's file systems do not support {operation}"))
 }
 
 /// `-setfacl`.
@@ -19,7 +19,7 @@ impl Command for SetAcl {
         let removes = given.has("b") || given.has("k");
         let modifies = given.has("m") || given.has("x");
         let sets = given.has("-set");
-        let illegal = |text: &str| Err(Trouble::Illegal(text.to_owned()));
+        let illegal = |text: &str| Err(CommandError::Illegal(text.to_owned()));
         let both = given.has("b") && given.has("k") || given.has("m") && given.has("x");
         if both || removes && modifies || sets && (removes || modifies) {
             return illegal("Specified flags contains both remove and modify flags");
@@ -42,7 +42,7 @@ impl Command for SetAcl {
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         if !item.exists() {
-            return Err(Trouble::missing(&item.text));
+            return Err(CommandError::missing(&item.text));
         }
         Err(unsupported("POSIX ACLs: use `ozone sh key setacl`"))
     }
@@ -53,7 +53,7 @@ impl Command for SetAcl {
 fn check_entries(text: &str, with_permission: bool) -> Outcome {
     for entry in text.split(',') {
         check_entry(entry, with_permission)
-            .map_err(|what| Trouble::Illegal(format!("{what}{entry}")))?;
+            .map_err(|what| CommandError::Illegal(format!("{what}{entry}")))?;
     }
     Ok(())
 }
@@ -88,7 +88,7 @@ impl Command for GetAttributes {
         let format = Format::new(0, MANY, &["R", "d"]).with_values(&["n", "e"]);
         let given = format.parse(arguments)?;
         self.recursive = given.has("R");
-        let illegal = |text: &str| Err(Trouble::Illegal(text.to_owned()));
+        let illegal = |text: &str| Err(CommandError::Illegal(text.to_owned()));
         if given.value("n").is_none() && !given.has("d") {
             return illegal("Must specify '-n name' or '-d' option.");
         }
@@ -116,7 +116,7 @@ impl Command for SetAttribute {
     fn options(&mut self, _shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
         let format = Format::new(0, MANY, &[]).with_values(&["n", "v", "x"]);
         let given = format.parse(arguments)?;
-        let illegal = |text: &str| Err(Trouble::Illegal(text.to_owned()));
+        let illegal = |text: &str| Err(CommandError::Illegal(text.to_owned()));
         match (given.value("n"), given.value("x")) {
             (Some(_), Some(_)) => {
                 return illegal("Can not specify both '-n name' and '-x name' option.");
@@ -148,19 +148,19 @@ impl Command for Truncate {
         let text = arguments.remove(0);
         let length: i64 = text.parse().map_err(|_| {
             shell.warn("Illegal length, a non-negative integer expected");
-            Trouble::Illegal(format!("For input string: \"{text}\""))
+            CommandError::Illegal(format!("For input string: \"{text}\""))
         })?;
         self.length = u64::try_from(length)
-            .map_err(|_| Trouble::Illegal("length must be >= 0".to_owned()))?;
+            .map_err(|_| CommandError::Illegal("length must be >= 0".to_owned()))?;
         Ok(())
     }
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         if item.is_directory() {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         if item.length() < self.length {
-            return Err(Trouble::Illegal(format!(
+            return Err(CommandError::Illegal(format!(
                 "Cannot truncate to a larger file size. Current size: {}, truncate size: {}.",
                 item.length(),
                 self.length
@@ -177,7 +177,7 @@ impl Command for Append {
     fn options(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
         Format::new(0, MANY, &["n"]).parse(arguments)?;
         let Some(target) = arguments.last().filter(|_| arguments.len() > 1).cloned() else {
-            return Err(Trouble::Message("missing destination argument".to_owned()));
+            return Err(CommandError::Message("missing destination argument".to_owned()));
         };
         let target = shell.item(&target)?;
         if !target.exists() {
@@ -198,8 +198,10 @@ pub struct Concat;
 impl Command for Concat {
     fn options(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
         match arguments.len() {
-            0 => Err(Trouble::Message(format!("Target path not specified. {CONCAT_ARGUMENTS}"))),
-            1 | 2 => Err(Trouble::Message(format!(
+            0 => {
+                Err(CommandError::Message(format!("Target path not specified. {CONCAT_ARGUMENTS}")))
+            }
+            1 | 2 => Err(CommandError::Message(format!(
                 "The number of source paths is less than 2. {CONCAT_ARGUMENTS}"
             ))),
             _ => {
@@ -209,7 +211,7 @@ impl Command for Concat {
                     Some(_) => ("o3fs", "OzoneFileSystem"),
                     None => ("file", "LocalFileSystem"),
                 };
-                Err(Trouble::Message(format!(
+                Err(CommandError::Message(format!(
                     "`Dest filesystem '{scheme}' doesn't support concat.': Input/output error: Not \
                      implemented by the {class} FileSystem implementation"
                 )))
@@ -234,12 +236,12 @@ mod tests {
             check_entries("user::rwx,default:group:staff:r--,other::---,mask::r--", true).is_ok()
         );
         assert!(check_entries("user:me,default:mask", false).is_ok());
-        let refused =
+        let rejected =
             |text, permission| check_entries(text, permission).unwrap_err().text().to_owned();
-        assert_eq!(refused("user::rwx,bogus", true), "Invalid type of acl in <aclSpec> :bogus");
-        assert_eq!(refused("user:me", true), "Invalid <aclSpec> : user:me");
-        assert_eq!(refused("user:me:rwx", false), "Invalid <aclSpec> : user:me:rwx");
-        assert_eq!(refused("user:me:wrx", true), "Invalid permission in <aclSpec> : user:me:wrx");
-        assert_eq!(refused("", true), "Invalid type of acl in <aclSpec> :");
+        assert_eq!(rejected("user::rwx,bogus", true), "Invalid type of acl in <aclSpec> :bogus");
+        assert_eq!(rejected("user:me", true), "Invalid <aclSpec> : user:me");
+        assert_eq!(rejected("user:me:rwx", false), "Invalid <aclSpec> : user:me:rwx");
+        assert_eq!(rejected("user:me:wrx", true), "Invalid permission in <aclSpec> : user:me:wrx");
+        assert_eq!(rejected("", true), "Invalid type of acl in <aclSpec> :");
     }
 }

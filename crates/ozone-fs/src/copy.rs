@@ -5,16 +5,16 @@
 
 use std::collections::HashSet;
 
-use ozone_cli::leaving::Step;
 use ozone_cli::progress::Progress;
+use ozone_cli::signals::Step;
 use ozone_client::fs::FileStatus;
 use ozone_client::key::many::IN_FLIGHT;
 
-use super::many::{Arrived, Manner, UnderWay};
-use super::options::{Format, Given, MANY};
+use super::command_error::CommandError;
+use super::many::{Arrived, CopyOptions, UnderWay};
+use super::options::{Format, MANY, ParsedOptions};
 use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
-use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
 /// Fewer arguments are copied one after the other.
@@ -103,7 +103,7 @@ impl Transfer {
                 'X' => self.keep_attributes = true,
                 // Ozone has no owners to set through a file system.
                 'O' => {}
-                _ => return Err(Trouble::Fatal(format!("No attribute for {letter}"))),
+                _ => return Err(CommandError::Fatal(format!("No attribute for {letter}"))),
             }
         }
         Ok(())
@@ -116,9 +116,9 @@ impl Transfer {
         };
         let mut items = shell.glob(&text)?;
         self.target = Some(match (items.pop(), items.is_empty()) {
-            (None, _) => return Err(Trouble::missing(&text)),
+            (None, _) => return Err(CommandError::missing(&text)),
             (Some(only), true) => only,
-            (Some(_), false) => return Err(Trouble::path(&text, "Too many matches")),
+            (Some(_), false) => return Err(CommandError::path(&text, "Too many matches")),
         });
         Ok(())
     }
@@ -132,14 +132,14 @@ impl Transfer {
         Ok(())
     }
 
-    fn target(&self) -> Result<&Item, Trouble> {
+    fn target(&self) -> Result<&Item, CommandError> {
         self.target
             .as_ref()
-            .ok_or_else(|| Trouble::Fatal("missing destination argument".to_owned()))
+            .ok_or_else(|| CommandError::Fatal("missing destination argument".to_owned()))
     }
 
     /// Where this source goes: into a directory, or to the destination itself.
-    fn target_of(&self, shell: &Shell, source: &Item) -> Result<Item, Trouble> {
+    fn target_of(&self, shell: &Shell, source: &Item) -> Result<Item, CommandError> {
         let target = self.target()?;
         let inside = shell.depth > 0
             || target.is_directory()
@@ -148,10 +148,10 @@ impl Transfer {
             return Ok(target.clone());
         }
         if !target.exists() {
-            return Err(Trouble::missing(&target.text));
+            return Err(CommandError::missing(&target.text));
         }
         if !target.is_directory() {
-            return Err(Trouble::is_not_directory(&target.text));
+            return Err(CommandError::is_not_directory(&target.text));
         }
         if self.is_new {
             return Ok(target.new_child(source.path.name()));
@@ -169,13 +169,17 @@ impl Transfer {
                 }
                 Arrived::Made => Ok(()),
             });
-            done.or_else(|trouble| shell.report(trouble))?;
+            done.or_else(|command_error| shell.report(command_error))?;
         }
         Ok(())
     }
 
     /// A trouble is told after those of the files before it.
-    fn in_turn<T>(&mut self, shell: &mut Shell, outcome: Result<T, Trouble>) -> Result<T, Trouble> {
+    fn in_turn<T>(
+        &mut self,
+        shell: &mut Shell,
+        outcome: Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
         self.wait(shell, if outcome.is_ok() { self.threads - 1 } else { 0 })?;
         outcome
     }
@@ -187,7 +191,7 @@ impl Transfer {
         }
         if (shell.depth > 0 || self.together)
             && let Some(directory) = &self.target
-            && self.under_way.copy(source, directory, Manner { overwrite, is_new, single })
+            && self.under_way.copy(source, directory, CopyOptions { overwrite, is_new, single })
         {
             return Ok(());
         }
@@ -196,17 +200,21 @@ impl Transfer {
     }
 
     /// Where the entries of a directory go, and whether that is new.
-    fn directory_for(&mut self, shell: &Shell, source: &Item) -> Result<(Item, bool), Trouble> {
+    fn directory_for(
+        &mut self,
+        shell: &Shell,
+        source: &Item,
+    ) -> Result<(Item, bool), CommandError> {
         let mut target = self.target_of(shell, source)?;
         if target.is_directory() {
             return Ok((target, false));
         }
         if target.exists() {
-            return Err(Trouble::is_not_directory(&target.text));
+            return Err(CommandError::is_not_directory(&target.text));
         }
         let is_under_way = self.is_new && self.under_way.make(&target);
         if !is_under_way && !target.system.mkdirs(&target.path)? {
-            return Err(Trouble::failed_to("mkdir", &target.text, None));
+            return Err(CommandError::failed_to("mkdir", &target.text, None));
         }
         target.status = Some(FileStatus { is_directory: true, ..FileStatus::default() });
         Ok((target, true))
@@ -214,7 +222,7 @@ impl Transfer {
 
     fn copy_file(&self, source: &Item, target: &Item) -> Outcome {
         if target.is_directory() || (target.exists() && !self.overwrite) {
-            return Err(Trouble::exists(&target.text));
+            return Err(CommandError::exists(&target.text));
         }
         let reader = source.system.read(&source.path, 0, u64::MAX)?;
         self.write(reader, source.length(), target)?;
@@ -232,7 +240,7 @@ impl Transfer {
 
     fn remove_moved(&self, source: &Item) -> Outcome {
         if self.verb == Verb::MoveFromLocal && !source.system.delete(&source.path, false)? {
-            return Err(Trouble::failed_to("remove", &source.text, None));
+            return Err(CommandError::failed_to("remove", &source.text, None));
         }
         Ok(())
     }
@@ -258,7 +266,7 @@ impl Transfer {
             if target.system.rename(&aside.path, &target.path)? {
                 return Ok(());
             }
-            Err(Trouble::failed_to("rename", &aside.text, Some(&target.text)))
+            Err(CommandError::failed_to("rename", &aside.text, Some(&target.text)))
         });
         if written.is_err() {
             // The error is returned; the partial copy is of no use.
@@ -267,7 +275,7 @@ impl Transfer {
         written
     }
 
-    fn create(&self, item: &Item, size: u64) -> Result<Writer, Trouble> {
+    fn create(&self, item: &Item, size: u64) -> Result<Writer, CommandError> {
         if self.single {
             return item.system.create_single(&item.path, size);
         }
@@ -285,20 +293,20 @@ impl Transfer {
         }
         if self.keep_attributes && !source.system.is_local() {
             let text = "Ozone's file systems do not support extended attributes";
-            return Err(Trouble::Fatal(text.to_owned()));
+            return Err(CommandError::Fatal(text.to_owned()));
         }
         Ok(())
     }
 
     fn move_to(&self, source: &Item, target: &Item) -> Outcome {
         if source.system.root.scheme != target.system.root.scheme || host(source) != host(target) {
-            return Err(Trouble::path(&source.text, "Does not match target filesystem"));
+            return Err(CommandError::path(&source.text, "Does not match target filesystem"));
         }
         if target.exists() {
-            return Err(Trouble::exists(&target.text));
+            return Err(CommandError::exists(&target.text));
         }
         if !target.system.rename(&source.path, &target.path)? {
-            return Err(Trouble::failed(&source.text));
+            return Err(CommandError::failed(&source.text));
         }
         Ok(())
     }
@@ -321,10 +329,10 @@ pub fn pour(reader: &mut Reader, writer: &mut Writer, verb: &'static str) -> Out
 }
 
 /// The numbers behind `-t` and `-q` have to be numbers, whatever they are.
-fn check_threads(given: &Given) -> Result<usize, Trouble> {
+fn check_threads(given: &ParsedOptions) -> Result<usize, CommandError> {
     for text in ["t", "q"].into_iter().filter_map(|option| given.value(option)) {
         if !text.is_empty() && text.parse::<i32>().is_err() {
-            return Err(Trouble::Illegal(format!("For input string: \"{text}\"")));
+            return Err(CommandError::Illegal(format!("For input string: \"{text}\"")));
         }
     }
     let threads = given.value("t").and_then(|text| text.parse().ok());
@@ -337,7 +345,7 @@ impl Command for Transfer {
         match self.verb {
             Verb::Put | Verb::MoveFromLocal => {
                 if self.verb == Verb::MoveFromLocal && arguments.iter().any(|word| word == "-t") {
-                    return Err(Trouble::Illegal("Illegal option -t".to_owned()));
+                    return Err(CommandError::Illegal("Illegal option -t".to_owned()));
                 }
                 let format = Format::new(1, MANY, &["f", "p", "l", "d"]).with_values(values);
                 let given = format.parse(arguments)?;
@@ -378,7 +386,7 @@ impl Command for Transfer {
         }
     }
 
-    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
         match self.verb {
             Verb::Put | Verb::MoveFromLocal => Ok(vec![shell.local_item(argument)?]),
             _ => walk::expand(shell, argument),
@@ -390,23 +398,23 @@ impl Command for Transfer {
         if puts && matches!(&items[..], [only] if only.text == "-") {
             let target = self.target_of(shell, &items[0])?;
             if target.is_directory() || (target.exists() && !self.overwrite) {
-                return Err(Trouble::exists(&target.text));
+                return Err(CommandError::exists(&target.text));
             }
             return self.write(Reader::stdin(), 0, &target);
         }
         let target = self.target()?;
         if items.len() > 1 {
             if !target.exists() {
-                return Err(Trouble::missing(&target.text));
+                return Err(CommandError::missing(&target.text));
             }
             if !target.is_directory() {
-                return Err(Trouble::is_not_directory(&target.text));
+                return Err(CommandError::is_not_directory(&target.text));
             }
         } else if target.is_file() && !self.overwrite {
-            return Err(Trouble::exists(&target.text));
+            return Err(CommandError::exists(&target.text));
         } else if !target.exists() && !target.parent_exists()? {
             let full = target.path.to_string();
-            return Err(Trouble::missing_in_full(&target.text, &full));
+            return Err(CommandError::missing_in_full(&target.text, &full));
         }
         let mut names = HashSet::new();
         // A directory of the same file system may hold the target.
@@ -426,14 +434,14 @@ impl Command for Transfer {
             let target = self.target_of(shell, source)?;
             let (from, to) = (source.path.to_string(), target.path.to_string());
             if from == to {
-                return Err(Trouble::Message(format!(
+                return Err(CommandError::Message(format!(
                     "`{}' to `{to}': are identical",
                     source.text
                 )));
             }
             let below = format!("{}/", from.trim_end_matches('/'));
             if to.starts_with(&below) {
-                return Err(Trouble::Message(format!(
+                return Err(CommandError::Message(format!(
                     "`{}' to `{}': is a subdirectory of itself",
                     source.text, target.text
                 )));

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use chunk_checksum::Algorithm;
 use ozone_cli::outfile::{Existing, OutFile};
 
+use super::command_error::CommandError;
 use super::local;
-use super::trouble::Trouble;
 
 /// Bytes under one checksum (`file.bytes-per-checksum`).
 const BYTES_PER_CHECKSUM: usize = 512;
@@ -16,10 +16,10 @@ const BYTES_PER_CHECKSUM: usize = 512;
 const HEADER: &[u8] = b"crc\0";
 
 /// Writes `.NAME.crc` for the file at `path`.
-pub fn write_beside(path: &str) -> Result<(), Trouble> {
-    let told = |error| Trouble::from(local::told(path, &error));
-    let mut source = BufReader::new(File::open(path).map_err(told)?);
-    let out = OutFile::create(&name(Path::new(path)), Existing::Displace).map_err(told)?;
+pub fn write_beside(path: &str) -> Result<(), CommandError> {
+    let to_fs_error = |error| CommandError::from(local::to_fs_error(path, &error));
+    let mut source = BufReader::new(File::open(path).map_err(to_fs_error)?);
+    let out = OutFile::create(&name(Path::new(path)), Existing::Displace).map_err(to_fs_error)?;
     let mut out = BufWriter::new(out);
     out.write_all(HEADER)?;
     out.write_all(&u32::try_from(BYTES_PER_CHECKSUM).unwrap_or(u32::MAX).to_be_bytes())?;
@@ -27,7 +27,7 @@ pub fn write_beside(path: &str) -> Result<(), Trouble> {
     loop {
         let mut filled = 0;
         while filled < buffer.len() {
-            match source.read(&mut buffer[filled..]).map_err(told)? {
+            match source.read(&mut buffer[filled..]).map_err(to_fs_error)? {
                 0 => break,
                 count => filled += count,
             }
@@ -40,8 +40,8 @@ pub fn write_beside(path: &str) -> Result<(), Trouble> {
             out.write_all(&sum)?;
         }
     }
-    let out = out.into_inner().map_err(|error| told(error.into_error()))?;
-    out.finish().map_err(told)
+    let out = out.into_inner().map_err(|error| to_fs_error(error.into_error()))?;
+    out.finish().map_err(to_fs_error)
 }
 
 fn name(path: &Path) -> PathBuf {

@@ -2,13 +2,13 @@
 
 use std::io::{self, Write};
 
-use ozone_cli::output::{tell, tell_part};
+use ozone_cli::output::{stderr_line, stderr_text};
 use ozone_client::fs::Expunged;
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::path::FsPath;
 use super::shell::{Item, Shell, log};
-use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
 /// `-rm`, and `-rmr` which is `-rm -r`.
@@ -29,7 +29,7 @@ impl Remove {
     }
 
     /// Asks before many files are deleted at once.
-    fn confirmed(&self, shell: &mut Shell, item: &Item) -> Result<bool, Trouble> {
+    fn confirmed(&self, shell: &mut Shell, item: &Item) -> Result<bool, CommandError> {
         /// Files that are deleted without a question.
         const FILES_MAX: u64 = 100;
         if !self.safely {
@@ -43,7 +43,7 @@ impl Remove {
         shell.out.flush()?;
         let mut answer = String::new();
         loop {
-            tell_part!("Proceed deleting {files} files? (Y or N) ");
+            stderr_text!("Proceed deleting {files} files? (Y or N) ");
             answer.clear();
             if io::stdin().read_line(&mut answer)? == 0 {
                 break;
@@ -51,10 +51,10 @@ impl Remove {
             match answer.trim() {
                 "Y" | "y" | "Yes" | "yes" | "YES" => return Ok(true),
                 "N" | "n" | "No" | "no" | "NO" => break,
-                _ => tell!("Invalid input: {}", answer.trim()),
+                _ => stderr_line!("Invalid input: {}", answer.trim()),
             }
         }
-        tell!("Delete aborted at user request.\n");
+        stderr_line!("Delete aborted at user request.\n");
         Ok(false)
     }
 }
@@ -70,32 +70,32 @@ impl Command for Remove {
         Ok(())
     }
 
-    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
         self.trailing |= argument.ends_with('/');
         match walk::expand(shell, argument) {
-            Err(Trouble::NotFound(_)) if self.ignore_missing => Ok(Vec::new()),
+            Err(CommandError::NotFound(_)) if self.ignore_missing => Ok(Vec::new()),
             other => other,
         }
     }
 
     fn missing(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
-        if self.ignore_missing { Ok(()) } else { Err(Trouble::missing(&item.text)) }
+        if self.ignore_missing { Ok(()) } else { Err(CommandError::missing(&item.text)) }
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         let link = item.is_directory() && item.system.is_link(&item.path)?;
         if item.is_directory() && !self.recursive && !link {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         if !self.skip_trash {
-            match item.system.move_to_trash(&item.path).map_err(Trouble::from) {
+            match item.system.move_to_trash(&item.path).map_err(CommandError::from) {
                 Ok(Some(target)) => {
                     log("INFO", &format!("Moved: '{}' to trash at: {target}", item.path));
                     return Ok(());
                 }
                 Ok(None) => {}
-                Err(Trouble::Message(text) | Trouble::AlreadyExists(text)) => {
-                    return Err(Trouble::Message(format!(
+                Err(CommandError::Message(text) | CommandError::AlreadyExists(text)) => {
+                    return Err(CommandError::Message(format!(
                         "{text}. Consider using -skipTrash option"
                     )));
                 }
@@ -115,9 +115,9 @@ impl Command for Remove {
             // Who looks for a trash sees first that the file has gone.
             if !self.skip_trash && !item.system.exists(&item.path)? {
                 let name = item.path.name();
-                return Err(Trouble::NotFound(format!("{name}: No such file or directory!")));
+                return Err(CommandError::NotFound(format!("{name}: No such file or directory!")));
             }
-            return Err(Trouble::failed(&item.text));
+            return Err(CommandError::failed(&item.text));
         }
         let slash = if self.trailing { "/" } else { "" };
         shell.line(&format!("Deleted {}{slash}", item.text))
@@ -143,14 +143,14 @@ impl Command for RemoveDirectory {
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         if !item.is_directory() {
-            return Err(Trouble::is_not_directory(&item.text));
+            return Err(CommandError::is_not_directory(&item.text));
         }
         if !item.system.list(&item.path)?.is_empty() {
-            let told = Err(Trouble::path(&item.text, "Directory is not empty"));
-            return if self.ignore_full { Ok(()) } else { told };
+            let not_empty = Err(CommandError::path(&item.text, "Directory is not empty"));
+            return if self.ignore_full { Ok(()) } else { not_empty };
         }
         if !item.system.delete(&item.path, false)? {
-            return Err(Trouble::failed(&item.text));
+            return Err(CommandError::failed(&item.text));
         }
         Ok(())
     }

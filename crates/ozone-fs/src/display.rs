@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::sequence;
 use super::shell::{Item, Shell};
 use super::system::Reader;
-use super::trouble::Trouble;
 use super::walk::{Command, Outcome};
 
 /// Bytes that `-head` and `-tail` show.
@@ -31,7 +31,7 @@ impl Command for Cat {
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if item.is_directory() {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         let mut reader = item.system.read(&item.path, 0, u64::MAX)?;
         if self.text {
@@ -51,18 +51,20 @@ fn print(shell: &mut Shell, reader: &mut Reader) -> Outcome {
 fn print_text(shell: &mut Shell, item: &Item, mut reader: Reader) -> Outcome {
     let Some(first) = reader.next()? else { return Ok(()) };
     let kind = Packing::of(&first, &item.text);
-    let mut stream = Pieces { now: first, reader, trouble: None };
+    let mut stream = Pieces { now: first, reader, command_error: None };
     let copied = match kind {
         Packing::None => copy(&mut stream, &mut shell.out),
         Packing::Gzip => copy(&mut MultiGzDecoder::new(&mut stream), &mut shell.out),
         Packing::Zlib => copy(&mut ZlibDecoder::new(&mut stream), &mut shell.out),
-        Packing::Sequence => sequence::print(&mut stream, &mut shell.out).map_err(Trouble::from),
+        Packing::Sequence => {
+            sequence::print(&mut stream, &mut shell.out).map_err(CommandError::from)
+        }
         Packing::Other(what) => {
-            return Err(Trouble::path(&item.text, &format!("{what} cannot be shown as text")));
+            return Err(CommandError::path(&item.text, &format!("{what} cannot be shown as text")));
         }
     };
-    match (stream.trouble, copied) {
-        (Some(trouble), _) | (None, Err(trouble)) => Err(trouble),
+    match (stream.command_error, copied) {
+        (Some(command_error), _) | (None, Err(command_error)) => Err(command_error),
         (None, Ok(())) => Ok(shell.out.flush()?),
     }
 }
@@ -102,7 +104,7 @@ impl Packing {
 struct Pieces {
     now: Bytes,
     reader: Reader,
-    trouble: Option<Trouble>,
+    command_error: Option<CommandError>,
 }
 
 impl Read for Pieces {
@@ -111,9 +113,9 @@ impl Read for Pieces {
             match self.reader.next() {
                 Ok(Some(piece)) => self.now = piece,
                 Ok(None) => return Ok(0),
-                Err(trouble) => {
-                    let text = trouble.text().to_owned();
-                    self.trouble = Some(trouble);
+                Err(command_error) => {
+                    let text = command_error.text().to_owned();
+                    self.command_error = Some(command_error);
                     return Err(std::io::Error::other(text));
                 }
             }
@@ -132,13 +134,13 @@ impl Command for Head {
         Format::new(1, 1, &[]).parse(arguments).map(drop)
     }
 
-    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
         Ok(vec![shell.item(argument)?])
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if item.is_directory() {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         print(shell, &mut item.system.read(&item.path, 0, END_BYTES)?)
     }
@@ -161,7 +163,7 @@ impl Command for Tail {
         let given = Format::new(1, 1, &["f"]).with_values(&["s"]).parse(arguments)?;
         self.follow = given.has("f");
         if let Some(text) = given.value("s").filter(|text| self.follow && !text.is_empty()) {
-            let wrong = || Trouble::Illegal(format!("For input string: \"{text}\""));
+            let wrong = || CommandError::Illegal(format!("For input string: \"{text}\""));
             let milliseconds: i64 = text.parse().map_err(|_| wrong())?;
             if let Ok(delay @ 1..) = u64::try_from(milliseconds) {
                 self.delay = Duration::from_millis(delay);
@@ -170,13 +172,13 @@ impl Command for Tail {
         Ok(())
     }
 
-    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
         Ok(vec![shell.item(argument)?])
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if item.is_directory() {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         let mut offset = None;
         loop {
@@ -213,7 +215,7 @@ impl Command for Checksum {
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if item.is_directory() {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         let sum = match item.system.checksum(&item.path)? {
             Some(sum) => format!("{}\t{}", sum.algorithm, sum.hex()),

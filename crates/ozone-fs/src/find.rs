@@ -2,9 +2,9 @@
 
 use ozone_client::fs::glob::Pattern;
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
-use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
 /// `-find`: all expressions have to hold, one after the other.
@@ -20,7 +20,7 @@ enum Expression {
 }
 
 impl Find {
-    fn parse(words: Vec<String>) -> Result<Vec<Expression>, Trouble> {
+    fn parse(words: Vec<String>) -> Result<Vec<Expression>, CommandError> {
         let mut expressions = Vec::new();
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
@@ -30,7 +30,9 @@ impl Find {
                 "-a" | "-and" => {
                     let next = words.as_slice().first();
                     if expressions.is_empty() || next.is_none_or(|next| !next.starts_with('-')) {
-                        return Err(Trouble::Fatal(format!("Not enough arguments for {word}")));
+                        return Err(CommandError::Fatal(format!(
+                            "Not enough arguments for {word}"
+                        )));
                     }
                 }
                 "-print" => expressions.push(Expression::Print { end: '\n' }),
@@ -38,14 +40,14 @@ impl Find {
                 "-name" | "-iname" => {
                     let any_case = word == "-iname";
                     let text = words.next().ok_or_else(|| {
-                        Trouble::Fatal(format!("Not enough arguments for {word}"))
+                        CommandError::Fatal(format!("Not enough arguments for {word}"))
                     })?;
                     let text = if any_case { text.to_lowercase() } else { text };
-                    let pattern =
-                        Pattern::new(&text).map_err(|error| Trouble::Fatal(error.to_string()))?;
+                    let pattern = Pattern::new(&text)
+                        .map_err(|error| CommandError::Fatal(error.to_string()))?;
                     expressions.push(Expression::Name { pattern, any_case });
                 }
-                _ => return Err(Trouble::Message(format!("Unexpected argument: {word}"))),
+                _ => return Err(CommandError::Message(format!("Unexpected argument: {word}"))),
             }
         }
         if !expressions.iter().any(|one| matches!(one, Expression::Print { .. })) {
@@ -108,7 +110,7 @@ mod tests {
         assert_eq!(parse("-name a* -print0").unwrap().len(), 2);
         assert_eq!(parse("-size 3").unwrap_err().text(), "Unexpected argument: -size");
         for fatal in ["-name", "-name [", "-a", "-a -name x", "-name x -and"] {
-            assert!(matches!(parse(fatal), Err(Trouble::Fatal(_))), "{fatal}");
+            assert!(matches!(parse(fatal), Err(CommandError::Fatal(_))), "{fatal}");
         }
     }
 }

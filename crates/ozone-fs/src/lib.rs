@@ -10,6 +10,7 @@
 //! help texts are our own. Start reading at [`run`], then [`walk`].
 
 mod attributes;
+mod command_error;
 mod copy;
 mod crc;
 mod delete;
@@ -29,7 +30,6 @@ mod snapshot;
 mod system;
 mod table;
 mod text;
-mod trouble;
 mod usage;
 mod walk;
 
@@ -40,11 +40,11 @@ use clap::Args;
 use ozone_client::fs::NOT_A_FILE_SYSTEM;
 use ozone_config::Configuration;
 
+use command_error::CommandError;
 use ozone_cli::GlobalArgs;
 use ozone_cli::failure::{EXIT_FAILED, Failure};
-use ozone_cli::output::{tell, tell_part};
+use ozone_cli::output::{stderr_line, stderr_text};
 use shell::Shell;
-use trouble::Trouble;
 
 /// Exit code of a command that told of an error.
 const EXIT_ERRORS: u8 = 1;
@@ -66,11 +66,11 @@ pub fn run(global: &GlobalArgs, args: FsArgs) -> ExitCode {
     let mut global = global.clone();
     let mut words = args.words;
     if let Err(text) = take_generic_options(&mut global, &mut words) {
-        tell!("{text}");
+        stderr_line!("{text}");
         return ExitCode::from(EXIT_FAILED);
     }
     if words.is_empty() {
-        tell_part!("{}", table::usage());
+        stderr_text!("{}", table::usage());
         return ExitCode::from(EXIT_FAILED);
     }
     let word = words.remove(0);
@@ -88,7 +88,7 @@ pub fn run(global: &GlobalArgs, args: FsArgs) -> ExitCode {
     match outcome {
         Ok(mut shell) => execute(&mut *command, &mut shell, words),
         Err(text) => {
-            tell!("{word}: {text}");
+            stderr_line!("{word}: {text}");
             ExitCode::from(EXIT_FAILED)
         }
     }
@@ -104,7 +104,7 @@ pub fn recover_lease(conf: &Configuration, path: &str) -> Result<(), Failure> {
         let path = shell.item(path)?.path;
         shell.system(&path)?.recover_lease(&path)
     };
-    recover().map_err(|trouble: Trouble| Failure::new(trouble.text()))
+    recover().map_err(|command_error: CommandError| Failure::new(command_error.text()))
 }
 
 fn execute(command: &mut dyn walk::Command, shell: &mut Shell, words: Vec<String>) -> ExitCode {
@@ -115,22 +115,22 @@ fn execute(command: &mut dyn walk::Command, shell: &mut Shell, words: Vec<String
         Ok(()) if shell.errors > 0 => ExitCode::from(EXIT_ERRORS),
         Ok(()) if flushed.is_err() => ExitCode::from(EXIT_ERRORS),
         Ok(()) => ExitCode::from(shell.exit_code),
-        Err(Trouble::BrokenPipe) => ExitCode::from(EXIT_ERRORS),
-        Err(Trouble::Illegal(text)) => {
+        Err(CommandError::BrokenPipe) => ExitCode::from(EXIT_ERRORS),
+        Err(CommandError::Illegal(text)) => {
             for line in text.lines() {
-                tell!("-{name}: {line}");
+                stderr_line!("-{name}: {line}");
             }
             let usage = table::usage_of(&name).unwrap_or_default();
             if text.ends_with(NOT_A_FILE_SYSTEM) {
-                tell!("{usage}{LAYOUT_HINT}");
+                stderr_line!("{usage}{LAYOUT_HINT}");
             } else {
-                tell_part!("{}{usage}", table::usage());
+                stderr_text!("{}{usage}", table::usage());
             }
             ExitCode::from(EXIT_FAILED)
         }
         Err(other) => {
-            tell!("-{name}: Fatal internal error");
-            tell!("{}", other.text());
+            stderr_line!("-{name}: Fatal internal error");
+            stderr_line!("{}", other.text());
             ExitCode::from(EXIT_FAILED)
         }
     }
@@ -138,12 +138,12 @@ fn execute(command: &mut dyn walk::Command, shell: &mut Shell, words: Vec<String
 
 fn unknown(word: &str) -> ExitCode {
     if word != "-" {
-        tell!("{word}: Unknown command");
+        stderr_line!("{word}: Unknown command");
     }
     if table::command(word).is_some() {
-        tell!("Did you mean -{word}?  This command begins with a dash.");
+        stderr_line!("Did you mean -{word}?  This command begins with a dash.");
     }
-    tell_part!("{}", table::usage());
+    stderr_text!("{}", table::usage());
     ExitCode::from(EXIT_FAILED)
 }
 
@@ -157,8 +157,8 @@ fn help(command: &str, names: &[String], one: fn(&str) -> Option<String>) -> Exi
             Some(text) => texts.push_str(&text),
             None => {
                 let _ = shown(&texts);
-                tell!("-{command}: `{name}': Unknown command");
-                tell_part!("{}", table::usage());
+                stderr_line!("-{command}: `{name}': Unknown command");
+                stderr_text!("{}", table::usage());
                 return ExitCode::from(EXIT_FAILED);
             }
         }

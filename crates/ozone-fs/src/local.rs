@@ -12,7 +12,7 @@ use ozone_client::fs::{FileStatus, FsError, Summary};
 use ozone_client::user;
 use parking_lot::Mutex;
 
-use super::trouble::Trouble;
+use super::command_error::CommandError;
 
 /// What Hadoop shows as the block size of local files (`fs.local.block.size`).
 const BLOCK_BYTES: u64 = 32 << 20;
@@ -31,7 +31,7 @@ impl Tree for LocalTree {
 }
 
 /// An error of the system in the words of a file system.
-pub fn told(path: &str, error: &io::Error) -> FsError {
+pub fn to_fs_error(path: &str, error: &io::Error) -> FsError {
     match error.kind() {
         io::ErrorKind::NotFound if path.contains(char::REPLACEMENT_CHARACTER) => {
             FsError::Io(format!("{path}: File name is not valid UTF-8; rename the file"))
@@ -45,15 +45,15 @@ pub fn told(path: &str, error: &io::Error) -> FsError {
 }
 
 /// What went wrong while `path` was written; a pipe whose reader went away is no trouble.
-pub fn written(path: &str, error: io::Error) -> Trouble {
+pub fn written(path: &str, error: io::Error) -> CommandError {
     match error.kind() {
-        io::ErrorKind::BrokenPipe => Trouble::BrokenPipe,
-        _ => told(path, &error).into(),
+        io::ErrorKind::BrokenPipe => CommandError::BrokenPipe,
+        _ => to_fs_error(path, &error).into(),
     }
 }
 
 pub fn status(path: &str) -> Result<FileStatus, FsError> {
-    let found = fs::metadata(path).map_err(|error| told(path, &error))?;
+    let found = fs::metadata(path).map_err(|error| to_fs_error(path, &error))?;
     Ok(from_metadata(path.to_owned(), &found))
 }
 
@@ -101,8 +101,8 @@ pub fn list(path: &str) -> Result<Vec<FileStatus>, FsError> {
         return Ok(vec![first]);
     }
     let mut entries = Vec::new();
-    for entry in fs::read_dir(path).map_err(|error| told(path, &error))? {
-        let entry = entry.map_err(|error| told(path, &error))?;
+    for entry in fs::read_dir(path).map_err(|error| to_fs_error(path, &error))? {
+        let entry = entry.map_err(|error| to_fs_error(path, &error))?;
         let name = entry.file_name();
         let is_text = name.to_str().is_some();
         let name = name.to_string_lossy().into_owned();
@@ -132,7 +132,7 @@ pub fn mkdirs(path: &str) -> Result<bool, FsError> {
                 "Destination exists and is not a directory: {path}"
             )))
         }
-        Err(error) => Err(told(path, &error)),
+        Err(error) => Err(to_fs_error(path, &error)),
     }
 }
 
@@ -141,7 +141,7 @@ pub fn rename(from: &str, to: &str) -> Result<bool, FsError> {
     let into = fs::metadata(to).is_ok_and(|found| found.is_dir());
     let name = from.rsplit('/').next().unwrap_or_default();
     let target = if into { format!("{}/{name}", to.trim_end_matches('/')) } else { to.to_owned() };
-    fs::rename(from, target).map(|()| true).map_err(|error| told(from, &error))
+    fs::rename(from, target).map(|()| true).map_err(|error| to_fs_error(from, &error))
 }
 
 pub fn delete(path: &str, recursive: bool) -> Result<bool, FsError> {
@@ -153,12 +153,12 @@ pub fn delete(path: &str, recursive: bool) -> Result<bool, FsError> {
     } else {
         fs::remove_dir(path)
     };
-    deleted.map(|()| true).map_err(|error| told(path, &error))
+    deleted.map(|()| true).map_err(|error| to_fs_error(path, &error))
 }
 
 /// Times in milliseconds since 1970; negative values leave what is there.
 pub fn set_times(path: &str, modification: i64, access: i64) -> Result<(), FsError> {
-    let file = fs::File::open(path).map_err(|error| told(path, &error))?;
+    let file = fs::File::open(path).map_err(|error| to_fs_error(path, &error))?;
     let mut times = fs::FileTimes::new();
     if let Some(time) = time(modification) {
         times = times.set_modified(time);
@@ -166,7 +166,7 @@ pub fn set_times(path: &str, modification: i64, access: i64) -> Result<(), FsErr
     if let Some(time) = time(access) {
         times = times.set_accessed(time);
     }
-    file.set_times(times).map_err(|error| told(path, &error))
+    file.set_times(times).map_err(|error| to_fs_error(path, &error))
 }
 
 fn time(milliseconds: i64) -> Option<SystemTime> {
@@ -176,7 +176,7 @@ fn time(milliseconds: i64) -> Option<SystemTime> {
 
 pub fn set_mode(path: &str, mode: u16) -> Result<(), FsError> {
     let permissions = fs::Permissions::from_mode(mode.into());
-    fs::set_permissions(path, permissions).map_err(|error| told(path, &error))
+    fs::set_permissions(path, permissions).map_err(|error| to_fs_error(path, &error))
 }
 
 pub fn summary(path: &str) -> Result<Summary, FsError> {

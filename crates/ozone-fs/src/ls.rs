@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 
 use ozone_client::fs::FileStatus;
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
 use super::text;
-use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
 /// Lines whose columns are made equally wide at once.
@@ -133,7 +133,7 @@ impl Command for Ls {
     fn path_argument(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if self.ec_policy && item.system.is_local() {
             let uri = item.system.uri();
-            return Err(Trouble::Fatal(format!(
+            return Err(CommandError::Fatal(format!(
                 "FileSystem {uri} does not support Erasure Coding"
             )));
         }
@@ -160,7 +160,7 @@ impl Command for Ls {
         if self.path_only {
             return shell.line(&item.text);
         }
-        let Some(status) = &item.status else { return Err(Trouble::missing(&item.text)) };
+        let Some(status) = &item.status else { return Err(CommandError::missing(&item.text)) };
         shell.line(&self.row(item, status))
     }
 

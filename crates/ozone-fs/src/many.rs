@@ -12,9 +12,9 @@ use ozone_client::fs::{FsError, OzoneFileSystem};
 use ozone_client::key::many::begin;
 use tokio::runtime::Handle;
 
+use super::command_error::CommandError;
 use super::shell::Item;
 use super::system::about;
-use super::trouble::Trouble;
 use super::walk::Outcome;
 
 /// Larger files go one after the other: each fills the network.
@@ -24,7 +24,7 @@ const BYTES_MAX: u64 = 64 << 20;
 
 /// How a file is copied.
 #[derive(Clone, Copy)]
-pub struct Manner {
+pub struct CopyOptions {
     /// Files that are there are replaced.
     pub overwrite: bool,
     /// The directory is new: nothing can be in the way.
@@ -54,7 +54,7 @@ pub enum Arrived {
 }
 
 /// The end of a task, and what is left to do then on the thread of the command.
-type Arrival = BoxFuture<'static, Result<Arrived, Trouble>>;
+type Arrival = BoxFuture<'static, Result<Arrived, CommandError>>;
 
 /// What is on its way. It arrives in the order in which it was sent.
 #[derive(Default)]
@@ -66,7 +66,7 @@ pub struct UnderWay {
 
 impl UnderWay {
     /// Sends a file off into a directory; `false` if it is none for this way.
-    pub fn copy(&mut self, source: &Item, directory: &Item, manner: Manner) -> bool {
+    pub fn copy(&mut self, source: &Item, directory: &Item, copy_options: CopyOptions) -> bool {
         let length = source.length();
         let runtime = directory.system.runtime().or_else(|| source.system.runtime());
         let Some(runtime) = runtime.filter(|_| source.is_file() && length <= FILE_BYTES_MAX) else {
@@ -79,11 +79,13 @@ impl UnderWay {
         let (source, target) = (source.clone(), directory.new_child(source.path.name()));
         let _within = runtime.enter();
         let task =
-            begin(async move { (carry(&source, local, &target, manner).await, source, target) });
+            begin(
+                async move { (carry(&source, local, &target, copy_options).await, source, target) },
+            );
         let arrival = task.map(move |(carried, source, target)| {
             match carried? {
                 Carried::Stored => {}
-                Carried::Fetched(data) => write_local(&target, data, manner)?,
+                Carried::Fetched(data) => write_local(&target, data, copy_options)?,
                 Carried::Left => return Ok(Arrived::Left(source, target)),
             }
             Ok(Arrived::Copied(source, target))
@@ -100,7 +102,7 @@ impl UnderWay {
         let task = begin(async move {
             match directory.system.ozone() {
                 Some(fs) if fs.mkdirs(&directory.path.path).await? => Ok(Arrived::Made),
-                _ => Err(Trouble::failed_to("mkdir", &directory.text, None)),
+                _ => Err(CommandError::failed_to("mkdir", &directory.text, None)),
             }
         });
         self.arrivals.push_back((0, runtime.clone(), task.boxed()));
@@ -108,7 +110,7 @@ impl UnderWay {
     }
 
     /// Waits for the oldest if more than `count`, or too many bytes, are on their way.
-    pub fn next_beyond(&mut self, count: usize) -> Option<Result<Arrived, Trouble>> {
+    pub fn next_beyond(&mut self, count: usize) -> Option<Result<Arrived, CommandError>> {
         if self.arrivals.len() <= count && self.bytes <= BYTES_MAX {
             return None;
         }
@@ -122,8 +124,8 @@ async fn carry(
     source: &Item,
     local: Option<Bytes>,
     target: &Item,
-    manner: Manner,
-) -> Result<Carried, Trouble> {
+    copy_options: CopyOptions,
+) -> Result<Carried, CommandError> {
     let data = match source.system.ozone() {
         Some(fs) => Box::pin(fetch(fs, source)).await?,
         None => local,
@@ -131,14 +133,14 @@ async fn carry(
     let Some(data) = data else { return Ok(Carried::Left) };
     let Some(fs) = target.system.ozone() else { return Ok(Carried::Fetched(data)) };
     let (path, size) = (&target.path.path, data.len() as u64);
-    if !manner.is_new {
-        check_room(
+    if !copy_options.is_new {
+        check_overwrite(
             target,
             Box::pin(fs.status(path)).await.map(|found| found.is_directory),
-            manner,
+            copy_options,
         )?;
     }
-    let mut writer = match manner.single {
+    let mut writer = match copy_options.single {
         true => fs.create_single(path, size, true).await?,
         false => fs.create(path, size, true).await?,
     };
@@ -148,7 +150,7 @@ async fn carry(
     Ok(Carried::Stored)
 }
 
-async fn fetch(fs: &OzoneFileSystem, source: &Item) -> Result<Option<Bytes>, Trouble> {
+async fn fetch(fs: &OzoneFileSystem, source: &Item) -> Result<Option<Bytes>, CommandError> {
     let mut reader = fs.open(&source.path.path).await?;
     if reader.length() > source.length() {
         return Ok(None);
@@ -162,21 +164,25 @@ async fn fetch(fs: &OzoneFileSystem, source: &Item) -> Result<Option<Bytes>, Tro
     Ok(Some(data.into()))
 }
 
-fn write_local(target: &Item, data: Bytes, manner: Manner) -> Outcome {
-    if !manner.is_new {
+fn write_local(target: &Item, data: Bytes, copy_options: CopyOptions) -> Outcome {
+    if !copy_options.is_new {
         let found = target.system.status(&target.path);
-        check_room(target, found.map(|found| found.is_directory), manner)?;
+        check_overwrite(target, found.map(|found| found.is_directory), copy_options)?;
     }
     let mut writer = target.system.create(&target.path, data.len() as u64, true)?;
     writer.write(data)?;
     writer.close()
 }
 
-fn check_room(target: &Item, is_directory: Result<bool, FsError>, manner: Manner) -> Outcome {
+fn check_overwrite(
+    target: &Item,
+    is_directory: Result<bool, FsError>,
+    copy_options: CopyOptions,
+) -> Outcome {
     match is_directory {
         Err(FsError::NotFound(_)) => Ok(()),
-        Ok(false) if manner.overwrite => Ok(()),
-        Ok(_) => Err(Trouble::exists(&target.text)),
+        Ok(false) if copy_options.overwrite => Ok(()),
+        Ok(_) => Err(CommandError::exists(&target.text)),
         Err(error) => Err(error.into()),
     }
 }

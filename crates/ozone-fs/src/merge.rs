@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
+use super::command_error::CommandError;
 use super::copy::pour;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
-use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
 /// `-getmerge`: files, and those of directories, one after the other into a local file.
@@ -25,7 +25,7 @@ impl Command for Merge {
         self.skip_empty = given.has("skip-empty-file");
         let target = shell.local_item(&arguments.pop().unwrap_or_default())?;
         if target.is_directory() {
-            return Err(Trouble::is_directory(&target.text));
+            return Err(CommandError::is_directory(&target.text));
         }
         self.target = Some(target);
         Ok(())
@@ -49,7 +49,7 @@ impl Command for Merge {
 
     fn missing(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         self.missing = true;
-        Err(Trouble::missing(&item.text))
+        Err(CommandError::missing(&item.text))
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
@@ -71,7 +71,7 @@ pub struct MoveToLocal;
 
 impl Command for MoveToLocal {
     fn options(&mut self, _shell: &mut Shell, _arguments: &mut Vec<String>) -> Outcome {
-        Err(Trouble::Message("Option '-moveToLocal' is not implemented yet.".to_owned()))
+        Err(CommandError::Message("Option '-moveToLocal' is not implemented yet.".to_owned()))
     }
 
     fn path(&mut self, _shell: &mut Shell, _item: &Item) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::trouble::Trouble;
+use super::command_error::CommandError;
 
 /// What a command understands.
 pub struct Format {
@@ -15,12 +15,12 @@ pub struct Format {
 
 /// What was given.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Given {
+pub struct ParsedOptions {
     flags: BTreeSet<String>,
     values: BTreeMap<String, String>,
 }
 
-impl Given {
+impl ParsedOptions {
     /// Whether this flag was given.
     pub fn has(&self, flag: &str) -> bool {
         self.flags.contains(flag)
@@ -59,8 +59,8 @@ impl Format {
     ///
     /// # Errors
     /// There is another option, or there are too few or too many paths.
-    pub fn parse(&self, arguments: &mut Vec<String>) -> Result<Given, Trouble> {
-        let mut given = Given::default();
+    pub fn parse(&self, arguments: &mut Vec<String>) -> Result<ParsedOptions, CommandError> {
+        let mut given = ParsedOptions::default();
         let mut at = 0;
         while at < arguments.len() {
             let word = &arguments[at];
@@ -84,17 +84,17 @@ impl Format {
             } else if self.ignores_unknown {
                 at += 1;
             } else {
-                return Err(Trouble::Illegal(format!("Illegal option {word}")));
+                return Err(CommandError::Illegal(format!("Illegal option {word}")));
             }
         }
         let count = arguments.len();
         if count < self.least {
             let text = format!("Not enough arguments: expected {} but got {count}", self.least);
-            return Err(Trouble::Illegal(text));
+            return Err(CommandError::Illegal(text));
         }
         if count > self.most {
             let text = format!("Too many arguments: expected {} but got {count}", self.most);
-            return Err(Trouble::Illegal(text));
+            return Err(CommandError::Illegal(text));
         }
         Ok(given)
     }
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(given.value("t"), Some("4"));
         assert_eq!(arguments, words("a -f"));
         let mut arguments = words("-- -f");
-        assert_eq!(format.parse(&mut arguments).unwrap(), Given::default());
+        assert_eq!(format.parse(&mut arguments).unwrap(), ParsedOptions::default());
         assert_eq!(arguments, words("-f"));
         let mut arguments = words("- a");
         format.parse(&mut arguments).unwrap();
@@ -128,13 +128,13 @@ mod tests {
     }
 
     #[test]
-    fn wrong_command_lines_are_told_in_hadoops_words() {
-        let refused = |text| {
+    fn wrong_command_lines_are_reported_in_hadoops_words() {
+        let rejected = |text| {
             let format = Format::new(1, 2, &["f"]);
             format.parse(&mut words(text)).unwrap_err().text().to_owned()
         };
-        assert_eq!(refused("-x a"), "Illegal option -x");
-        assert_eq!(refused("-f"), "Not enough arguments: expected 1 but got 0");
-        assert_eq!(refused("a b c"), "Too many arguments: expected 2 but got 3");
+        assert_eq!(rejected("-x a"), "Illegal option -x");
+        assert_eq!(rejected("-f"), "Not enough arguments: expected 1 but got 0");
+        assert_eq!(rejected("a b c"), "Too many arguments: expected 2 but got 3");
     }
 }

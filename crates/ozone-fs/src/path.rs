@@ -194,13 +194,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_path_is_refused_in_javas_words() {
-        let refused = |text| FsPath::given(text).unwrap_err();
-        assert_eq!(refused(""), "Can not create a Path from an empty string");
+    fn what_is_no_path_is_rejected_in_javas_words() {
+        let rejected = |text| FsPath::given(text).unwrap_err();
+        assert_eq!(rejected(""), "Can not create a Path from an empty string");
         let begin = "java.net.URISyntaxException:";
-        assert_eq!(refused(":"), format!("{begin} Expected scheme name at index 0: :"));
-        assert_eq!(refused("a:"), format!("{begin} Expected scheme-specific part at index 2: a:"));
-        assert_eq!(refused("a:b/c"), format!("{begin} Relative path in absolute URI: a:b/c"));
+        assert_eq!(rejected(":"), format!("{begin} Expected scheme name at index 0: :"));
+        assert_eq!(rejected("a:"), format!("{begin} Expected scheme-specific part at index 2: a:"));
+        assert_eq!(rejected("a:b/c"), format!("{begin} Relative path in absolute URI: a:b/c"));
         assert!(FsPath::given("./a:b").is_ok() && FsPath::given("ofs:/v").is_ok());
     }
 

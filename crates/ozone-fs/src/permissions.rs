@@ -2,10 +2,10 @@
 //! client, changes are accepted and have no effect there; native ACLs are what `ozone sh` edits. The number of
 //! copies belongs to the data, which is stored anew with another one.
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
 use super::text;
-use super::trouble::Trouble;
 use super::walk::{Command, Outcome};
 
 /// `-chmod`.
@@ -111,7 +111,9 @@ impl Command for Chmod {
         self.recursive = format.parse(arguments)?.has("R");
         let text = arguments.remove(0);
         self.mode = Some(Mode::parse(&text).ok_or_else(|| {
-            Trouble::Illegal(format!("chmod : mode '{text}' does not match the expected pattern."))
+            CommandError::Illegal(format!(
+                "chmod : mode '{text}' does not match the expected pattern."
+            ))
         })?);
         Ok(())
     }
@@ -123,7 +125,7 @@ impl Command for Chmod {
             return Ok(());
         }
         item.system.set_mode(&item.path, new).map_err(|error| {
-            Trouble::Message(format!("changing permissions of '{}': {error}", item.text))
+            CommandError::Message(format!("changing permissions of '{}': {error}", item.text))
         })
     }
 
@@ -154,7 +156,7 @@ impl Command for Chown {
         let given = text.trim();
         if self.only_group {
             if given.is_empty() || !allowed(given) {
-                return Err(Trouble::Illegal(format!(
+                return Err(CommandError::Illegal(format!(
                     "'{text}' does not match expected pattern for group"
                 )));
             }
@@ -162,19 +164,21 @@ impl Command for Chown {
         }
         let (owner, group) = given.split_once(':').unwrap_or((given, ""));
         if !allowed(owner) || !allowed(group) {
-            return Err(Trouble::Illegal(format!(
+            return Err(CommandError::Illegal(format!(
                 "'{text}' does not match expected pattern for [owner][:group]."
             )));
         }
         if owner.is_empty() && group.is_empty() {
-            return Err(Trouble::Illegal(format!("'{text}' does not specify owner or group.")));
+            return Err(CommandError::Illegal(format!(
+                "'{text}' does not specify owner or group."
+            )));
         }
         Ok(())
     }
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         if item.system.is_local() {
-            return Err(Trouble::Message(format!(
+            return Err(CommandError::Message(format!(
                 "changing ownership of '{}': use chown of the system for local files",
                 item.text
             )));
@@ -200,13 +204,13 @@ impl Command for SetReplication {
         let text = arguments.remove(0);
         self.copies = text.parse().map_err(|_| {
             shell.warn("Illegal replication, a positive integer expected");
-            Trouble::Illegal(match text.parse::<i32>() {
+            CommandError::Illegal(match text.parse::<i32>() {
                 Ok(_) => format!("Value out of range. Value:\"{text}\" Radix:10"),
                 Err(_) => format!("For input string: \"{text}\""),
             })
         })?;
         if self.copies < 1 {
-            return Err(Trouble::Illegal("replication must be >= 1".to_owned()));
+            return Err(CommandError::Illegal("replication must be >= 1".to_owned()));
         }
         Ok(())
     }
@@ -223,7 +227,7 @@ impl Command for SetReplication {
         }
         item.system
             .set_copies(&item.path, self.copies)
-            .map_err(|error| Trouble::path(&item.text, Trouble::from(error).text()))?;
+            .map_err(|error| CommandError::path(&item.text, CommandError::from(error).text()))?;
         shell.line(&format!("Replication {} set: {}", self.copies, item.text))?;
         if self.wait {
             // The data was written with all of its copies.
@@ -247,14 +251,14 @@ impl Command for GetAcl {
     fn options(&mut self, _shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
         self.recursive = Format::new(0, MANY, &["R"]).parse(arguments)?.has("R");
         match arguments.len() {
-            0 => Err(Trouble::Illegal("<path> is missing".to_owned())),
+            0 => Err(CommandError::Illegal("<path> is missing".to_owned())),
             1 => Ok(()),
-            _ => Err(Trouble::Illegal("Too many arguments".to_owned())),
+            _ => Err(CommandError::Illegal("Too many arguments".to_owned())),
         }
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
-        let Some(status) = &item.status else { return Err(Trouble::missing(&item.text)) };
+        let Some(status) = &item.status else { return Err(CommandError::missing(&item.text)) };
         shell.line(&format!("# file: {}", item.text))?;
         shell.line(&format!("# owner: {}", status.owner))?;
         shell.line(&format!("# group: {}", status.group))?;

@@ -36,7 +36,7 @@ pub fn print(file: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
                 header.block(file, out)?;
             }
         } else if header.blocks {
-            return Err(damaged("corrupt SequenceFile: no sync marker before a block"));
+            return Err(corrupt("corrupt SequenceFile: no sync marker before a block"));
         } else {
             header.record(file, out, size(length)?)?;
         }
@@ -64,14 +64,14 @@ impl Header {
         let mut begin = [0; 4];
         file.read_exact(&mut begin)?;
         if &begin[..3] != MAGIC || begin[3] != VERSION {
-            return Err(damaged(&format!("unsupported SequenceFile version {}", begin[3])));
+            return Err(corrupt(&format!("unsupported SequenceFile version {}", begin[3])));
         }
         let (key, value) = (Class::named(&string(file)?)?, Class::named(&string(file)?)?);
         let (packed, blocks) = (byte(file)? != 0, byte(file)? != 0);
         let codec = if packed { Some(Codec::named(&string(file)?)?) } else { None };
         let entries = int(file)?;
         if usize::try_from(entries).is_ok_and(|count| count > COUNT_MAX) {
-            return Err(damaged("corrupt SequenceFile: too many metadata entries"));
+            return Err(corrupt("corrupt SequenceFile: too many metadata entries"));
         }
         for _ in 0..2 * i64::from(entries.max(0)) {
             string(file)?;
@@ -84,14 +84,14 @@ impl Header {
     fn check_sync(&self, file: &mut impl Read) -> io::Result<()> {
         let mut mark = [0; SYNC_BYTES];
         file.read_exact(&mut mark)?;
-        if mark == self.sync { Ok(()) } else { Err(damaged("File is corrupt!")) }
+        if mark == self.sync { Ok(()) } else { Err(corrupt("File is corrupt!")) }
     }
 
     fn record(&self, file: &mut impl Read, out: &mut impl Write, length: usize) -> io::Result<()> {
         let key_length = size(int(file)?)?;
         let value_length = length
             .checked_sub(key_length)
-            .ok_or_else(|| damaged("corrupt SequenceFile: a key is longer than its record"))?;
+            .ok_or_else(|| corrupt("corrupt SequenceFile: a key is longer than its record"))?;
         let (key, value) = (bytes(file, key_length)?, bytes(file, value_length)?);
         let value = match self.codec {
             Some(codec) => codec.unpack(&value)?,
@@ -104,7 +104,7 @@ impl Header {
         let count = number(file)?;
         let count = usize::try_from(count).ok().filter(|count| *count <= COUNT_MAX);
         let count =
-            count.ok_or_else(|| damaged("corrupt SequenceFile: a block has too many records"))?;
+            count.ok_or_else(|| corrupt("corrupt SequenceFile: a block has too many records"))?;
         let mut piece = || -> io::Result<Vec<u8>> {
             let length = size(number(file)?)?;
             let packed = bytes(file, length)?;
@@ -134,7 +134,7 @@ impl Codec {
         match name.rsplit('.').next() {
             Some("DefaultCodec" | "DeflateCodec") => Ok(Self::Zlib),
             Some("GzipCodec") => Ok(Self::Gzip),
-            _ => Err(damaged(&format!("files compressed with {name} cannot be shown as text"))),
+            _ => Err(corrupt(&format!("files compressed with {name} cannot be shown as text"))),
         }
     }
 
@@ -146,7 +146,7 @@ impl Codec {
             Self::Gzip => MultiGzDecoder::new(packed).take(most).read_to_end(&mut plain)?,
         };
         if plain.len() > PIECE_BYTES_MAX {
-            Err(damaged("a SequenceFile record or block exceeds the size limit"))
+            Err(corrupt("a SequenceFile record or block exceeds the size limit"))
         } else {
             Ok(plain)
         }
@@ -184,7 +184,7 @@ impl Class {
             "VIntWritable" | "VLongWritable" => Self::Variable,
             "FloatWritable" => Self::Float,
             "DoubleWritable" => Self::Double,
-            _ => return Err(damaged(&format!("WritableName can't load class: {name}"))),
+            _ => return Err(corrupt(&format!("WritableName can't load class: {name}"))),
         })
     }
 
@@ -244,14 +244,14 @@ fn java_float(number: f64, plain: String, scientific: String) -> String {
     }
 }
 
-fn damaged(what: &str) -> io::Error {
+fn corrupt(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
 /// A length that can be meant.
 fn size(length: impl TryInto<usize>) -> io::Result<usize> {
     let length = length.try_into().ok().filter(|length| *length <= PIECE_BYTES_MAX);
-    length.ok_or_else(|| damaged("corrupt SequenceFile: invalid length"))
+    length.ok_or_else(|| corrupt("corrupt SequenceFile: invalid length"))
 }
 
 fn array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_told() {
+    fn what_is_not_known_is_reported() {
         let unknown = header("MyWritable", "Text", None, false);
         assert!(shown(&unknown).unwrap_err().to_string().contains("MyWritable"));
         let packed = header("Text", "Text", Some("org.example.Codec"), false);

@@ -5,17 +5,17 @@ use std::io::{self, BufWriter, Stdout, Write};
 use std::sync::Arc;
 
 use chrono::Local;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::OzoneClient;
 use ozone_client::fs::glob::{self, Glob};
 use ozone_client::fs::{FileStatus, FsError};
 use ozone_config::Configuration;
 use tokio::runtime::Runtime;
 
+use super::command_error::CommandError;
 use super::local::LocalTree;
 use super::path::{self, FsPath};
 use super::system::{SharedSystem, System};
-use super::trouble::Trouble;
 
 /// One path of the command line, or below one.
 #[derive(Clone)]
@@ -81,7 +81,11 @@ impl Item {
     ///
     /// # Errors
     /// Nobody reads what is told.
-    pub fn entries(&self, shell: &mut Shell, found: Vec<FileStatus>) -> Result<Vec<Self>, Trouble> {
+    pub fn entries(
+        &self,
+        shell: &mut Shell,
+        found: Vec<FileStatus>,
+    ) -> Result<Vec<Self>, CommandError> {
         let mut entries = Vec::with_capacity(found.len());
         for status in found {
             let name = status.path.rsplit('/').next().unwrap_or_default();
@@ -89,7 +93,7 @@ impl Item {
             if matches!(name, "" | "." | "..") || !is_below {
                 let text = self.text_of(if is_below { name } else { "" });
                 let what = "Not a valid path name; use `ozone sh key` to access its keys";
-                shell.report(Trouble::path(&text, what))?;
+                shell.report(CommandError::path(&text, what))?;
                 continue;
             }
             entries.push(self.listed(status));
@@ -101,7 +105,7 @@ impl Item {
     ///
     /// # Errors
     /// The file system cannot tell.
-    pub fn child(&self, name: &str) -> Result<Self, Trouble> {
+    pub fn child(&self, name: &str) -> Result<Self, CommandError> {
         let path = self.path.child(name);
         let status = status(&self.system, &path)?;
         Ok(Self { text: self.text_of(name), system: self.system.clone(), path, status })
@@ -128,7 +132,7 @@ impl Item {
     ///
     /// # Errors
     /// The file system cannot tell.
-    pub fn refresh(&mut self) -> Result<(), Trouble> {
+    pub fn refresh(&mut self) -> Result<(), CommandError> {
         self.status = status(&self.system, &self.path)?;
         Ok(())
     }
@@ -137,13 +141,13 @@ impl Item {
     ///
     /// # Errors
     /// The file system cannot tell.
-    pub fn parent_exists(&self) -> Result<bool, Trouble> {
+    pub fn parent_exists(&self) -> Result<bool, CommandError> {
         let parent = if self.looks_like_directory() { None } else { self.path.parent() };
         Ok(self.system.exists(parent.as_ref().unwrap_or(&self.path))?)
     }
 }
 
-fn status(system: &System, path: &FsPath) -> Result<Option<FileStatus>, Trouble> {
+fn status(system: &System, path: &FsPath) -> Result<Option<FileStatus>, CommandError> {
     match system.status(path) {
         Ok(status) => Ok(Some(status)),
         Err(FsError::NotFound(_)) => Ok(None),
@@ -204,7 +208,7 @@ impl Shell {
     ///
     /// # Errors
     /// Nobody reads it.
-    pub fn line(&mut self, text: &str) -> Result<(), Trouble> {
+    pub fn line(&mut self, text: &str) -> Result<(), CommandError> {
         self.out.write_all(text.as_bytes())?;
         Ok(self.out.write_all(b"\n")?)
     }
@@ -213,9 +217,11 @@ impl Shell {
     ///
     /// # Errors
     /// One that is.
-    pub fn report(&mut self, trouble: Trouble) -> Result<(), Trouble> {
-        match trouble {
-            Trouble::NotFound(text) | Trouble::AlreadyExists(text) | Trouble::Message(text) => {
+    pub fn report(&mut self, command_error: CommandError) -> Result<(), CommandError> {
+        match command_error {
+            CommandError::NotFound(text)
+            | CommandError::AlreadyExists(text)
+            | CommandError::Message(text) => {
                 self.errors += 1;
                 self.warn(text.lines().next().unwrap_or_default());
                 Ok(())
@@ -228,11 +234,11 @@ impl Shell {
     pub fn warn(&mut self, text: &str) {
         // What was printed before comes before.
         let _ = self.out.flush();
-        tell!("{}: {text}", self.name);
+        stderr_line!("{}: {text}", self.name);
     }
 
     /// Where relative paths lead to (`fs.defaultFS`).
-    fn default_path(&self) -> Result<FsPath, Trouble> {
+    fn default_path(&self) -> Result<FsPath, CommandError> {
         let text = self.conf.string("fs.defaultFS", "file:///")?;
         Ok(FsPath::parse(&text))
     }
@@ -241,7 +247,7 @@ impl Shell {
     ///
     /// # Errors
     /// There is none, or it cannot be reached.
-    pub fn system(&mut self, path: &FsPath) -> Result<SharedSystem, Trouble> {
+    pub fn system(&mut self, path: &FsPath) -> Result<SharedSystem, CommandError> {
         let mut wanted = path.clone();
         if path.scheme.is_none() || path.authority.is_none() {
             let usual = self.default_path()?;
@@ -269,7 +275,7 @@ impl Shell {
     ///
     /// # Errors
     /// The file system cannot tell what is there.
-    pub fn item(&mut self, text: &str) -> Result<Item, Trouble> {
+    pub fn item(&mut self, text: &str) -> Result<Item, CommandError> {
         let system = self.system(&given(text)?)?;
         let path = qualified(&system, text);
         let status = status(&system, &path)?;
@@ -280,7 +286,7 @@ impl Shell {
     ///
     /// # Errors
     /// The system cannot tell what is there.
-    pub fn local_item(&mut self, text: &str) -> Result<Item, Trouble> {
+    pub fn local_item(&mut self, text: &str) -> Result<Item, CommandError> {
         let mut parsed = given(text)?;
         parsed.scheme = Some("file".to_owned());
         let shown = Some(parsed.path.clone()).filter(|path| !path.is_empty());
@@ -297,7 +303,7 @@ impl Shell {
     ///
     /// # Errors
     /// The pattern is none, or the file system cannot tell.
-    pub fn glob(&mut self, text: &str) -> Result<Vec<Item>, Trouble> {
+    pub fn glob(&mut self, text: &str) -> Result<Vec<Item>, CommandError> {
         let parsed = given(text)?;
         let system = self.system(&parsed)?;
         let Some(found) = self.matching(&system, &parsed.path)? else {
@@ -323,12 +329,16 @@ impl Shell {
     }
 
     /// What matches a pattern; `None` if it has no wildcard and nothing is there.
-    fn matching(&self, system: &System, text: &str) -> Result<Option<Vec<FileStatus>>, Trouble> {
+    fn matching(
+        &self,
+        system: &System,
+        text: &str,
+    ) -> Result<Option<Vec<FileStatus>>, CommandError> {
         let flat = glob::expand(text)?;
         let (mut found, mut has_wildcard) = (Vec::new(), flat.len() > 1);
         for one in &flat {
             let whole = qualified(system, one).path;
-            whole.split('/').try_for_each(path::check_colon).map_err(Trouble::Illegal)?;
+            whole.split('/').try_for_each(path::check_colon).map_err(CommandError::Illegal)?;
             let glob = Glob::new(&whole)?;
             has_wildcard |= glob.has_wildcard();
             found.extend(match system.ozone() {
@@ -341,8 +351,8 @@ impl Shell {
 }
 
 /// A path of the command line.
-fn given(text: &str) -> Result<FsPath, Trouble> {
-    FsPath::given(text).map_err(Trouble::Illegal)
+fn given(text: &str) -> Result<FsPath, CommandError> {
+    FsPath::given(text).map_err(CommandError::Illegal)
 }
 
 /// An absolute path in a file system.
@@ -358,18 +368,18 @@ fn qualified(system: &System, text: &str) -> FsPath {
 }
 
 /// Says on standard error, once for each reason, that a call has to wait.
-pub fn tell_of_waits(client: &OzoneClient) {
-    let told = parking_lot::Mutex::new(String::new());
+pub fn report_waits(client: &OzoneClient) {
+    let last_reason = parking_lot::Mutex::new(String::new());
     client.om().observe(Arc::new(move |reason| {
-        let mut told = told.lock();
-        if *told != reason {
-            tell!("{reason}; retrying");
-            reason.clone_into(&mut told);
+        let mut last_reason = last_reason.lock();
+        if *last_reason != reason {
+            stderr_line!("{reason}; retrying");
+            reason.clone_into(&mut last_reason);
         }
     }));
 }
 
 /// A line on standard error that looks as one of Hadoop's log.
 pub fn log(level: &str, text: &str) {
-    tell!("{} {level} fs: {text}", Local::now().format("%Y-%m-%d %H:%M:%S,%3f"));
+    stderr_line!("{} {level} fs: {text}", Local::now().format("%Y-%m-%d %H:%M:%S,%3f"));
 }

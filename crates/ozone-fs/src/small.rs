@@ -2,10 +2,10 @@
 
 use chrono::{Duration, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
 use super::text;
-use super::trouble::Trouble;
 use super::walk::{Command, Outcome};
 
 /// `-mkdir`.
@@ -22,9 +22,9 @@ impl Command for MakeDirectory {
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         if !item.is_directory() {
-            return Err(Trouble::is_not_directory(&item.text));
+            return Err(CommandError::is_not_directory(&item.text));
         }
-        if self.parents { Ok(()) } else { Err(Trouble::exists(&item.text)) }
+        if self.parents { Ok(()) } else { Err(CommandError::exists(&item.text)) }
     }
 
     fn missing(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
@@ -32,9 +32,9 @@ impl Command for MakeDirectory {
             && let Some(parent) = item.path.parent()
             && !item.system.exists(&parent)?
         {
-            return Err(Trouble::missing(&parent.to_string()));
+            return Err(CommandError::missing(&parent.to_string()));
         }
-        if item.system.mkdirs(&item.path)? { Ok(()) } else { Err(Trouble::failed(&item.text)) }
+        if item.system.mkdirs(&item.path)? { Ok(()) } else { Err(CommandError::failed(&item.text)) }
     }
 }
 
@@ -46,7 +46,7 @@ fn require_parent(item: &Item) -> Outcome {
     if item.parent_exists()? {
         return Ok(());
     }
-    Err(Trouble::missing_in_full(&item.text, &item.path.to_string()))
+    Err(CommandError::missing_in_full(&item.text, &item.path.to_string()))
 }
 
 /// `-touchz`.
@@ -59,10 +59,10 @@ impl Command for TouchEmpty {
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         if item.is_directory() {
-            return Err(Trouble::is_directory(&item.text));
+            return Err(CommandError::is_directory(&item.text));
         }
         if item.length() != 0 {
-            return Err(Trouble::path(&item.text, "Not a zero-length file"));
+            return Err(CommandError::path(&item.text, "Not a zero-length file"));
         }
         create(item)
     }
@@ -119,7 +119,7 @@ impl Touch {
                 .and_then(|time| Local.from_local_datetime(&time).earliest())
                 .map(|time| time.timestamp_millis())
                 .ok_or_else(|| {
-                    Trouble::Illegal(format!(
+                    CommandError::Illegal(format!(
                         "Unable to parse the specified timestamp {text}. The expected format is \
                          yyyyMMdd:HHmmss"
                     ))
@@ -137,7 +137,7 @@ impl Command for Touch {
         let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
         if let Some(at) = arguments[..end].iter().position(|word| word == "-t") {
             if at + 1 >= arguments.len() {
-                return Err(Trouble::Illegal("option -t requires 1 argument.".to_owned()));
+                return Err(CommandError::Illegal("option -t requires 1 argument.".to_owned()));
             }
             self.time = Some(arguments.remove(at + 1));
             arguments.remove(at);
@@ -173,7 +173,7 @@ impl Command for Test {
     fn options(&mut self, _shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome {
         let given = Format::new(1, 1, &["e", "d", "f", "s", "z", "w", "r"]).parse(arguments)?;
         let mut flags = given.flags();
-        let illegal = |text: &str| Err(Trouble::Illegal(text.to_owned()));
+        let illegal = |text: &str| Err(CommandError::Illegal(text.to_owned()));
         match (flags.next(), flags.next()) {
             (Some(flag), None) => flag.clone_into(&mut self.flag),
             (None, _) => return illegal("No test flag given"),
@@ -242,7 +242,7 @@ impl Command for Stat {
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
-        let Some(status) = &item.status else { return Err(Trouble::missing(&item.text)) };
+        let Some(status) = &item.status else { return Err(CommandError::missing(&item.text)) };
         let mut line = String::new();
         let mut chars = self.format.chars();
         while let Some(char) = chars.next() {

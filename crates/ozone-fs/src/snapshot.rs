@@ -1,10 +1,10 @@
 //! `-createSnapshot`, `-deleteSnapshot` and `-renameSnapshot`. Any directory stands for its whole bucket.
 
 use om_proto::snapshot::DIRECTORY;
-use ozone_client::fs::{FsError, Place};
+use ozone_client::fs::{FsError, ResolvedPath};
 
+use super::command_error::CommandError;
 use super::shell::{Item, Shell};
-use super::trouble::Trouble;
 use super::walk::{Command, Outcome};
 
 /// Which of the three commands.
@@ -41,20 +41,25 @@ impl Command for Snapshot {
             (SnapshotVerb::Create, _) => "Too many arguments.",
             _ => "Incorrect number of arguments.",
         };
-        Err(Trouble::Illegal(fault.to_owned()))
+        Err(CommandError::Illegal(fault.to_owned()))
     }
 
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if !item.is_directory() {
-            return Err(Trouble::is_not_directory(&item.text));
+            return Err(CommandError::is_not_directory(&item.text));
         }
         let Some((system, runtime)) = item.system.ozone().zip(item.system.runtime()) else {
-            return Err(Trouble::Message(
+            return Err(CommandError::Message(
                 "the local file system does not support snapshots".to_owned(),
             ));
         };
-        let Place::Key { volume, bucket, prefix, .. } = system.place(&item.path.path)? else {
-            return Err(Trouble::path(&item.text, "Not a bucket; only buckets have snapshots"));
+        let ResolvedPath::Key { volume, bucket, prefix, .. } =
+            system.resolve_path(&item.path.path)?
+        else {
+            return Err(CommandError::path(
+                &item.text,
+                "Not a bucket; only buckets have snapshots",
+            ));
         };
         let (client, path) = (system.client(), &item.path);
         let line = runtime.block_on(async {

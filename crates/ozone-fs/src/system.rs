@@ -15,9 +15,9 @@ use ozone_client::{ClientError, OmAddress};
 use ozone_config::Configuration;
 use tokio::runtime::Handle;
 
+use super::command_error::CommandError;
 use super::local;
 use super::path::FsPath;
-use super::trouble::Trouble;
 
 /// Bytes read from a local file at once; as a chunk of Ozone, so that it is passed on uncopied.
 const PIECE_BYTES: usize = 4 << 20;
@@ -51,7 +51,11 @@ impl System {
     ///
     /// # Errors
     /// There is none of this scheme, the authority is none, or the cluster cannot be reached.
-    pub fn open(path: &FsPath, conf: &Configuration, runtime: Handle) -> Result<Self, Trouble> {
+    pub fn open(
+        path: &FsPath,
+        conf: &Configuration,
+        runtime: Handle,
+    ) -> Result<Self, CommandError> {
         let scheme = path.scheme.as_deref().unwrap_or("file");
         if scheme == "file" {
             let here = std::env::current_dir()?;
@@ -64,23 +68,25 @@ impl System {
         let fs = match (scheme, &path.authority) {
             ("ofs", Some(authority)) => {
                 let address = OmAddress::from_authority(authority)
-                    .ok_or_else(|| Trouble::Illegal(OFS_FORMS.to_owned()))?;
+                    .ok_or_else(|| CommandError::Illegal(OFS_FORMS.to_owned()))?;
                 check_host(&address, authority)?;
                 OzoneFileSystem::rooted(conf, &address)?
             }
             ("o3fs", Some(authority)) => {
                 let (bucket, volume, address) = OmAddress::split_bucket_authority(authority)
-                    .ok_or_else(|| Trouble::Illegal(O3FS_FORMS.to_owned()))?;
+                    .ok_or_else(|| CommandError::Illegal(O3FS_FORMS.to_owned()))?;
                 check_host(&address, authority)?;
                 runtime.block_on(OzoneFileSystem::in_bucket(conf, &address, volume, bucket))?
             }
-            ("ofs", None) => return Err(Trouble::Illegal(OFS_FORMS.to_owned())),
-            ("o3fs", None) => return Err(Trouble::Illegal(O3FS_FORMS.to_owned())),
+            ("ofs", None) => return Err(CommandError::Illegal(OFS_FORMS.to_owned())),
+            ("o3fs", None) => return Err(CommandError::Illegal(O3FS_FORMS.to_owned())),
             _ => {
-                return Err(Trouble::Message(format!("No FileSystem for scheme \"{scheme}\"")));
+                return Err(CommandError::Message(format!(
+                    "No FileSystem for scheme \"{scheme}\""
+                )));
             }
         };
-        super::shell::tell_of_waits(fs.client());
+        super::shell::report_waits(fs.client());
         Ok(Self {
             working_directory: format!("/user/{}", fs.client().user()),
             root: path.with_path("/"),
@@ -181,9 +187,9 @@ impl System {
     ///
     /// # Errors
     /// See [`FsError`].
-    pub fn recover_lease(&self, path: &FsPath) -> Result<(), Trouble> {
+    pub fn recover_lease(&self, path: &FsPath) -> Result<(), CommandError> {
         match &self.kind {
-            Kind::Local => Err(Trouble::Message("Unsupported file system: file".to_owned())),
+            Kind::Local => Err(CommandError::Message("Unsupported file system: file".to_owned())),
             Kind::Ozone { fs, runtime } => {
                 runtime.block_on(fs.recover_lease(&path.path, false))?;
                 Ok(())
@@ -244,7 +250,9 @@ impl System {
     /// Whether the path is in a bucket with Object Lock; false if that cannot be looked up.
     pub fn has_object_lock(&self, path: &FsPath) -> bool {
         let Kind::Ozone { fs, runtime } = &self.kind else { return false };
-        let Ok(ozone_client::fs::Place::Key { volume, bucket, .. }) = fs.place(&path.path) else {
+        let Ok(ozone_client::fs::ResolvedPath::Key { volume, bucket, .. }) =
+            fs.resolve_path(&path.path)
+        else {
             return false;
         };
         let bucket = runtime.block_on(fs.client().bucket(&volume, &bucket));
@@ -356,16 +364,16 @@ impl System {
     ///
     /// # Errors
     /// See [`FsError`].
-    pub fn read(&self, path: &FsPath, offset: u64, length: u64) -> Result<Reader, Trouble> {
+    pub fn read(&self, path: &FsPath, offset: u64, length: u64) -> Result<Reader, CommandError> {
         match &self.kind {
             Kind::Local => {
-                let told = |error| local::told(&path.path, &error);
-                let mut file = File::open(&path.path).map_err(told)?;
+                let to_fs_error = |error| local::to_fs_error(&path.path, &error);
+                let mut file = File::open(&path.path).map_err(to_fs_error)?;
                 if offset > 0 {
-                    file.seek(SeekFrom::Start(offset)).map_err(told)?;
+                    file.seek(SeekFrom::Start(offset)).map_err(to_fs_error)?;
                 }
                 // Only a hint: pipes and what is in /proc have no size, and a file may grow meanwhile.
-                let size = file.metadata().map_err(told)?.len();
+                let size = file.metadata().map_err(to_fs_error)?.len();
                 let expected = size.saturating_sub(offset).min(length);
                 let source = Source::Stream(Box::new(file.take(length)));
                 Ok(Reader { length: expected, name: path.path.clone(), source })
@@ -383,7 +391,12 @@ impl System {
     ///
     /// # Errors
     /// See [`FsError`].
-    pub fn create(&self, path: &FsPath, size: u64, overwrite: bool) -> Result<Writer, Trouble> {
+    pub fn create(
+        &self,
+        path: &FsPath,
+        size: u64,
+        overwrite: bool,
+    ) -> Result<Writer, CommandError> {
         self.create_with(path, size, overwrite, false)
     }
 
@@ -391,7 +404,7 @@ impl System {
     ///
     /// # Errors
     /// See [`FsError`].
-    pub fn create_single(&self, path: &FsPath, size: u64) -> Result<Writer, Trouble> {
+    pub fn create_single(&self, path: &FsPath, size: u64) -> Result<Writer, CommandError> {
         self.create_with(path, size, true, true)
     }
 
@@ -401,7 +414,7 @@ impl System {
         size: u64,
         overwrite: bool,
         single: bool,
-    ) -> Result<Writer, Trouble> {
+    ) -> Result<Writer, CommandError> {
         match &self.kind {
             Kind::Local => {
                 let existing = if overwrite { Existing::Displace } else { Existing::Keep };
@@ -413,7 +426,7 @@ impl System {
                     local::mkdirs(&parent.path)?;
                     file = create();
                 }
-                let file = file.map_err(|error| local::told(&path.path, &error))?;
+                let file = file.map_err(|error| local::to_fs_error(&path.path, &error))?;
                 Ok(Writer::Local(Box::new(file), path.path.clone()))
             }
             Kind::Ozone { fs, runtime } => {
@@ -429,13 +442,13 @@ impl System {
 }
 
 /// Refuses characters that no host and no service has.
-fn check_host(address: &OmAddress, authority: &str) -> Result<(), Trouble> {
+fn check_host(address: &OmAddress, authority: &str) -> Result<(), CommandError> {
     let OmAddress::Named(host, _) = address else { return Ok(()) };
     if host.chars().all(|char| char.is_ascii_alphanumeric() || "-._~[]%".contains(char)) {
         return Ok(());
     }
     let text = format!("Does not contain a valid host:port authority: {authority}");
-    Err(Trouble::Illegal(text))
+    Err(CommandError::Illegal(text))
 }
 
 /// What is read: of a file, or standard input.
@@ -467,7 +480,7 @@ impl Reader {
     ///
     /// # Errors
     /// It cannot be read.
-    pub fn next(&mut self) -> Result<Option<Bytes>, Trouble> {
+    pub fn next(&mut self) -> Result<Option<Bytes>, CommandError> {
         match &mut self.source {
             Source::Ozone(reader, runtime) => {
                 runtime.block_on(reader.next()).map_err(|error| about(&self.name, error))
@@ -483,7 +496,7 @@ impl Reader {
                         Ok(0) => break,
                         Ok(count) => filled += count,
                         Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                        Err(error) => return Err(local::told(&self.name, &error).into()),
+                        Err(error) => return Err(local::to_fs_error(&self.name, &error).into()),
                     }
                 }
                 buffer.truncate(filled);
@@ -502,10 +515,10 @@ pub enum Writer {
 }
 
 /// Trouble with the data of a file names it.
-pub fn about(name: &str, error: ClientError) -> Trouble {
+pub fn about(name: &str, error: ClientError) -> CommandError {
     let is_about_data = matches!(error, ClientError::Block(_));
-    let trouble = Trouble::from(error);
-    if is_about_data { Trouble::path(name, trouble.text()) } else { trouble }
+    let command_error = CommandError::from(error);
+    if is_about_data { CommandError::path(name, command_error.text()) } else { command_error }
 }
 
 impl Writer {
@@ -513,7 +526,7 @@ impl Writer {
     ///
     /// # Errors
     /// It cannot be written.
-    pub fn write(&mut self, piece: Bytes) -> Result<(), Trouble> {
+    pub fn write(&mut self, piece: Bytes) -> Result<(), CommandError> {
         match self {
             Self::Local(file, name) => {
                 file.write_all(&piece).map_err(|error| local::written(name, error))
@@ -528,7 +541,7 @@ impl Writer {
     ///
     /// # Errors
     /// Its data could not be written.
-    pub fn close(self) -> Result<(), Trouble> {
+    pub fn close(self) -> Result<(), CommandError> {
         match self {
             Self::Local(file, name) => file.finish().map_err(|error| local::written(&name, error)),
             Self::Ozone(writer, runtime, name) => {

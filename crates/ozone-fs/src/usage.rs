@@ -1,11 +1,11 @@
 //! How much there is: `-du`, `-df`, `-count`.
 
-use ozone_client::fs::{FsError, Place};
+use ozone_client::fs::{FsError, ResolvedPath};
 
+use super::command_error::CommandError;
 use super::options::{Format, MANY};
 use super::shell::{Item, Shell};
 use super::text::{self, Table};
-use super::trouble::Trouble;
 use super::walk::{self, Command, Outcome};
 
 /// What Hadoop shows for a file system that does not tell its size.
@@ -49,8 +49,9 @@ impl Command for Du {
 
     fn path_argument(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         if !self.summary && item.is_directory() {
-            let place = item.system.ozone().and_then(|fs| fs.place(&item.path.path).ok());
-            self.is_above_buckets = matches!(place, Some(Place::Root | Place::Volume(_)));
+            let resolved = item.system.ozone().and_then(|fs| fs.resolve_path(&item.path.path).ok());
+            self.is_above_buckets =
+                matches!(resolved, Some(ResolvedPath::Root | ResolvedPath::Volume(_)));
             return walk::descend(self, shell, item);
         }
         walk::path_argument(self, shell, item)
@@ -130,12 +131,12 @@ fn quotas(item: &Item) -> Result<[(i64, i64); 2], FsError> {
     };
     let client = fs.client();
     runtime.block_on(async {
-        match fs.place(&item.path.path)? {
-            Place::Key { volume, bucket, key, .. } if key.is_empty() => {
+        match fs.resolve_path(&item.path.path)? {
+            ResolvedPath::Key { volume, bucket, key, .. } if key.is_empty() => {
                 let it = client.bucket(&volume, &bucket).await?;
                 Ok([(it.quota_in_namespace, it.used_namespace), (it.quota_in_bytes, it.used_bytes)])
             }
-            Place::Volume(name) => {
+            ResolvedPath::Volume(name) => {
                 let (volume, mut used, mut start) = (client.volume(&name).await?, 0, None);
                 loop {
                     let mut page =
@@ -253,7 +254,7 @@ impl Command for Count {
         let sum = item.system.summary(&item.path)?;
         if self.coding && item.system.is_local() {
             let text = "this file system does not report erasure coding policies";
-            return Err(Trouble::Fatal(text.to_owned()));
+            return Err(CommandError::Fatal(text.to_owned()));
         }
         let mut line = String::new();
         if self.types.is_empty() {
@@ -295,7 +296,7 @@ impl Command for Count {
     }
 }
 
-fn storage_types(text: &str) -> Result<Vec<String>, Trouble> {
+fn storage_types(text: &str) -> Result<Vec<String>, CommandError> {
     if text.is_empty() || text.eq_ignore_ascii_case("all") {
         return Ok(STORAGE_TYPES.map(str::to_owned).to_vec());
     }
@@ -303,7 +304,7 @@ fn storage_types(text: &str) -> Result<Vec<String>, Trouble> {
     for word in text.split(',').filter(|word| !word.is_empty()) {
         let name = word.trim().to_uppercase();
         if name != MEMORY && !STORAGE_TYPES.contains(&&name[..]) {
-            return Err(Trouble::Illegal(format!(
+            return Err(CommandError::Illegal(format!(
                 "No enum constant org.apache.hadoop.fs.StorageType.{name}"
             )));
         }

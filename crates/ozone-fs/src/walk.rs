@@ -12,23 +12,23 @@ use std::fs;
 use std::path::Path;
 use std::vec;
 
+use super::command_error::CommandError;
 use super::local;
 use super::shell::{Item, Shell};
-use super::trouble::Trouble;
 
 /// What every step gives.
-pub type Outcome = Result<(), Trouble>;
+pub type Outcome = Result<(), CommandError>;
 
 /// One command of the shell.
 pub trait Command {
     /// Takes its options from the arguments, and leaves those that are paths.
     ///
     /// # Errors
-    /// [`Trouble::Illegal`] for a wrong command line.
+    /// [`CommandError::Illegal`] for a wrong command line.
     fn options(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome;
 
     /// The items that an argument stands for.
-    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+    fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
         expand(shell, argument)
     }
 
@@ -44,7 +44,7 @@ pub trait Command {
 
     /// An argument that names nothing.
     fn missing(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
-        Err(Trouble::missing(&item.text))
+        Err(CommandError::missing(&item.text))
     }
 
     /// Sees some entries of a directory, or an argument, before it works on each; may bring them in order.
@@ -101,18 +101,18 @@ pub fn run(command: &mut dyn Command, shell: &mut Shell, mut arguments: Vec<Stri
         for argument in &arguments {
             match command.expand(shell, argument) {
                 Ok(found) => items.extend(found),
-                Err(trouble) => shell.report(trouble)?,
+                Err(command_error) => shell.report(command_error)?,
             }
         }
         command.arguments(shell, items)
     });
-    outcome.or_else(|trouble| shell.report(trouble))
+    outcome.or_else(|command_error| shell.report(command_error))
 }
 
 /// The items that match.
-pub fn expand(shell: &mut Shell, argument: &str) -> Result<Vec<Item>, Trouble> {
+pub fn expand(shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
     let items = shell.glob(argument)?;
-    if items.is_empty() { Err(Trouble::missing(argument)) } else { Ok(items) }
+    if items.is_empty() { Err(CommandError::missing(argument)) } else { Ok(items) }
 }
 
 /// One after the other.
@@ -127,7 +127,7 @@ pub fn arguments<C: Command + ?Sized>(
         } else {
             command.missing(shell, item)
         };
-        done.or_else(|trouble| shell.report(trouble))?;
+        done.or_else(|command_error| shell.report(command_error))?;
     }
     Ok(())
 }
@@ -204,10 +204,10 @@ impl Level {
         &mut self,
         command: &mut C,
         shell: &mut Shell,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, CommandError> {
         let Some(directory) = &self.directory else { return Ok(false) };
         if !directory.is_directory() {
-            return Err(Trouble::is_not_directory(&directory.text));
+            return Err(CommandError::is_not_directory(&directory.text));
         }
         while self.page.len() == 0 {
             let Next::Page(start) = &self.next else { return Ok(false) };
@@ -252,10 +252,10 @@ impl Walk {
                 None => match level.advance(command, shell) {
                     Ok(true) => Ok(()),
                     Ok(false) => self.up(command, shell, Ok(())),
-                    Err(trouble) => self.up(command, shell, Err(trouble)),
+                    Err(command_error) => self.up(command, shell, Err(command_error)),
                 },
             };
-            done.or_else(|trouble| shell.report(trouble))?;
+            done.or_else(|command_error| shell.report(command_error))?;
         }
         Ok(())
     }
@@ -276,7 +276,7 @@ impl Walk {
         let Some(item) = &level.directory else { return Ok(()) };
         if is_loop {
             let what = "Symbolic link loop: skipped a link to one of its parent directories";
-            return Err(Trouble::path(&item.text, what));
+            return Err(CommandError::path(&item.text, what));
         }
         command.enter(shell, item)?;
         shell.depth += 1;
@@ -296,7 +296,7 @@ impl Walk {
         shell.depth -= 1;
         let listed = match listed {
             // Somebody deleted it since it was listed.
-            Err(Trouble::NotFound(text)) => {
+            Err(CommandError::NotFound(text)) => {
                 tracing::debug!(text, "a directory was deleted during the listing");
                 Ok(())
             }

@@ -11,7 +11,7 @@ use anyhow::Context;
 use axum::Router;
 use axum::routing::get;
 use http::StatusCode;
-use ozone_db::digest::{self, Digests, judge};
+use ozone_db::digest::{self, Digests, evaluate};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -37,9 +37,9 @@ pub struct Other {
 
 /// The members that showed sums when they last answered: they are not of Java Ozone, although they may not run now.
 #[derive(Clone, Default, Debug)]
-pub struct Ours(Arc<Mutex<HashSet<String>>>);
+pub struct OzonideMembers(Arc<Mutex<HashSet<String>>>);
 
-impl Ours {
+impl OzonideMembers {
     /// Whether it is one of them.
     pub fn has(&self, other: &Other) -> bool {
         self.0.lock().contains(&other.name)
@@ -75,7 +75,7 @@ pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Router
 }
 
 /// Those that show no sums: they are of Java Ozone, or do not run.
-pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &Ours) -> Vec<String> {
+pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &OzonideMembers) -> Vec<String> {
     let mut silent = Vec::new();
     for other in &others {
         if ours.ask(client, other).await.is_err() {
@@ -95,7 +95,7 @@ pub async fn is_of_other_cluster(client: &PageClient, address: &str) -> bool {
 pub struct Comparison {
     client: PageClient,
     others: Vec<Other>,
-    ours: Ours,
+    ours: OzonideMembers,
     /// Differences that are in the log: with whom, and since when.
     named: HashSet<(String, u64)>,
     /// Members that ran Java Ozone when they last responded.
@@ -105,13 +105,18 @@ pub struct Comparison {
 
 impl Comparison {
     /// `suspension` is set while there is a difference that no majority decides.
-    pub fn new(client: PageClient, others: Vec<Other>, ours: Ours, suspension: Suspension) -> Self {
+    pub fn new(
+        client: PageClient,
+        others: Vec<Other>,
+        ours: OzonideMembers,
+        suspension: Suspension,
+    ) -> Self {
         Self { client, others, ours, named: HashSet::new(), java: HashSet::new(), suspension }
     }
 
     /// Compares periodically, and logs each difference. Returns the reason when a majority agrees on other rows than this
     /// member has: it must stop.
-    pub async fn until_outvoted(mut self, own: impl Fn() -> Digests) -> String {
+    pub async fn until_diverged(mut self, own: impl Fn() -> Digests) -> String {
         loop {
             sleep(INTERVAL).await;
             if let Some(reason) = self.compare(&own).await {
@@ -139,7 +144,7 @@ impl Comparison {
             }
         }
         // Looked at last: it knows the places that the others have come to.
-        let judgement = judge(&own(), &digests, self.others.len() + 1);
+        let judgement = evaluate(&own(), &digests, self.others.len() + 1);
         let mut found = Vec::new();
         for (other, difference) in judgement.differing {
             let text = format!(
@@ -157,7 +162,7 @@ impl Comparison {
         // Members that cannot be compared count in favour, so that neither an upgrade nor a migration suspends a service.
         let in_favour = 1 + digests.len() - found.len() + self.java.len();
         self.suspension.update(&found, 2 * in_favour > self.others.len() + 1);
-        judgement.outvoted.then(|| found.join("; "))
+        judgement.diverged.then(|| found.join("; "))
     }
 }
 

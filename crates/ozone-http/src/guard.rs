@@ -131,7 +131,7 @@ impl Guard {
             );
             return Err(Box::new(answer));
         };
-        let refused = |error: hadoop_auth::AuthError| {
+        let rejected = |error: hadoop_auth::AuthError| {
             tracing::info!(%error, "HTTP authentication failed");
             Box::new(
                 (
@@ -141,18 +141,18 @@ impl Guard {
                     .into_response(),
             )
         };
-        let Negotiated { principal, answer } = acceptor.negotiate(token).map_err(refused)?;
-        let name = self.names.short(&principal).map_err(refused)?;
-        let mut told = HeaderMap::new();
+        let Negotiated { principal, answer } = acceptor.negotiate(token).map_err(rejected)?;
+        let name = self.names.short(&principal).map_err(rejected)?;
+        let mut response_headers = HeaderMap::new();
         let cookie = self.signer.sign(&name, &principal, now + COOKIE_MS);
         let cookie = cookie.map(|cookie| format!("{COOKIE}=\"{cookie}\"; Path=/; HttpOnly"));
         if let Some(Ok(cookie)) = cookie.map(|cookie| cookie.parse()) {
-            told.insert(header::SET_COOKIE, cookie);
+            response_headers.insert(header::SET_COOKIE, cookie);
         }
         if let Some(Ok(answer)) = answer.map(|answer| format!("Negotiate {answer}").parse()) {
-            told.insert(header::WWW_AUTHENTICATE, answer);
+            response_headers.insert(header::WWW_AUTHENTICATE, answer);
         }
-        Ok((Visitor { name, principal }, told))
+        Ok((Visitor { name, principal }, response_headers))
     }
 
     /// Who has the key of a name sends a header that is good for minutes.
@@ -165,9 +165,11 @@ impl Guard {
         let principal = header.and_then(|header| keys.sender(header));
         let found = principal.and_then(|name| Some((self.names.short(&name).ok()?, name)));
         let Some((name, principal)) = found else {
-            let told = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))];
+            let response_headers = [(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))];
             let text = "authentication required: send the header that `ozone keys header` prints\n";
-            return Err(Box::new((StatusCode::UNAUTHORIZED, told, text).into_response()));
+            return Err(Box::new(
+                (StatusCode::UNAUTHORIZED, response_headers, text).into_response(),
+            ));
         };
         Ok((Visitor { name, principal }, HeaderMap::new()))
     }
@@ -199,9 +201,9 @@ fn check_open(conf: &Configuration, kind: &str) -> anyhow::Result<()> {
 
 /// Lets in who shows a ticket, and to some pages administrators only.
 pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
-    let (visitor, told) = match guard.identify(request.headers()) {
+    let (visitor, response_headers) = match guard.identify(request.headers()) {
         Ok(identified) => identified,
-        Err(refusal) => return *refusal,
+        Err(rejection) => return *rejection,
     };
     let is_for_admins = guard.is_for_admins(request.uri().path());
     if is_for_admins && !guard.admins.is_admin(&visitor.name).await {
@@ -210,7 +212,7 @@ pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: 
     }
     request.extensions_mut().insert(visitor);
     let mut response = next.run(request).await;
-    response.headers_mut().extend(told);
+    response.headers_mut().extend(response_headers);
     response
 }
 

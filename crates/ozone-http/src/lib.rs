@@ -43,7 +43,7 @@ pub use https::{Https, Policy};
 use ozone_config::Configuration;
 use ozone_metrics::Registry;
 pub use server::{HttpServer, Limits, OverTls, Ports, Remote};
-pub use settings::{AuthKeys, HttpKeys, HttpSettings, Place};
+pub use settings::{AuthKeys, BindAddress, HttpKeys, HttpSettings};
 
 /// A bean of `/jmx` that is no record of metrics, e.g. `…,name=OzoneManagerInfo,component=ServerRuntime`.
 #[derive(Clone, Debug)]

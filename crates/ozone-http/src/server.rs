@@ -66,11 +66,11 @@ impl Ports {
     /// A port is taken, or the host has no address.
     pub async fn open(settings: &HttpSettings) -> anyhow::Result<Self> {
         let mut ports = Self::default();
-        if let Some(place) = &settings.plain {
-            ports.plain = Some(place.listen().await?);
+        if let Some(bind_address) = &settings.plain {
+            ports.plain = Some(bind_address.listen().await?);
         }
-        if let Some((place, https)) = &settings.secure {
-            let (listener, https) = (place.listen().await?, https.clone());
+        if let Some((bind_address, https)) = &settings.secure {
+            let (listener, https) = (bind_address.listen().await?, https.clone());
             ports.secure = Some(Secure { listener, tls: https.server()?, https });
         }
         Ok(ports)
@@ -120,16 +120,16 @@ impl HttpServer {
         let (stop, connections) = (CancellationToken::new(), TaskTracker::new());
         let (address, secure_address) = (ports.plain_address(), ports.secure_address());
         let slots = Arc::new(Semaphore::new(limits.connections));
-        let door = Door { router, limits, slots, stop: stop.clone(), connections };
+        let state = ServerState { router, limits, slots, stop: stop.clone(), connections };
         if let Some(listener) = ports.plain {
-            door.connections.spawn(door.clone().accept(listener, None));
+            state.connections.spawn(state.clone().accept(listener, None));
         }
         if let Some(Secure { listener, tls, https }) = ports.secure {
-            door.connections.spawn(door.clone().accept(listener, Some(tls)));
+            state.connections.spawn(state.clone().accept(listener, Some(tls)));
             let stop = stop.clone();
-            door.connections.spawn(async move { stop.run_until_cancelled(https.follow()).await });
+            state.connections.spawn(async move { stop.run_until_cancelled(https.follow()).await });
         }
-        let connections = door.connections;
+        let connections = state.connections;
         Self { address, secure_address, drain: limits.drain, stop, connections }
     }
 
@@ -167,7 +167,7 @@ pub struct OverTls;
 
 /// What all connections share.
 #[derive(Clone)]
-struct Door {
+struct ServerState {
     router: Router,
     limits: Limits,
     slots: Arc<Semaphore>,
@@ -175,7 +175,7 @@ struct Door {
     connections: TaskTracker,
 }
 
-impl Door {
+impl ServerState {
     async fn accept(self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) {
         loop {
             let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await else { return };

@@ -46,9 +46,9 @@ pub struct AuthKeys {
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
     /// Where HTTP opens; `None` when it is switched off.
-    pub plain: Option<Place>,
+    pub plain: Option<BindAddress>,
     /// Where HTTPS opens, and what it shows.
-    pub secure: Option<(Place, Https)>,
+    pub secure: Option<(BindAddress, Https)>,
     /// `hdds.prometheus.endpoint.enabled`, true.
     pub prometheus: bool,
     /// `hdds.prometheus.endpoint.token`: what `Authorization: Bearer` must hold; none is asked for when
@@ -62,7 +62,7 @@ pub struct HttpSettings {
 
 /// Where a port opens.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct BindAddress {
     /// `host:port`.
     pub address: String,
     /// The key that names it, for errors.
@@ -91,8 +91,9 @@ impl HttpSettings {
             );
         }
         let text = conf.string(&keys.address, "")?;
-        let plain = place(conf, &keys.address, &keys.bind_host, keys.port)?;
-        let secure = || place(conf, &keys.https_address, &keys.https_bind_host, keys.port + 1);
+        let plain = bind_address(conf, &keys.address, &keys.bind_host, keys.port)?;
+        let secure =
+            || bind_address(conf, &keys.https_address, &keys.https_bind_host, keys.port + 1);
         let guard = match keys.auth {
             Some(auth) => Guard::read(conf, auth, &own_host(&text))?.map(Arc::new),
             None => None,
@@ -118,7 +119,7 @@ impl HttpSettings {
     }
 }
 
-impl Place {
+impl BindAddress {
     /// Opens it.
     ///
     /// # Errors
@@ -133,7 +134,12 @@ impl Place {
     }
 }
 
-fn place(conf: &Configuration, key: &str, bind_key: &str, port: u16) -> anyhow::Result<Place> {
+fn bind_address(
+    conf: &Configuration,
+    key: &str,
+    bind_key: &str,
+    port: u16,
+) -> anyhow::Result<BindAddress> {
     let text = conf.string(key, "")?;
     let malformed = || conf.malformed(key, &text, "host:port, e.g. 0.0.0.0:9874");
     let (host, port) = match text.rsplit_once(':') {
@@ -146,7 +152,7 @@ fn place(conf: &Configuration, key: &str, bind_key: &str, port: u16) -> anyhow::
         None if conf.is_set(bind_key) && !host.is_empty() => host.to_owned(),
         None => "0.0.0.0".to_owned(),
     };
-    Ok(Place { address: format!("{host}:{port}"), key: key.to_owned() })
+    Ok(BindAddress { address: format!("{host}:{port}"), key: key.to_owned() })
 }
 
 /// The host of an address, or this one's name where that says nothing.
@@ -167,7 +173,10 @@ mod tests {
     fn the_port_opens_on_the_bind_host_and_else_on_every_interface() {
         let mut conf = Configuration::default();
         let read = |conf: &Configuration| {
-            HttpSettings::read(conf, &keys()).unwrap().plain.map(|place| place.address)
+            HttpSettings::read(conf, &keys())
+                .unwrap()
+                .plain
+                .map(|bind_address| bind_address.address)
         };
         assert_eq!(read(&conf).as_deref(), Some("0.0.0.0:0"));
         conf.set("ozone.om.http-address", "om.example:1234");

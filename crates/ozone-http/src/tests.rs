@@ -11,7 +11,7 @@ use ozone_db::digest::Digests;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::digests::{self, Comparison, Other, Ours};
+use crate::digests::{self, Comparison, Other, OzonideMembers};
 use crate::suspension::Suspension;
 use crate::{Bean, Daemon, HttpKeys, HttpServer, HttpSettings, PageClient, Ports};
 
@@ -79,7 +79,7 @@ async fn get(router: &Router, uri: &str) -> Response<String> {
 }
 
 #[tokio::test]
-async fn every_page_carries_the_headers_of_a_genuine_server() {
+async fn every_page_carries_the_headers_of_java_ozone() {
     let router = router(&[]);
     for uri in ["/", "/conf", "/jmx", "/prom", "/logLevel", "/stacks", "/nope"] {
         let answer = get(&router, uri).await;
@@ -92,18 +92,18 @@ async fn every_page_carries_the_headers_of_a_genuine_server() {
 }
 
 #[tokio::test]
-async fn other_methods_are_refused_and_options_are_told() {
+async fn other_methods_are_rejected_and_options_are_reported() {
     let router = router(&[]);
-    let refused = ask(&router, "POST", "/prom", &[]).await;
-    assert_eq!(refused.status(), StatusCode::METHOD_NOT_ALLOWED);
-    assert!(refused.headers().contains_key("allow"));
+    let rejected = ask(&router, "POST", "/prom", &[]).await;
+    assert_eq!(rejected.status(), StatusCode::METHOD_NOT_ALLOWED);
+    assert!(rejected.headers().contains_key("allow"));
     // Hadoop's tools begin so.
     let options = ask(&router, "OPTIONS", "/logLevel?log=om&user.name=me", &[]).await;
     assert_eq!(options.status(), StatusCode::OK);
 }
 
 #[tokio::test]
-async fn settings_are_told_without_secrets() {
+async fn settings_are_reported_without_secrets() {
     let router = router(&[
         ("ozone.om.address", "h:1<2"),
         ("ssl.server.keystore.password", "hush"),
@@ -164,7 +164,7 @@ async fn metrics_want_their_token_when_one_is_set() {
 }
 
 #[tokio::test]
-async fn log_levels_are_told_in_marked_lines_and_markup_is_escaped() {
+async fn log_levels_are_reported_in_marked_lines_and_markup_is_escaped() {
     let router = router(&[]);
     let page = get(&router, "/logLevel?log=%3Cscript%3E&level=%ff").await.into_body();
     assert!(page.contains("<!-- OUTPUT -->Submitted Class Name: <b>&lt;script&gt;</b><br />\n"));
@@ -183,7 +183,7 @@ fn digests_of(value: &[u8]) -> Digests {
 }
 
 #[tokio::test]
-async fn only_who_holds_other_rows_than_the_majority_is_outvoted() {
+async fn only_a_member_with_other_rows_than_the_majority_has_diverged() {
     let mut others = Vec::new();
     let mut servers = Vec::new();
     for name in ["om1", "om2"] {
@@ -198,7 +198,7 @@ async fn only_who_holds_other_rows_than_the_majority_is_outvoted() {
     let mut comparison = Comparison::new(
         PageClient::read(&conf, None).unwrap(),
         others,
-        Ours::default(),
+        OzonideMembers::default(),
         Suspension::read(&conf).unwrap(),
     );
     assert_eq!(comparison.compare(|| digests_of(b"right")).await, None);
@@ -213,7 +213,7 @@ async fn only_who_holds_other_rows_than_the_majority_is_outvoted() {
 #[tokio::test]
 async fn a_member_counts_as_ours_until_another_program_answers_in_its_place() {
     let (client, ours) =
-        (PageClient::read(&Configuration::default(), None).unwrap(), Ours::default());
+        (PageClient::read(&Configuration::default(), None).unwrap(), OzonideMembers::default());
     for (page, is_ours) in
         [(digests::page(|| digests_of(b"right")), true), (axum::Router::new(), false)]
     {
@@ -253,7 +253,8 @@ async fn a_difference_suspends_only_if_the_third_member_is_known_to_differ_too()
         let conf = Configuration::default();
         let (client, suspension) =
             (PageClient::read(&conf, None).unwrap(), Suspension::read(&conf).unwrap());
-        let mut comparison = Comparison::new(client, others, Ours::default(), suspension.clone());
+        let mut comparison =
+            Comparison::new(client, others, OzonideMembers::default(), suspension.clone());
         for _ in 0..4 {
             assert_eq!(comparison.compare(|| digests_of(b"own")).await, None);
         }

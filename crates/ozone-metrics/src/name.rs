@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_that_a_genuine_daemon_writes() {
+    fn names_are_those_that_a_java_daemon_writes() {
         for (record, metric, expected) in [
             ("OMMetrics", "NumKeyCommits", "om_metrics_num_key_commits"),
             ("OMMetrics", "NumKeyHSyncs", "om_metrics_num_key_h_syncs"),

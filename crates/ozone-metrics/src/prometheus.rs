@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_escaped_and_a_type_is_told_once() {
+    fn labels_are_escaped_and_a_type_is_reported_once() {
         let mut records = Records::new("s", "h");
         records.record("b").tag("volumeName", "a\"b\\c\nd").gauge("x", 1_u64);
         records.record("a").gauge("x", 0.5);

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_tell_the_slow_few_from_the_many() {
+    fn quantiles_distinguish_the_slow_few_from_the_many() {
         let timer = Timer::default();
         for _ in 0..990 {
             timer.took(Duration::from_millis(1));

@@ -110,14 +110,14 @@ impl Credentials {
         peers: Peers,
         versions: &[&'static rustls::SupportedProtocolVersion],
     ) -> Result<Arc<ServerConfig>, Error> {
-        let judge = Arc::new(Judge::new(self.clone(), peers));
-        let versions = ServerConfig::builder_with_provider(judge.provider.clone())
+        let verifier = Arc::new(PeerVerifier::new(self.clone(), peers));
+        let versions = ServerConfig::builder_with_provider(verifier.provider.clone())
             .with_protocol_versions(versions)?;
         let verified = match peers {
-            Peers::Daemons => versions.with_client_cert_verifier(judge.clone()),
+            Peers::Daemons => versions.with_client_cert_verifier(verifier.clone()),
             Peers::Anybody => versions.with_no_client_auth(),
         };
-        let mut config = verified.with_cert_resolver(judge);
+        let mut config = verified.with_cert_resolver(verifier);
         config.alpn_protocols = vec![ALPN.to_vec()];
         Ok(Arc::new(config))
     }
@@ -127,13 +127,13 @@ impl Credentials {
     /// # Errors
     /// As for [`Self::server`].
     pub fn client(&self, peers: Peers) -> Result<Arc<ClientConfig>, Error> {
-        let judge = Arc::new(Judge::new(self.clone(), peers));
-        let verified = ClientConfig::builder_with_provider(judge.provider.clone())
+        let verifier = Arc::new(PeerVerifier::new(self.clone(), peers));
+        let verified = ClientConfig::builder_with_provider(verifier.provider.clone())
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(judge.clone());
+            .with_custom_certificate_verifier(verifier.clone());
         let mut config = match peers {
-            Peers::Daemons => verified.with_client_cert_resolver(judge),
+            Peers::Daemons => verified.with_client_cert_resolver(verifier),
             Peers::Anybody => verified.with_no_client_auth(),
         };
         config.alpn_protocols = vec![ALPN.to_vec()];
@@ -142,13 +142,13 @@ impl Credentials {
 }
 
 /// Looks at the credentials of the moment for each handshake.
-struct Judge {
+struct PeerVerifier {
     credentials: Credentials,
     peers: Peers,
     provider: Arc<CryptoProvider>,
 }
 
-impl Judge {
+impl PeerVerifier {
     #[expect(deprecated, reason = "the other provider needs a build of several minutes")]
     fn new(credentials: Credentials, peers: Peers) -> Self {
         Self { credentials, peers, provider: Arc::new(ring::default_provider()) }
@@ -170,7 +170,7 @@ impl Judge {
     }
 }
 
-impl std::fmt::Debug for Judge {
+impl std::fmt::Debug for PeerVerifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Judge").field(&self.credentials).field(&self.peers).finish()
     }
@@ -205,7 +205,7 @@ macro_rules! signatures {
     };
 }
 
-impl ServerCertVerifier for Judge {
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         end: &CertificateDer<'_>,
@@ -221,7 +221,7 @@ impl ServerCertVerifier for Judge {
     signatures!();
 }
 
-impl ClientCertVerifier for Judge {
+impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         // They change while we run; a client without hints shows what it has.
         &[]
@@ -240,13 +240,13 @@ impl ClientCertVerifier for Judge {
     signatures!();
 }
 
-impl ResolvesServerCert for Judge {
+impl ResolvesServerCert for PeerVerifier {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.credentials.0.load().own.clone()
     }
 }
 
-impl ResolvesClientCert for Judge {
+impl ResolvesClientCert for PeerVerifier {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         self.credentials.0.load().own.clone()
     }

@@ -117,8 +117,8 @@ async fn daemons_want_a_certificate_of_their_cluster_from_each_other() {
     assert!(!meet(&server, Peers::Daemons, guest.client(Peers::Daemons).unwrap()).await);
     assert!(meet(&server, Peers::Anybody, guest.client(Peers::Anybody).unwrap()).await);
     // Trusts nobody yet.
-    let stranger = Credentials::default().client(Peers::Anybody).unwrap();
-    assert!(!meet(&server, Peers::Anybody, stranger).await);
+    let untrusted = Credentials::default().client(Peers::Anybody).unwrap();
+    assert!(!meet(&server, Peers::Anybody, untrusted).await);
 }
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn a_daemon_may_show_the_certificate_with_which_it_signs() {
 }
 
 #[tokio::test]
-async fn what_has_expired_or_has_another_name_is_refused() {
+async fn what_has_expired_or_has_another_name_is_rejected() {
     let ours = Authority::new("ours");
     let client = ours.member(|_| ());
     let old = ours.member(|params| {

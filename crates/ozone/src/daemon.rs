@@ -105,7 +105,7 @@ pub fn scm(global: &GlobalArgs, args: ScmArgs) -> anyhow::Result<ExitCode> {
     run(
         global,
         few_workers(),
-        |conf| conf.refuse_unguarded(Daemon::Scm),
+        |conf| conf.reject_unsupported_security(Daemon::Scm),
         start,
         async |scm, stop| {
             tokio::select! {
@@ -136,7 +136,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
             om::cancel_prepare(&conf)?;
         }
         let start = if args.bootstrap {
-            om::Start::Newcomer { force: args.force }
+            om::Start::Bootstrap { force: args.force }
         } else {
             om::choose_start(&conf, args.empty).await?
         };
@@ -151,7 +151,7 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
     run(
         global,
         few_workers(),
-        |conf| conf.refuse_unguarded(Daemon::OzoneManager),
+        |conf| conf.reject_unsupported_security(Daemon::OzoneManager),
         start,
         async |om, stop| {
             tokio::select! {
@@ -181,7 +181,7 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
     run(
         global,
         few_workers(),
-        |conf| conf.refuse_unguarded(Daemon::Datanode),
+        |conf| conf.reject_unsupported_security(Daemon::Datanode),
         start,
         async |datanode, stop| {
             stop.requested().await;
@@ -201,11 +201,17 @@ pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode>
         tracing::info!(address = %gateway.address(), "S3 gateway is running");
         Ok(Some(gateway))
     };
-    run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
-        stop.requested().await;
-        gateway.shutdown().await;
-        Ok(())
-    })
+    run(
+        global,
+        None,
+        Configuration::reject_unsupported_gateway_security,
+        start,
+        async |gateway, stop| {
+            stop.requested().await;
+            gateway.shutdown().await;
+            Ok(())
+        },
+    )
 }
 
 /// `ozone nbd`.
@@ -218,11 +224,17 @@ pub fn nbd(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
         tracing::info!(address = %server.address(), http = ?server.http_address(), "NBD server is running");
         Ok(Some(server))
     };
-    run(global, None, Configuration::refuse_unguarded_gateway, start, async |server, stop| {
-        stop.requested().await;
-        server.shutdown().await;
-        Ok(())
-    })
+    run(
+        global,
+        None,
+        Configuration::reject_unsupported_gateway_security,
+        start,
+        async |server, stop| {
+            stop.requested().await;
+            server.shutdown().await;
+            Ok(())
+        },
+    )
 }
 
 /// `ozone hdfs`.
@@ -236,11 +248,17 @@ pub fn hdfs(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
         tracing::info!(address = %gateway.address(), http = ?gateway.http_address(), "HDFS gateway is running");
         Ok(Some(gateway))
     };
-    run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
-        stop.requested().await;
-        gateway.shutdown().await;
-        Ok(())
-    })
+    run(
+        global,
+        None,
+        Configuration::reject_unsupported_gateway_security,
+        start,
+        async |gateway, stop| {
+            stop.requested().await;
+            gateway.shutdown().await;
+            Ok(())
+        },
+    )
 }
 
 /// `ozone httpfs`.
@@ -253,11 +271,17 @@ pub fn httpfs(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
         tracing::info!(address = ?gateway.address(), "HttpFS gateway is running");
         Ok(Some(gateway))
     };
-    run(global, None, Configuration::refuse_unguarded_gateway, start, async |gateway, stop| {
-        stop.requested().await;
-        gateway.shutdown().await;
-        Ok(())
-    })
+    run(
+        global,
+        None,
+        Configuration::reject_unsupported_gateway_security,
+        start,
+        async |gateway, stop| {
+            stop.requested().await;
+            gateway.shutdown().await;
+            Ok(())
+        },
+    )
 }
 
 /// `ozone recon`.
@@ -271,7 +295,7 @@ pub fn recon(global: &GlobalArgs) -> anyhow::Result<ExitCode> {
         tracing::info!(url = %console.url().unwrap_or_default(), "console is running");
         Ok(Some(console))
     };
-    let check = Configuration::refuse_unguarded_gateway;
+    let check = Configuration::reject_unsupported_gateway_security;
     run(global, few_workers(), check, start, async |console, stop| {
         stop.requested().await;
         console.shutdown().await;
@@ -325,7 +349,7 @@ fn run<D>(
         }
         Ok(ExitCode::SUCCESS)
     });
-    runtime.shutdown_timeout(LEAVING);
+    runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     ended
 }
 
@@ -348,7 +372,7 @@ fn runtime(workers: Option<usize>) -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 /// How long work that was left on the way may hold up the end of the process.
-pub const LEAVING: Duration = Duration::from_secs(5);
+pub const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Names the settings that do not do what their writer expects.
 fn report(conf: &Configuration) {

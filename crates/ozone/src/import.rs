@@ -5,7 +5,7 @@ use indicatif::ProgressBar;
 use ozone_cli::GlobalArgs;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use s3_import::{Credentials, Import, Store, Tally};
 
 const KEYS: &str = "Credentials come from the environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the \
@@ -86,7 +86,7 @@ pub fn run(global: &GlobalArgs, args: ImportArgs) -> Result<(), Failure> {
     let report = |tally: &Tally, message: Option<&str>| {
         spinner.set_message(summary(tally));
         if let Some(message) = message {
-            spinner.suspend(|| tell!("{message}"));
+            spinner.suspend(|| stderr_line!("{message}"));
         }
     };
     let tally = session.block_on_transfer(async {

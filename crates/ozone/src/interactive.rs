@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory};
 use ozone_cli::GlobalArgs;
 use ozone_cli::failure::{EXIT_FAILED, EXIT_USAGE};
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -113,7 +113,7 @@ pub fn run(global: &GlobalArgs, tool: Tool, batch: &[String]) -> ExitCode {
     match taken {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell!("failed to read input: {error}");
+            stderr_line!("failed to read input: {error}");
             ExitCode::from(EXIT_FAILED)
         }
     }
@@ -160,7 +160,7 @@ fn converse(global: &GlobalArgs, tool: Tool) -> io::Result<()> {
 /// One line.
 fn line(global: &GlobalArgs, tool: Tool, text: &str) -> Ended {
     let Some(mut words) = shlex::split(text) else {
-        tell!("Unterminated quote: {}", text.trim());
+        stderr_line!("Unterminated quote: {}", text.trim());
         return Ended::Done;
     };
     match words.first().map(String::as_str) {
@@ -193,7 +193,7 @@ fn execute(global: &GlobalArgs, mut inner: Cli) -> Ended {
         _ => false,
     };
     if nested {
-        tell!("This command is not available in the interactive shell");
+        stderr_line!("This command is not available in the interactive shell");
         return Ended::Done;
     }
     inner.global = under(global, inner.global);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_fails_is_told_apart() {
+    fn a_command_that_fails_is_distinguished() {
         let mut global = GlobalArgs::default();
         global.set.push("ozone.om.service.ids=a,b".to_owned());
         assert_eq!(line(&global, Tool::Sh, "volume info /v"), Ended::Failed);

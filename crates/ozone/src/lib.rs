@@ -46,7 +46,7 @@ use cli::{Cli, Command};
 use freon::FreonError;
 use interactive::Tool;
 use ozone_cli::failure::{self, EXIT_INTERRUPTED, Failure};
-use ozone_cli::{GlobalArgs, leaving};
+use ozone_cli::{GlobalArgs, signals};
 
 /// Runs one command line; the first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -120,7 +120,7 @@ fn execute(cli: Cli) -> ExitCode {
 
 fn load(global: &GlobalArgs, args: freon::FreonArgs) -> Result<(), Failure> {
     // It ends its run by itself, and reports.
-    let _elsewhere = leaving::Elsewhere::begin();
+    let _elsewhere = signals::Elsewhere::begin();
     let outcome = match global.configuration() {
         Ok(conf) => freon::run(&conf, args),
         Err(error) => Err(error.into()),
@@ -136,7 +136,7 @@ fn load(global: &GlobalArgs, args: freon::FreonArgs) -> Result<(), Failure> {
 #[cfg(feature = "daemons")]
 fn served(outcome: anyhow::Result<ExitCode>) -> ExitCode {
     outcome.unwrap_or_else(|error| {
-        ozone_cli::tell!("{error:#}");
+        ozone_cli::stderr_line!("{error:#}");
         ExitCode::from(failure::EXIT_FAILED)
     })
 }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use ozone_cli::GlobalArgs;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::s3_secret::{checks_keys, show};
 use ozone_client::{OmAddress, OzoneClient, user};
 
@@ -100,7 +100,7 @@ pub fn run(global: &GlobalArgs, command: &S3Command) -> Result<(), Failure> {
     let (name, whose) = command.parts();
     if !checks_keys(&session.conf)? {
         // Told, but no failure.
-        tell!(
+        stderr_line!(
             "Error: 'ozone s3 {name}' operation works only when security is enabled. To enable \
              security set ozone.security.enabled to true."
         );

@@ -107,7 +107,7 @@ impl Cluster {
 }
 
 /// One Hadoop RPC call. It has no arguments beyond its type, so most calls that are allowed fail later.
-struct Call {
+struct RpcCase {
     port: &'static str,
     name: &'static str,
     protocols: &'static [&'static str],
@@ -115,10 +115,10 @@ struct Call {
     request: Bytes,
 }
 
-fn calls() -> Vec<Call> {
+fn calls() -> Vec<RpcCase> {
     let mut calls = Vec::new();
     let mut add = |port, name, protocols, method, request: Vec<u8>| {
-        calls.push(Call { port, name, protocols, method, request: request.into() });
+        calls.push(RpcCase { port, name, protocols, method, request: request.into() });
     };
     // The command type is field 1 of every envelope.
     let envelope = |kind: i32| kind.encode_to_vec();
@@ -178,7 +178,7 @@ fn calls() -> Vec<Call> {
     calls
 }
 
-async fn is_allowed(client: &RpcClient, address: SocketAddr, call: &Call) -> bool {
+async fn is_allowed(client: &RpcClient, address: SocketAddr, call: &RpcCase) -> bool {
     for protocol in call.protocols {
         let id = client.next_call();
         let is_denied =
@@ -308,7 +308,7 @@ async fn has_outcome(
     }
     passes
         || nodes
-            .ring(pipeline)
+            .raft_group(pipeline)
             .write(message)
             .await
             .is_err_and(|it| it.to_string().contains(TOKEN_DENIED))

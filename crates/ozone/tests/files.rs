@@ -86,12 +86,12 @@ fn a_loop_of_links_is_named_and_the_rest_is_copied() {
         directory.path(),
         &["-put", "tree", &format!("file://{}/copy", directory.path().display())],
     );
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
     for link in ["tree/sub/up", "tree/sub/out", "tree/itself"] {
-        assert!(told.lines().any(|line| line.contains(link)), "{link}: {told}");
+        assert!(stderr.lines().any(|line| line.contains(link)), "{link}: {stderr}");
     }
-    assert_eq!(told.lines().count(), 3, "{told}");
+    assert_eq!(stderr.lines().count(), 3, "{stderr}");
     assert_eq!(names(&at("copy")), ["fine", "sub"]);
     assert_eq!(names(&at("copy/sub")), ["deep"]);
     assert_eq!(fs::read(at("copy/fine/other")).unwrap(), b"2");
@@ -117,7 +117,7 @@ fn trees_as_deep_as_paths_can_be_are_walked() {
 }
 
 #[test]
-fn a_name_that_is_no_text_is_told_and_not_left_out_silently() {
+fn a_name_that_is_no_text_is_reported_and_not_left_out_silently() {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("tree")).unwrap();
     for name in [&b"caf\xe9"[..], b"good"] {
@@ -125,9 +125,9 @@ fn a_name_that_is_no_text_is_told_and_not_left_out_silently() {
     }
     let copy = format!("file://{}/copy", directory.path().display());
     let output = run(directory.path(), &["-put", "tree", &copy]);
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{told}");
-    assert!(told.contains("not valid UTF-8"), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("not valid UTF-8"), "{stderr}");
     assert_eq!(names(&directory.path().join("copy")), ["good"]);
 }
 

@@ -236,7 +236,7 @@ fn a_first_start_that_was_killed_is_gone_on_with() {
 }
 
 #[test]
-fn a_second_cluster_on_the_same_directory_is_refused_by_name() {
+fn a_second_cluster_on_the_same_directory_is_rejected_by_name() {
     let home = tempfile::tempdir().unwrap();
     let mut first = start(home.path(), &[]);
     first.banner();
@@ -312,9 +312,9 @@ async fn a_file_whose_writer_is_gone_is_closed_with_everything_that_datanodes_ha
     let mut writer = BlockWriter::new(client.datanodes(), &location).unwrap();
     writer.write(Bytes::from_static(b"0123456789"), false).await.unwrap();
     writer.finish().await.unwrap();
-    let told = KeyLocation { length: 3, pipeline: None, ..block };
+    let reported = KeyLocation { length: 3, pipeline: None, ..block };
     let commit = CommitKeyRequest {
-        key_args: KeyArgs { data_size: Some(3), key_locations: vec![told], ..args },
+        key_args: KeyArgs { data_size: Some(3), key_locations: vec![reported], ..args },
         client_id: created.id.unwrap(),
         hsync: Some(true),
         ..Default::default()

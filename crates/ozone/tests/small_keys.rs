@@ -87,8 +87,8 @@ async fn keys_that_come_with_one_request_are_as_others() {
         }
     };
     absent("once").await.unwrap();
-    let refused = absent("once").await.unwrap_err();
-    assert_eq!(refused.status(), Some(Status::KeyAlreadyExists), "{refused}");
+    let rejected = absent("once").await.unwrap_err();
+    assert_eq!(rejected.status(), Some(Status::KeyAlreadyExists), "{rejected}");
     assert_eq!(read(&client, "once").await, "first");
 
     // The Ozone Manager that comes back knows nothing of the blocks that are out.
@@ -154,17 +154,17 @@ fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
     // What is there stays and is named, what is missing comes.
     std::fs::write(home.join("flat/z3"), "mine").unwrap();
     std::fs::remove_file(home.join("flat/z7")).unwrap();
-    let (succeeded, told) = ozone(home, "sh key get -R /vol/objects/up flat");
-    assert!(!succeeded && told.contains("File already exists: flat/z3\n"), "{told}");
+    let (succeeded, stderr) = ozone(home, "sh key get -R /vol/objects/up flat");
+    assert!(!succeeded && stderr.contains("File already exists: flat/z3\n"), "{stderr}");
     assert_eq!(std::fs::read(home.join("flat/z3")).unwrap(), b"mine");
     assert_eq!(std::fs::read(home.join("flat/z7")).unwrap(), content(7));
-    let (succeeded, told) = ozone(home, "fs -put tree/m /vol/files/up");
-    assert!(!succeeded && told.contains("up/m/é1': File exists"), "{told}");
+    let (succeeded, stderr) = ozone(home, "fs -put tree/m /vol/files/up");
+    assert!(!succeeded && stderr.contains("up/m/é1': File exists"), "{stderr}");
     done("fs -put -f tree/m /vol/files/up");
 
     done("sh key put /vol/objects/odd/../../outside tree/x");
-    let (succeeded, told) = ozone(home, "sh key get -R /vol/objects/odd flat/m");
-    assert!(!succeeded && told.contains("would be written outside"), "{told}");
+    let (succeeded, stderr) = ozone(home, "sh key get -R /vol/objects/odd flat/m");
+    assert!(!succeeded && stderr.contains("would be written outside"), "{stderr}");
     assert!(
         ozone(home, "sh key get -R /vol/objects/none none").1.contains("No key has the prefix")
     );
@@ -191,14 +191,14 @@ fn files_of_many_folders_are_moved_but_for_those_that_fail() {
     assert!(home.join("back/149/empty").is_dir());
 
     // Of arguments with one name the first counts.
-    let (_, told) = ozone(home, "fs -cp /vol/files/up/1?/same /vol/files/flat");
-    assert_eq!(told, "cp: `/vol/files/flat/same': File exists\n".repeat(9));
+    let (_, stderr) = ozone(home, "fs -cp /vol/files/up/1?/same /vol/files/flat");
+    assert_eq!(stderr, "cp: `/vol/files/flat/same': File exists\n".repeat(9));
 
     done("fs -put tree/f4 tree/f5 tree/f6 /vol/files/moved/tree");
-    let (succeeded, told) = ozone(home, "fs -moveFromLocal tree /vol/files/moved");
+    let (succeeded, stderr) = ozone(home, "fs -moveFromLocal tree /vol/files/moved");
     let exists = |name| format!("moveFromLocal: `/vol/files/moved/tree/{name}': File exists\n");
     let left = ["f4", "f5", "f6"];
-    assert!(!succeeded && told.starts_with(&left.map(exists).concat()), "{told}");
+    assert!(!succeeded && stderr.starts_with(&left.map(exists).concat()), "{stderr}");
     assert!(files_below(&home.join("tree")).into_keys().eq(left));
     done("fs -get /vol/files/moved/tree moved");
     assert!(files_below(&home.join("moved")) == wanted);

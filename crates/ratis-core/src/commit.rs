@@ -67,7 +67,7 @@ impl Core {
     }
 
     /// How far the group got by a level that asks for everybody ([`ReplicationLevel::All`] and
-    /// [`ReplicationLevel::AllCommitted`]), leaving out the voters that are gone, or were asked something `patience`
+    /// [`ReplicationLevel::AllCommitted`]), leaving out the voters that are gone, or were asked something `silence_timeout`
     /// milliseconds ago or longer and have said nothing since; never past what a majority is known to
     /// have committed. `None` for
     /// other levels, unless leading, and while nobody is that silent. Whoever waits for more than that
@@ -76,11 +76,11 @@ impl Core {
         &self,
         level: ReplicationLevel,
         now: Millis,
-        patience: Millis,
+        silence_timeout: Millis,
     ) -> Option<u64> {
         let leading = self.leading()?;
         let is_silent = |id: &PeerId| {
-            leading.progress.get(id).is_some_and(|peer| peer.is_silent(now, patience))
+            leading.progress.get(id).is_some_and(|peer| peer.is_silent(now, silence_timeout))
         };
         if !leading.progress.keys().any(is_silent) {
             return None;
@@ -108,9 +108,9 @@ impl Core {
 
     /// When the next voter becomes too silent for [`Self::level_without_silent`]; `None` while all
     /// that were asked have answered, or are so silent already.
-    pub fn silence_deadline(&self, now: Millis, patience: Millis) -> Option<Millis> {
+    pub fn silence_deadline(&self, now: Millis, silence_timeout: Millis) -> Option<Millis> {
         let peers = self.leading()?.progress.values();
-        let due = |since: Millis| since.saturating_add(patience);
+        let due = |since: Millis| since.saturating_add(silence_timeout);
         peers.filter_map(|peer| peer.silent_since).map(due).filter(|due| *due > now).min()
     }
 
@@ -130,7 +130,7 @@ impl Core {
             self.finish(id, Outcome::Done);
         }
         if removed {
-            self.tell_commit_before_leaving();
+            self.send_commit_before_stepping_down();
             self.become_follower(self.hard.term, None);
             self.push(Effect::Removed);
         } else if !self.conf().is_voter(&self.settings.id) {
@@ -140,7 +140,7 @@ impl Core {
     }
 
     /// A leader that is removed lets the others know that its last entry is committed.
-    fn tell_commit_before_leaving(&mut self) {
+    fn send_commit_before_stepping_down(&mut self) {
         if let RoleState::Leader(leading) = &mut self.role {
             for peer in leading.progress.values_mut() {
                 peer.heartbeat = None;
@@ -150,7 +150,7 @@ impl Core {
     }
 
     /// Peers that only the old configuration had are not written to any more.
-    pub(crate) fn drop_progress_of_strangers(&mut self) {
+    pub(crate) fn drop_progress_of_removed_peers(&mut self) {
         let keep: Vec<PeerId> = self.conf().others(&self.settings.id);
         if let Some(leading) = self.leading_mut() {
             leading.progress.retain(|id, _| keep.contains(id));

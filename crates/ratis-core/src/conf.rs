@@ -99,10 +99,10 @@ impl Conf {
     }
 
     /// Whether without those for whom `no` holds there cannot be a majority any more.
-    pub(crate) fn is_refused(&self, no: impl Fn(&PeerId) -> bool) -> bool {
-        let refused =
+    pub(crate) fn is_rejected(&self, no: impl Fn(&PeerId) -> bool) -> bool {
+        let rejected =
             |voters: &[PeerId]| voters.iter().filter(|id| !no(id)).count() <= voters.len() / 2;
-        refused(&self.voters) || (self.is_joint() && refused(&self.old_voters))
+        rejected(&self.voters) || (self.is_joint() && rejected(&self.old_voters))
     }
 
     /// The largest value that a majority has reached (of both configurations while joint), and the
@@ -227,7 +227,7 @@ mod tests {
         assert!(!conf.has_majority(|id| ["c", "d"].contains(&&*id.0)));
         assert!(!conf.has_majority(|id| ["a", "b"].contains(&&*id.0)));
         assert!(conf.has_majority(|id| ["a", "c", "d"].contains(&&*id.0)));
-        assert!(conf.is_refused(|id| ["a", "b"].contains(&&*id.0)));
+        assert!(conf.is_rejected(|id| ["a", "b"].contains(&&*id.0)));
         let reached = conf.reached(|id| match &*id.0 {
             "a" => Some(9),
             "b" => Some(8),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_a_majority_of_nobody() {
+    fn the_empty_set_is_a_majority_of_an_empty_configuration() {
         assert!(!Conf::default().has_majority(|_| true));
     }
 }

@@ -19,7 +19,7 @@ use crate::types::{Millis, PeerId, last_from_wire, last_to_wire};
 
 /// Share of the election timeout that a winner waits for silent peers of higher priority. Ratis waits
 /// the whole of it, which a hung leader makes long.
-const PATIENCE_SHARE: Millis = 10;
+const PRIORITY_WAIT_DIVISOR: Millis = 10;
 /// Elections that a node may lose before it waits for whole election timeouts again.
 const HURRIED_ELECTIONS: u32 = 3;
 
@@ -34,7 +34,7 @@ pub(crate) enum Phase {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Answer {
     Granted,
-    Refused,
+    Denied,
     Failed,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Campaign {
     pub(crate) phase: Phase,
     pub(crate) deadline: Millis,
     /// How long a majority waits for peers of higher priority to speak up.
-    patience: Millis,
+    priority_deadline: Millis,
     asked: usize,
     answers: BTreeMap<PeerId, Answer>,
 }
@@ -82,7 +82,7 @@ impl Core {
         self.role = RoleState::Candidate(Campaign {
             phase,
             deadline: self.now.saturating_add(timeout),
-            patience: self.now.saturating_add(timeout / PATIENCE_SHARE),
+            priority_deadline: self.now.saturating_add(timeout / PRIORITY_WAIT_DIVISOR),
             asked: voters.len(),
             answers: BTreeMap::new(),
         });
@@ -137,7 +137,7 @@ impl Core {
         // change an empty log is nothing unusual.
         let counts =
             self.commit.is_none() || self.conf().is_joint() || has_log(reply.last_entry.as_ref());
-        let answer = if granted && counts { Answer::Granted } else { Answer::Refused };
+        let answer = if granted && counts { Answer::Granted } else { Answer::Denied };
         let vetoed = !granted && self.outranks_me(from);
         self.answered(from, answer);
         if vetoed && self.is_asking(request) {
@@ -196,13 +196,13 @@ impl Core {
         let all_answered = campaign.answers.len() >= campaign.asked;
         // Peers of higher priority are heard before a majority decides, unless they stay silent.
         let superiors_heard = conf.voters.iter().all(|id| {
-            !self.outranks_me(id) || matches!(answer(id), Some(Answer::Granted | Answer::Refused))
+            !self.outranks_me(id) || matches!(answer(id), Some(Answer::Granted | Answer::Denied))
         });
-        if majority && (superiors_heard || all_answered || self.now >= campaign.patience) {
+        if majority && (superiors_heard || all_answered || self.now >= campaign.priority_deadline) {
             return Tally::Passed;
         }
-        let refused = conf.is_refused(|id| answer(id) == Some(Answer::Refused));
-        if refused || all_answered { Tally::Rejected } else { Tally::Open }
+        let rejected = conf.is_rejected(|id| answer(id) == Some(Answer::Denied));
+        if rejected || all_answered { Tally::Rejected } else { Tally::Open }
     }
 
     pub(crate) fn tick_candidate(&mut self) {
@@ -218,7 +218,11 @@ impl Core {
     }
 
     pub(crate) fn candidate_deadline(&self, campaign: &Campaign) -> Millis {
-        if self.now < campaign.patience { campaign.patience } else { campaign.deadline }
+        if self.now < campaign.priority_deadline {
+            campaign.priority_deadline
+        } else {
+            campaign.deadline
+        }
     }
 
     /// Whether this node may ask for votes at all: as a voter, old or new; and as long as the
@@ -302,7 +306,7 @@ impl Core {
                 self.end_rest();
             }
             // In a pre-vote who rests goes on resting: the same candidate will ask for the vote itself.
-            self.wait_anew();
+            self.reset_election_timer();
         }
         let should_shutdown = !granted
             && self.leading().is_some_and(|leading| !leading.progress.contains_key(&candidate))
@@ -361,8 +365,8 @@ impl Core {
             RoleState::Leader(_) => self.check_leadership(),
             RoleState::Candidate(_) => false,
             RoleState::Follower(following) => {
-                let patience = self.settings.patience(self.promised_heartbeat);
-                let fresh = self.now.saturating_sub(following.led_at) < patience;
+                let shortest_timeout = self.settings.shortest_timeout(self.promised_heartbeat);
+                let fresh = self.now.saturating_sub(following.led_at) < shortest_timeout;
                 fresh && self.leader.as_ref().is_some_and(|leader| leader != candidate)
             }
         }

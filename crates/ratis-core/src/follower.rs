@@ -109,7 +109,7 @@ impl Core {
 
     /// A recognized leader: the next campaign is an election timeout away.
     pub(crate) fn heard_from_leader(&mut self) {
-        self.wait_anew();
+        self.reset_election_timer();
         self.end_rest();
         let now = self.now;
         if let RoleState::Follower(following) = &mut self.role {
@@ -125,7 +125,7 @@ impl Core {
     }
 
     /// The next campaign is an election timeout away at least.
-    pub(crate) fn wait_anew(&mut self) {
+    pub(crate) fn reset_election_timer(&mut self) {
         let timeout = self.next_election_timeout();
         let now = self.now;
         if let RoleState::Follower(following) = &mut self.role {

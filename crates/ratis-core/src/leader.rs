@@ -250,9 +250,9 @@ impl Core {
     /// When a follower is to hear that entries are committed, if nothing else tells it.
     fn commit_news_at(&self, peer: &Progress) -> Option<Millis> {
         let idle = peer.in_flight.is_empty() && peer.loading.is_none();
-        let tellable = self.commit.min(peer.next.checked_sub(1));
+        let sendable = self.commit.min(peer.next.checked_sub(1));
         let is_news =
-            idle && tellable > peer.commit_told && tellable > peer.commit.min(peer.matched);
+            idle && sendable > peer.commit_sent && sendable > peer.commit.min(peer.matched);
         is_news.then(|| peer.sent_at.saturating_add(self.settings.commit_news_delay))
     }
 
@@ -387,7 +387,7 @@ impl Core {
         let commit = peer.paced(now, pace, commit);
         peer.next = end;
         peer.sent_call = call;
-        peer.commit_told = peer.commit_told.max(commit);
+        peer.commit_sent = peer.commit_sent.max(commit);
         let request = self.append_message(id, call, previous, commit, false);
         self.push(Effect::Send(id.clone(), Message::Append { request, entries: first..end }));
     }
@@ -415,10 +415,10 @@ impl Core {
         if peer.heartbeat.is_some() && !rested {
             return false;
         }
-        let untold = self.commit_news_at(peer).is_some_and(|at| self.now >= at);
+        let commit_unsent = self.commit_news_at(peer).is_some_and(|at| self.now >= at);
         let unread = leading.reads.iter().any(|read| read.waits_for_heartbeat_to(peer));
         let news = leading.staging.as_ref().is_some_and(|it| it.has_news_for(id, peer.sent_call));
-        untold || unread || news
+        commit_unsent || unread || news
     }
 
     fn send_heartbeat(&mut self, id: &PeerId) {
@@ -443,7 +443,7 @@ impl Core {
         peer.asked(now);
         peer.last_heartbeat = Some(now);
         peer.sent_call = call;
-        peer.commit_told = peer.commit_told.max(commit);
+        peer.commit_sent = peer.commit_sent.max(commit);
         if gossip {
             peer.gossiped_at = Some(now);
         }
@@ -509,7 +509,7 @@ impl Core {
         }
         match result {
             Ok(AppendResult::Success) => self.succeeded(from, reply),
-            Ok(AppendResult::NotLeader) => self.refused(from, reply.term),
+            Ok(AppendResult::NotLeader) => self.rejected(from, reply.term),
             Ok(AppendResult::Inconsistency) => {
                 let first = request.map(|it| it.first).or(heartbeat.and_then(|it| it.first));
                 if request.is_some() || heartbeat.is_some() {
@@ -545,7 +545,7 @@ impl Core {
         }
     }
 
-    fn refused(&mut self, from: &PeerId, their_term: u64) {
+    fn rejected(&mut self, from: &PeerId, their_term: u64) {
         let caught_up = self.peer(from).is_some_and(|peer| peer.caught_up);
         if caught_up && their_term > self.hard.term {
             self.become_follower(their_term, None);
@@ -560,7 +560,7 @@ impl Core {
         peer.loading = None;
         peer.next = next;
         // If it has the whole log after all, the reply to the next heartbeat shows that.
-        peer.commit_told = peer.commit_told.min(peer.matched);
+        peer.commit_sent = peer.commit_sent.min(peer.matched);
     }
 
     /// A stream to the peer broke, or an append failed: what is in flight counts as lost. `call` is the

@@ -25,13 +25,13 @@ pub(crate) struct Staging {
     since: Millis,
     new: Vec<PeerId>,
     /// All are close. The last call before: answers to later ones say that a peer knows.
-    pub(crate) told_after: Option<u64>,
+    pub(crate) announced_after: Option<u64>,
 }
 
 impl Staging {
     /// Whether the peer was not told yet that it is brought up.
     pub(crate) fn has_news_for(&self, id: &PeerId, sent_call: u64) -> bool {
-        self.told_after.is_some_and(|call| sent_call <= call) && self.new.contains(id)
+        self.announced_after.is_some_and(|call| sent_call <= call) && self.new.contains(id)
     }
 }
 
@@ -81,7 +81,7 @@ impl Core {
             // From the first entry on; silence is counted from now.
             leading.progress.insert(peer.clone(), Progress::new(0, false, now));
         }
-        leading.staging = Some(Staging { id, target, since: now, new, told_after: None });
+        leading.staging = Some(Staging { id, target, since: now, new, announced_after: None });
         self.check_staging();
         Ok(())
     }
@@ -110,22 +110,22 @@ impl Core {
             let near = after(reached).saturating_add(settings.staging_gap_max) > after(self.commit);
             let lively = silence <= settings.election_timeout_max;
             all_close &= near && lively && reached.is_some() && reached >= conf_index;
-            all_know &= staging.told_after.is_some_and(|call| peer.acked_call > call);
+            all_know &= staging.announced_after.is_some_and(|call| peer.acked_call > call);
         }
         if gone {
             self.give_up_staging();
         } else if all_know {
             self.enter_joint_configuration();
         } else if all_close {
-            self.tell_brought_up();
+            self.announce_caught_up();
         }
     }
 
-    fn tell_brought_up(&mut self) {
+    fn announce_caught_up(&mut self) {
         let Some(leading) = self.leading_mut() else { return };
         let Some(staging) = &mut leading.staging else { return };
-        if staging.told_after.is_none() {
-            staging.told_after = Some(leading.last_call);
+        if staging.announced_after.is_none() {
+            staging.announced_after = Some(leading.last_call);
             for id in &staging.new {
                 if let Some(peer) = leading.progress.get_mut(id) {
                     peer.caught_up = true;
@@ -167,7 +167,7 @@ impl Core {
             ..self.conf().proto.clone()
         };
         self.append_configuration(stable);
-        self.drop_progress_of_strangers();
+        self.drop_progress_of_removed_peers();
         self.update_commit();
     }
 }

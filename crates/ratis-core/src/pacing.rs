@@ -51,7 +51,7 @@ impl Progress {
     pub(crate) fn paced(&mut self, now: Millis, pace: Millis, commit: Option<u64>) -> Option<u64> {
         self.pacing.entries = now.saturating_add(pace);
         if (self.pacing.reads..self.pacing.commits).contains(&now) {
-            return commit.min(self.commit_told);
+            return commit.min(self.commit_sent);
         }
         self.pacing.commits = now.saturating_add(pace);
         commit

@@ -36,7 +36,7 @@ pub(crate) struct Progress {
     /// Committed there, as it says.
     pub(crate) commit: Option<u64>,
     /// The commit index it was last told.
-    pub(crate) commit_told: Option<u64>,
+    pub(crate) commit_sent: Option<u64>,
     /// Where its snapshot stands, as it says.
     pub(crate) snapshot: Option<u64>,
     /// False while a new peer is brought up.
@@ -76,7 +76,7 @@ impl Progress {
             next,
             matched: None,
             commit: None,
-            commit_told: None,
+            commit_sent: None,
             snapshot: None,
             caught_up,
             in_flight: VecDeque::new(),
@@ -122,7 +122,7 @@ impl Progress {
         self.notified_at = None;
         self.established = false;
         // What was told may be lost, too.
-        self.commit_told = self.commit;
+        self.commit_sent = self.commit;
     }
 
     /// A request goes out.
@@ -141,8 +141,9 @@ impl Progress {
     }
 
     /// Whether it was asked something that long ago and has been silent since, or nobody is there who could answer.
-    pub(crate) fn is_silent(&self, now: Millis, patience: Millis) -> bool {
-        self.gone || self.silent_since.is_some_and(|since| now.saturating_sub(since) >= patience)
+    pub(crate) fn is_silent(&self, now: Millis, silence_timeout: Millis) -> bool {
+        self.gone
+            || self.silent_since.is_some_and(|since| now.saturating_sub(since) >= silence_timeout)
     }
 
     /// Takes the request with this call id out, if it is still waited for.

@@ -90,7 +90,7 @@ impl Settings {
     }
 
     /// The shortest silence after which a follower misses a leader that promised this heartbeat.
-    pub(crate) fn patience(&self, promised: Option<Millis>) -> Millis {
+    pub(crate) fn shortest_timeout(&self, promised: Option<Millis>) -> Millis {
         let missed = promised.map_or(Millis::MAX, |each| each.saturating_mul(HEARTBEATS_MISSED));
         self.election_timeout_min.min(missed)
     }
@@ -119,7 +119,7 @@ impl Jitter {
         promised: Option<Millis>,
     ) -> Millis {
         let spread = settings.election_timeout_max.saturating_sub(settings.election_timeout_min);
-        settings.patience(promised).saturating_add(self.next() % spread.saturating_add(1))
+        settings.shortest_timeout(promised).saturating_add(self.next() % spread.saturating_add(1))
     }
 
     /// A timeout for when the leader is known to be gone; four times as long after each election that was lost.

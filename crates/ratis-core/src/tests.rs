@@ -306,7 +306,7 @@ fn granted() -> RequestVoteReplyProto {
     }
 }
 
-fn refused(term: u64) -> RequestVoteReplyProto {
+fn rejected(term: u64) -> RequestVoteReplyProto {
     RequestVoteReplyProto {
         server_reply: Some(RaftRpcReplyProto::default()),
         term,

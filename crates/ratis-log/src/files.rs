@@ -8,7 +8,7 @@ use ratis_proto::common::LogEntryProto;
 
 use crate::disk::LogSettings;
 use crate::error::LogError;
-use crate::folder::{Folder, OpenFile, Place};
+use crate::folder::{Folder, LogDir, OpenFile};
 use crate::format::{self, MAGIC};
 use crate::meta::{self, Metadata};
 use crate::recovery::{self, Recovered};
@@ -42,10 +42,10 @@ impl Frames {
         next: u64,
         keeps: impl Fn(&LogEntryProto) -> bool,
     ) -> Self {
-        let room = entries.iter().map(|entry| format::usual_bytes(entry, keeps(entry))).sum();
+        let capacity = entries.iter().map(|entry| format::usual_bytes(entry, keeps(entry))).sum();
         let mut frames = Self {
             first: entries.first().map_or(next, |entry| entry.index),
-            bytes: Vec::with_capacity(room),
+            bytes: Vec::with_capacity(capacity),
             lengths: Vec::with_capacity(entries.len()),
         };
         for entry in entries {
@@ -80,7 +80,7 @@ pub enum Change {
 
 /// See the [module](self).
 pub struct LogFiles {
-    place: Place,
+    dir: LogDir,
     settings: LogSettings,
     segments: Arc<Mutex<Segments>>,
     open: Option<OpenFile>,
@@ -100,30 +100,22 @@ impl LogFiles {
         folder: Box<dyn Folder>,
         settings: LogSettings,
     ) -> Result<(Self, Recovered), LogError> {
-        let place = Place::new(folder);
+        let dir = LogDir::new(folder);
         let mut recovered = Recovered {
-            metadata: meta::read_metadata(&place)?.unwrap_or_default(),
-            stored_configuration: meta::read_configuration(&place)?,
+            metadata: meta::read_metadata(&dir)?.unwrap_or_default(),
+            stored_configuration: meta::read_configuration(&dir)?,
             ..Default::default()
         };
-        let mut segments = recovery::recover(&place, &mut recovered)?;
+        let mut segments = recovery::recover(&dir, &mut recovered)?;
         // A process that was killed leaves entries and names in the page cache. Whoever opens the log
         // counts on them, so they have to be on the disk first.
         if let Some(open) = segments.open() {
-            place.open(&open.name())?.sync()?;
+            dir.open(&open.name())?.sync()?;
         }
-        place.sync()?;
+        dir.sync()?;
         let segments = Arc::new(Mutex::new(segments));
         Ok((
-            Self {
-                place,
-                settings,
-                segments,
-                open: None,
-                unsynced: false,
-                used: 0,
-                round_bytes: 0,
-            },
+            Self { dir, settings, segments, open: None, unsynced: false, used: 0, round_bytes: 0 },
             recovered,
         ))
     }
@@ -155,9 +147,9 @@ impl LogFiles {
             Change::Reset(next) => self.reset(next),
             Change::Purge(index) => self.purge(index),
             Change::Metadata(metadata) => {
-                self.place.replace(meta::META, metadata.to_properties().as_bytes())
+                self.dir.replace(meta::META, metadata.to_properties().as_bytes())
             }
-            Change::Configuration(content) => self.place.replace(meta::CONFIGURATION, &content),
+            Change::Configuration(content) => self.dir.replace(meta::CONFIGURATION, &content),
         }
     }
 
@@ -166,7 +158,7 @@ impl LogFiles {
         let mut start = 0;
         let mut lengths = frames.lengths.as_slice();
         while !lengths.is_empty() {
-            let offset = self.make_room(index)?;
+            let offset = self.segment_offset_for(index)?;
             // Take what fits; a segment may exceed its size by its last entry.
             let mut end = start;
             let mut count = 0;
@@ -196,7 +188,7 @@ impl LogFiles {
     }
 
     /// Opens a segment with room for the entry at `index`; says where it goes.
-    fn make_room(&mut self, index: u64) -> Result<u64, LogError> {
+    fn segment_offset_for(&mut self, index: u64) -> Result<u64, LogError> {
         let next = self.segments.lock().next;
         if index != next {
             return Err(LogError::Gap { want: next, got: index });
@@ -207,7 +199,7 @@ impl LogFiles {
                 if self.open.is_none() {
                     let found = self.segments.lock().open().map(|segment| segment.name());
                     if let Some(name) = found {
-                        self.open = Some(self.place.open(&name)?);
+                        self.open = Some(self.dir.open(&name)?);
                     }
                 }
                 Ok(bytes)
@@ -222,15 +214,15 @@ impl LogFiles {
 
     /// Continues a segment found at the start.
     fn reopen(&mut self, segment: &Segment) -> Result<(), LogError> {
-        self.open = Some(self.place.open(&segment.name())?);
+        self.open = Some(self.dir.open(&segment.name())?);
         Ok(())
     }
 
     fn create_segment(&mut self, first: u64) -> Result<u64, LogError> {
         let segment = Segment::new(first);
-        let mut file = self.place.create(&segment.name())?;
+        let mut file = self.dir.create(&segment.name())?;
         file.write(MAGIC, 0)?;
-        self.place.sync()?;
+        self.dir.sync()?;
         let bytes = segment.bytes;
         self.open = Some(file);
         self.segments.lock().list.push_back(segment);
@@ -249,16 +241,16 @@ impl LogFiles {
         }
         self.unsynced = false;
         if segment.is_empty() {
-            self.place.remove(&old)?;
+            self.dir.remove(&old)?;
             self.segments.lock().list.pop_back();
-            return self.place.sync();
+            return self.dir.sync();
         }
         let closed = Segment { closed: true, ..segment };
-        self.place.rename(&old, &closed.name())?;
+        self.dir.rename(&old, &closed.name())?;
         if let Some(open) = self.segments.lock().open() {
             open.closed = true;
         }
-        self.place.sync()
+        self.dir.sync()
     }
 
     /// Each step leaves a log that opens: later segments go first, newest before older.
@@ -270,14 +262,14 @@ impl LogFiles {
                 break;
             }
             self.open = None;
-            self.place.remove(&last.name())?;
+            self.dir.remove(&last.name())?;
             folder_changed = true;
             let mut segments = self.segments.lock();
             segments.list.pop_back();
             segments.next = last.first;
         }
         if folder_changed {
-            self.place.sync()?;
+            self.dir.sync()?;
         }
         {
             let mut segments = self.segments.lock();
@@ -290,8 +282,8 @@ impl LogFiles {
         let offset = self.offset_of(&last, index)?;
         if last.closed {
             let open = Segment { closed: false, ..last.clone() };
-            self.place.rename(&last.name(), &open.name())?;
-            self.place.sync()?;
+            self.dir.rename(&last.name(), &open.name())?;
+            self.dir.sync()?;
         }
         if let Some(segment) = self.segments.lock().list.back_mut() {
             segment.closed = false;
@@ -304,13 +296,13 @@ impl LogFiles {
     fn offset_of(&self, segment: &Segment, index: u64) -> Result<u64, LogError> {
         use crate::format::{self, Frame};
         let name = segment.name();
-        let bytes = self.place.read(&name)?;
+        let bytes = self.dir.read(&name)?;
         let (mut at, mut offset) = segment.mark(index);
         while at < index {
             let rest = usize::try_from(offset).ok().and_then(|o| bytes.get(o..));
             let Frame::Entry { length, .. } = format::decode(rest.unwrap_or_default()) else {
                 let reason = format!("entry {at} is not readable");
-                return Err(LogError::Corrupt { path: self.place.path(&name), offset, reason });
+                return Err(LogError::Corrupt { path: self.dir.path(&name), offset, reason });
             };
             (at, offset) = (at + 1, offset + length as u64);
         }
@@ -321,10 +313,10 @@ impl LogFiles {
         self.open = None;
         self.unsynced = false;
         while let Some(last) = self.segments.lock().list.pop_back() {
-            self.place.remove(&last.name())?;
+            self.dir.remove(&last.name())?;
         }
         self.segments.lock().next = next;
-        self.place.sync()
+        self.dir.sync()
     }
 
     fn purge(&mut self, up_to: u64) -> Result<(), LogError> {
@@ -340,8 +332,8 @@ impl LogFiles {
                     _ => return Ok(()),
                 }
             };
-            tracing::info!(path = %self.place.path(&name).display(), "purge raft log segment");
-            self.place.remove(&name)?;
+            tracing::info!(path = %self.dir.path(&name).display(), "purge raft log segment");
+            self.dir.remove(&name)?;
         }
     }
 

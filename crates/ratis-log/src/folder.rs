@@ -177,9 +177,9 @@ impl Folder for HostFolder {
 }
 
 /// A folder whose errors say what was tried on which file.
-pub(crate) struct Place(Box<dyn Folder>);
+pub(crate) struct LogDir(Box<dyn Folder>);
 
-impl Place {
+impl LogDir {
     pub fn new(folder: Box<dyn Folder>) -> Self {
         Self(folder)
     }

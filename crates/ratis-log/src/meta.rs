@@ -4,7 +4,7 @@ use prost::Message;
 use ratis_proto::common::LogEntryProto;
 
 use crate::error::LogError;
-use crate::folder::Place;
+use crate::folder::LogDir;
 
 /// Name of the file with term and vote.
 pub(crate) const META: &str = "raft-meta";
@@ -84,21 +84,21 @@ fn unescape(value: &str) -> String {
 }
 
 /// Reads term and vote.
-pub(crate) fn read_metadata(place: &Place) -> Result<Option<Metadata>, LogError> {
-    let Some(bytes) = place.read_if_there(META)? else { return Ok(None) };
+pub(crate) fn read_metadata(dir: &LogDir) -> Result<Option<Metadata>, LogError> {
+    let Some(bytes) = dir.read_if_there(META)? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
     Metadata::from_properties(&text).map(Some).map_err(|reason| LogError::Corrupt {
-        path: place.path(META),
+        path: dir.path(META),
         offset: 0,
         reason,
     })
 }
 
 /// Reads the latest applied configuration.
-pub(crate) fn read_configuration(place: &Place) -> Result<Option<LogEntryProto>, LogError> {
-    let Some(bytes) = place.read_if_there(CONFIGURATION)? else { return Ok(None) };
+pub(crate) fn read_configuration(dir: &LogDir) -> Result<Option<LogEntryProto>, LogError> {
+    let Some(bytes) = dir.read_if_there(CONFIGURATION)? else { return Ok(None) };
     LogEntryProto::decode(bytes.as_slice()).map(Some).map_err(|e| LogError::Corrupt {
-        path: place.path(CONFIGURATION),
+        path: dir.path(CONFIGURATION),
         offset: 0,
         reason: e.to_string(),
     })

@@ -9,7 +9,7 @@ use prost::Message;
 use ratis_proto::common::{LogEntryProto, MetadataProto, log_entry_proto::LogEntryBody};
 
 use crate::error::LogError;
-use crate::folder::Place;
+use crate::folder::LogDir;
 use crate::format::{self, Frame, Kind, MAGIC};
 use crate::meta::Metadata;
 use crate::segment::{self, Segment, Segments};
@@ -67,14 +67,14 @@ impl Recovered {
 /// Where and why a scan ended.
 struct Stop {
     offset: usize,
-    damage: Option<String>,
+    corruption: Option<String>,
 }
 
 /// Reads all segments; cuts off a torn tail.
-pub(crate) fn recover(place: &Place, found: &mut Recovered) -> Result<Segments, LogError> {
+pub(crate) fn recover(dir: &LogDir, found: &mut Recovered) -> Result<Segments, LogError> {
     let mut segments = Segments::default();
     let mut names: Vec<_> =
-        place.list()?.iter().filter_map(|name| segment::parse_name(name)).collect();
+        dir.list()?.iter().filter_map(|name| segment::parse_name(name)).collect();
     names.sort_unstable();
     let count = names.len();
     for (position, (first, last)) in names.into_iter().enumerate() {
@@ -83,7 +83,7 @@ pub(crate) fn recover(place: &Place, found: &mut Recovered) -> Result<Segments, 
         segment.next = last.map_or(first, |last| last.saturating_add(1));
         let name = segment.name();
         let corrupt = |offset: usize, reason: String| LogError::Corrupt {
-            path: place.path(&name),
+            path: dir.path(&name),
             offset: offset as u64,
             reason,
         };
@@ -100,21 +100,21 @@ pub(crate) fn recover(place: &Place, found: &mut Recovered) -> Result<Segments, 
         }
 
         segment.next = first;
-        let bytes = if segment.closed { place.read(&name)? } else { place.read_durable(&name)? };
+        let bytes = if segment.closed { dir.read(&name)? } else { dir.read_durable(&name)? };
         let stop = scan(&bytes, &mut segment, found);
         if segment.closed {
-            if let Some(reason) = stop.damage {
+            if let Some(reason) = stop.corruption {
                 return Err(corrupt(stop.offset, reason));
             }
             if segment.next != expected_next {
                 let reason = format!("the segment is truncated before entry {}", segment.next);
                 return Err(corrupt(stop.offset, reason));
             }
-        } else if let Some(reason) = &stop.damage {
-            if let Some(reason) = refusal(&bytes, &stop, segment.next) {
+        } else if let Some(reason) = &stop.corruption {
+            if let Some(reason) = why_not_torn(&bytes, &stop, segment.next) {
                 return Err(corrupt(stop.offset, reason));
             }
-            cut_tail(place, &segment, &bytes, reason)?;
+            cut_tail(dir, &segment, &bytes, reason)?;
             if stop.offset < MAGIC.len() {
                 // Not even the header was written: all is as if there had never been such a file.
                 if segments.list.is_empty() {
@@ -133,7 +133,7 @@ pub(crate) fn recover(place: &Place, found: &mut Recovered) -> Result<Segments, 
 
 /// Walks the entries of a segment.
 fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
-    let stop = |offset, damage: &str| Stop { offset, damage: Some(damage.to_owned()) };
+    let stop = |offset, corruption: &str| Stop { offset, corruption: Some(corruption.to_owned()) };
     if !bytes.starts_with(MAGIC) {
         return stop(0, "the header is missing");
     }
@@ -142,7 +142,7 @@ fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
         let rest = bytes.get(offset..).unwrap_or_default();
         let (body, length) = match format::decode(rest) {
             Frame::Entry { body, length } => (body, length),
-            Frame::End if rest.iter().all(|b| *b == 0) => return Stop { offset, damage: None },
+            Frame::End if rest.iter().all(|b| *b == 0) => return Stop { offset, corruption: None },
             Frame::End => return stop(offset, "zeros are followed by data"),
             Frame::Short { .. } => return stop(offset, "the file ends within an entry"),
             Frame::Bad(reason) => return stop(offset, reason),
@@ -153,10 +153,10 @@ fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
         };
         if index != segment.next {
             let reason = format!("found entry {index}, expected {}", segment.next);
-            return Stop { offset, damage: Some(reason) };
+            return Stop { offset, corruption: Some(reason) };
         }
         if let Err(reason) = found.visit(index, term, kind, body) {
-            return Stop { offset, damage: Some(reason) };
+            return Stop { offset, corruption: Some(reason) };
         }
         segment.push(length);
         offset += length;
@@ -164,7 +164,7 @@ fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
 }
 
 /// Why damage in the open segment is not a torn tail; `None` if it is one.
-fn refusal(bytes: &[u8], stop: &Stop, next: u64) -> Option<String> {
+fn why_not_torn(bytes: &[u8], stop: &Stop, next: u64) -> Option<String> {
     let follows = intact_entry_after(bytes, stop.offset, next)?;
     let gap = bytes.get(stop.offset..follows)?;
     let to_sector = stop.offset.next_multiple_of(SECTOR_BYTES) - stop.offset;
@@ -176,7 +176,7 @@ fn refusal(bytes: &[u8], stop: &Stop, next: u64) -> Option<String> {
     if half || whole {
         return None;
     }
-    let reason = stop.damage.as_deref().unwrap_or_default();
+    let reason = stop.corruption.as_deref().unwrap_or_default();
     Some(format!("{reason} at entry {next}, yet an intact entry follows at byte {follows}"))
 }
 
@@ -199,13 +199,13 @@ fn intact_entry_after(bytes: &[u8], offset: usize, next: u64) -> Option<usize> {
     None
 }
 
-fn cut_tail(place: &Place, segment: &Segment, bytes: &[u8], reason: &str) -> Result<(), LogError> {
+fn cut_tail(dir: &LogDir, segment: &Segment, bytes: &[u8], reason: &str) -> Result<(), LogError> {
     let name = segment.name();
-    let path = place.path(&name);
+    let path = dir.path(&name);
     let used = bytes.iter().rposition(|b| *b != 0).map_or(0, |at| at + 1) as u64;
     if !bytes.starts_with(MAGIC) {
         tracing::warn!(path = %path.display(), "open raft log segment has no header; it was never used and is removed");
-        return place.remove(&name);
+        return dir.remove(&name);
     }
     tracing::warn!(
         path = %path.display(),
@@ -215,5 +215,5 @@ fn cut_tail(place: &Place, segment: &Segment, bytes: &[u8], reason: &str) -> Res
         reason,
         "truncated a partially written entry at the end of the raft log"
     );
-    place.open(&name)?.cut(segment.bytes)
+    dir.open(&name)?.cut(segment.bytes)
 }

@@ -8,7 +8,7 @@ use ratis_proto::common::LogEntryProto;
 use uuid::Uuid;
 
 use crate::error::LogError;
-use crate::folder::{HostFolder, Place};
+use crate::folder::{HostFolder, LogDir};
 use crate::meta::{self, Metadata};
 
 /// An empty file in the directory of a group whose removal has begun.
@@ -45,7 +45,7 @@ impl GroupPaths {
         let metadata = self.current.join(meta::META);
         let is_new = !self.host.try_exists(&metadata).map_err(LogError::io("read", &metadata))?;
         if is_new {
-            let current = Place::new(Box::new(self.folder()));
+            let current = LogDir::new(Box::new(self.folder()));
             if let Some(members) = members {
                 current.replace(meta::CONFIGURATION, &members.encode_to_vec())?;
             }

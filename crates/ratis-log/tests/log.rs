@@ -189,7 +189,7 @@ fn a_segment_without_its_header_was_never_used() {
 }
 
 #[test]
-fn damage_in_the_middle_is_refused() {
+fn corruption_in_the_middle_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     let mut opened = open(&disk, small_segments()).unwrap();
@@ -199,9 +199,9 @@ fn damage_in_the_middle_is_refused() {
         let path = current(folder.path()).join(name);
         let whole = fs::read(&path).unwrap();
         for at in 8..whole.len() / 2 {
-            let mut damaged = whole.clone();
-            damaged[at] ^= 0x40;
-            fs::write(&path, &damaged).unwrap();
+            let mut corrupt = whole.clone();
+            corrupt[at] ^= 0x40;
+            fs::write(&path, &corrupt).unwrap();
             let error = open(&disk, small_segments()).err().unwrap();
             assert!(matches!(&error, LogError::Corrupt { path: p, .. } if *p == path), "{error}");
         }
@@ -319,7 +319,7 @@ fn bulk_bytes_stay_out_of_the_log_but_their_size_is_noted() {
 }
 
 #[test]
-fn the_first_entry_of_a_ring_of_one_has_the_bytes_that_ratis_writes() {
+fn the_first_entry_of_a_raft_group_of_one_has_the_bytes_that_ratis_writes() {
     let address = |port: u16| format!("127.0.0.1:{port}");
     let peer = RaftPeerProto {
         id: Bytes::from_static(b"5c1c9d35-7fd2-4b1b-a0ba-f0c1d1b6a0a1"),
@@ -497,7 +497,7 @@ impl Random {
 }
 
 #[test]
-fn whatever_happens_to_a_segment_it_gives_a_prefix_or_a_refusal() {
+fn whatever_happens_to_a_segment_it_gives_a_prefix_or_a_rejection() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::open(folder.path()).unwrap();
     let mut opened = open(&disk, LogSettings::default()).unwrap();
@@ -505,28 +505,28 @@ fn whatever_happens_to_a_segment_it_gives_a_prefix_or_a_refusal() {
     opened.log.close();
     let path = current(folder.path()).join("log_inprogress_0");
     let whole = fs::read(&path).unwrap();
-    let (mut prefixes, mut refusals) = (0, 0);
+    let (mut prefixes, mut rejections) = (0, 0);
     for seed in 1..400_u64 {
         let mut random = Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
-        let mut damaged = whole.clone();
+        let mut corrupt = whole.clone();
         match random.below(4) {
             0 => {
-                let at = random.below(damaged.len());
-                damaged[at] ^= 1 << random.below(8);
+                let at = random.below(corrupt.len());
+                corrupt[at] ^= 1 << random.below(8);
             }
-            1 => damaged.truncate(random.below(damaged.len())),
+            1 => corrupt.truncate(random.below(corrupt.len())),
             2 => {
-                let at = random.below(damaged.len());
-                let end = (at + random.below(2_000)).min(damaged.len());
-                damaged[at..end].fill(0);
+                let at = random.below(corrupt.len());
+                let end = (at + random.below(2_000)).min(corrupt.len());
+                corrupt[at..end].fill(0);
             }
             _ => {
-                let at = random.below(damaged.len());
+                let at = random.below(corrupt.len());
                 let noise: Vec<u8> = (0..50).map(|_| random.below(256) as u8).collect();
-                damaged.splice(at.., noise);
+                corrupt.splice(at.., noise);
             }
         }
-        fs::write(&path, &damaged).unwrap();
+        fs::write(&path, &corrupt).unwrap();
         match open(&disk, LogSettings::default()) {
             Ok(opened) => {
                 let next = opened.found.next;
@@ -534,9 +534,9 @@ fn whatever_happens_to_a_segment_it_gives_a_prefix_or_a_refusal() {
                 opened.log.close();
                 prefixes += 1;
             }
-            Err(LogError::Corrupt { .. }) => refusals += 1,
+            Err(LogError::Corrupt { .. }) => rejections += 1,
             Err(error) => panic!("seed {seed}: {error}"),
         }
     }
-    assert!(prefixes > 50 && refusals > 50, "{prefixes} {refusals}");
+    assert!(prefixes > 50 && rejections > 50, "{prefixes} {rejections}");
 }

@@ -10,12 +10,12 @@ use crate::frames::{BulkPath, Messages};
 use crate::gather;
 
 /// An open call; dropping it ends the call.
-pub struct Call<T, R> {
+pub struct StreamingCall<T, R> {
     requests: mpsc::UnboundedSender<T>,
     replies: Messages<R>,
 }
 
-impl<T: Message + 'static, R: Message + Default> Call<T, R> {
+impl<T: Message + 'static, R: Message + Default> StreamingCall<T, R> {
     /// Opens a call with its first request: Java's servers say nothing before they have one.
     ///
     /// # Errors

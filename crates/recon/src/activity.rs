@@ -30,9 +30,9 @@ pub fn catalog_routes() -> Router<Arc<Cluster>> {
 async fn activity(State(cluster): State<Arc<Cluster>>) -> Reply {
     let snapshot = cluster.snapshot().await?;
     let (storage, inventory) = snapshot.block_layer()?;
-    let (repair, leaving, sent, purged, scans) = join5(
+    let (repair, decommissioning, sent, purged, scans) = join5(
         repair(storage, inventory),
-        leaving(storage, inventory),
+        decommissioning(storage, inventory),
         inventory.bean("SCMBlockDeletingService"),
         purged_keys(&cluster, &snapshot),
         cluster.scans(&storage.datanodes),
@@ -41,7 +41,7 @@ async fn activity(State(cluster): State<Arc<Cluster>>) -> Reply {
     let pending = inventory.deletions.unwrap_or_default();
     Ok(reply::json(&json!({
         "repair": repair?,
-        "leaving": leaving,
+        "leaving": decommissioning,
         "deletion": {
             "purgedKeys": purged,
             "pendingBlocks": pending.total_block_count(),
@@ -82,7 +82,7 @@ async fn repair(storage: &Storage, inventory: &Inventory) -> anyhow::Result<Valu
     }))
 }
 
-async fn leaving(storage: &Storage, inventory: &Inventory) -> Vec<Value> {
+async fn decommissioning(storage: &Storage, inventory: &Inventory) -> Vec<Value> {
     let mut explained = Vec::new();
     for node in &storage.datanodes {
         if matches!(node.operational_state, "DECOMMISSIONING" | "ENTERING_MAINTENANCE") {

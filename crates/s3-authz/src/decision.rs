@@ -1,6 +1,6 @@
 //! The decision.
 
-use s3_policy::{Policy, Question, Verdict};
+use s3_policy::{AccessRequest, Policy, Verdict};
 
 use crate::{AccessModel, Action, Grant, Object, Permission, Request, Scope};
 
@@ -123,15 +123,15 @@ fn is_owner(request: &Request<'_>) -> bool {
 }
 
 fn verdict(policy: &Policy, bucket: &str, scope: Scope<'_>, request: &Request<'_>) -> Verdict {
-    let question = Question {
+    let question = AccessRequest {
         action: request.action.name(),
         resource: &scope.arn(bucket),
         caller: request.principal.user,
         context: request.context,
     };
     match scope {
-        Scope::Bucket | Scope::Key(_) => policy.judge(&question),
-        Scope::Prefix(_) => policy.judge_all_below(&question),
+        Scope::Bucket | Scope::Key(_) => policy.evaluate(&question),
+        Scope::Prefix(_) => policy.evaluate_all_below(&question),
     }
 }
 

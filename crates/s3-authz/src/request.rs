@@ -1,6 +1,6 @@
 //! The facts that a decision is made from.
 
-use s3_policy::{ARN, Context, Policy, Question, Verdict};
+use s3_policy::{ARN, AccessRequest, Context, Policy, Verdict};
 
 use crate::{Action, Grant};
 
@@ -28,11 +28,11 @@ pub struct Principal<'a> {
 
 impl Principal<'_> {
     /// What the user's policies and the session policy say of an action outside S3, such as `iam:PutUserPolicy`.
-    pub fn verdict(&self, question: &Question<'_>) -> Verdict {
-        if self.session_policy.is_some_and(|policy| policy.judge(question) != Verdict::Allow) {
+    pub fn verdict(&self, question: &AccessRequest<'_>) -> Verdict {
+        if self.session_policy.is_some_and(|policy| policy.evaluate(question) != Verdict::Allow) {
             return Verdict::Deny;
         }
-        let verdicts = self.policies.iter().map(|policy| policy.judge(question));
+        let verdicts = self.policies.iter().map(|policy| policy.evaluate(question));
         verdicts.fold(Verdict::Silent, Verdict::and)
     }
 }

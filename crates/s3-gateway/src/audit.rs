@@ -6,7 +6,7 @@ use ozone_daemon::audit::Entry;
 use s3s::S3Error;
 
 use crate::http::operation::Operation;
-use crate::place::Place;
+use crate::resource::Resource;
 
 /// What Java calls its calls; others have our names.
 const ACTIONS: [(Operation, &str); 23] = [
@@ -48,14 +48,14 @@ pub fn begin(
     action: &str,
     user: Option<&str>,
     remote: Option<IpAddr>,
-    places: &[Place],
+    resources: &[Resource],
     id: &str,
 ) -> Entry {
     let mut parameters = serde_json::Map::new();
-    if let Some(first) = places.first().filter(|first| !first.bucket.is_empty()) {
+    if let Some(first) = resources.first().filter(|first| !first.bucket.is_empty()) {
         parameters.insert("bucket".to_owned(), format!("[{}]", first.bucket).into());
         let keys: Vec<&str> =
-            places.iter().map(|place| &*place.key).filter(|key| !key.is_empty()).collect();
+            resources.iter().map(|resource| &*resource.key).filter(|key| !key.is_empty()).collect();
         if !keys.is_empty() {
             let shown = keys[..keys.len().min(KEYS_MAX)].join(", ");
             parameters.insert("path".to_owned(), format!("[{shown}]").into());
@@ -89,12 +89,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_told_as_by_java() {
-        let places = ["k\"1", "k2"].map(|key| Place { bucket: "b".into(), key: key.into() });
-        let entry = begin(&action(Operation::GetObject), Some("alice"), None, &places[..1], "7");
+    fn a_call_is_reported_as_by_java() {
+        let resources = ["k\"1", "k2"].map(|key| Resource { bucket: "b".into(), key: key.into() });
+        let entry = begin(&action(Operation::GetObject), Some("alice"), None, &resources[..1], "7");
         assert_eq!(entry.operation, "GET_KEY");
         assert_eq!(entry.parameters, r#""bucket":"[b]","path":"[k\"1]","x-amz-request-id":"7""#);
-        let many = begin("MULTI_DELETE", None, None, &places, "8");
+        let many = begin("MULTI_DELETE", None, None, &resources, "8");
         assert!(many.parameters.contains(r#""path":"[k\"1, k2]""#), "{}", many.parameters);
         assert_eq!(action(Operation::PutBucketCors), "PUT_BUCKET_CORS");
     }

@@ -16,7 +16,7 @@ use crate::audit;
 use crate::http::context::RequestContext;
 use crate::http::operation::Operation;
 use crate::notify::events::{self, Origin};
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::service::Service;
 
 /// A request without its parsed input.
@@ -35,7 +35,7 @@ pub struct Invocation {
     started: Instant,
     audit_entry: Option<Entry>,
     /// The subjects and the origin of its events, if any webhook is configured.
-    notification: Option<(Vec<Place>, Origin)>,
+    notification: Option<(Vec<Resource>, Origin)>,
 }
 
 /// Separates a request's input from the rest.
@@ -57,26 +57,26 @@ fn origin(head: &RequestHead) -> Origin {
 }
 
 impl Service {
-    /// Authorizes a request for the buckets and keys in `places`. A rejected request is counted and
+    /// Authorizes a request for the buckets and keys in `resources`. A rejected request is counted and
     /// audited here.
     pub(crate) async fn before_handler(
         &self,
         operation: Operation,
         head: &mut RequestHead,
         input: &Input,
-        places: Vec<Place>,
+        resources: Vec<Resource>,
     ) -> S3Result<Invocation> {
         RequestContext::begin(head, operation)?;
         let invocation = Invocation {
             operation,
             request_id: RequestContext::id_of(&head.extensions),
             started: Instant::now(),
-            audit_entry: self.audit_entry(operation, head, &places),
-            notification: (!self.webhooks.is_empty()).then(|| (places.clone(), origin(head))),
+            audit_entry: self.audit_entry(operation, head, &resources),
+            notification: (!self.webhooks.is_empty()).then(|| (resources.clone(), origin(head))),
         };
-        let mut admitted = self.admit(operation, head, input, &places).await;
+        let mut admitted = self.admit(operation, head, input, &resources).await;
         if admitted.is_ok() {
-            admitted = self.check_object_name(operation, head, places.first()).await;
+            admitted = self.check_object_name(operation, head, resources.first()).await;
         }
         match admitted {
             Ok(()) => Ok(invocation),
@@ -100,8 +100,8 @@ impl Service {
         }
         match (outcome, notification) {
             (Err(error), _) => error.set_request_id(&*request_id),
-            (Ok(output), Some((places, origin))) => {
-                self.tell(&places, events::of(&places, output), &origin).await;
+            (Ok(output), Some((resources, origin))) => {
+                self.publish_events(&resources, events::of(&resources, output), &origin).await;
             }
             (Ok(_), None) => {}
         }
@@ -112,12 +112,12 @@ impl Service {
         &self,
         operation: Operation,
         head: &RequestHead,
-        places: &[Place],
+        resources: &[Resource],
     ) -> Option<Entry> {
         self.audit.as_ref()?;
         // `CreateBucket` has no place, because its bucket does not exist yet.
-        let named = [Place::of(&head.uri, &head.headers, &self.settings.domains)];
-        let places = if places.is_empty() { &named } else { places };
-        Some(RequestContext::of(&head.extensions).audit_entry(&audit::action(operation), places))
+        let named = [Resource::of(&head.uri, &head.headers, &self.settings.domains)];
+        let resources = if resources.is_empty() { &named } else { resources };
+        Some(RequestContext::of(&head.extensions).audit_entry(&audit::action(operation), resources))
     }
 }

@@ -22,7 +22,7 @@ mod metrics;
 mod notify;
 mod pages;
 pub mod parsers;
-mod place;
+mod resource;
 mod service;
 mod settings;
 mod sse;
@@ -41,9 +41,9 @@ use ozone_http::{HttpServer, Limits, Ports};
 
 pub use crate::authn::signature::sign;
 pub use crate::authz::explain;
-use crate::http::server::Door;
+use crate::http::server::Server;
 use crate::notify::webhooks::Webhooks;
-use crate::sse::master_keys::Masters;
+use crate::sse::master_keys::KeyProvider;
 use metrics::Metrics;
 use service::Service;
 use settings::Settings;
@@ -100,16 +100,22 @@ impl Gateway {
                 .await;
         let pages = pages.context("failed to start the admin HTTP server of the S3 gateway")?;
         let webhooks = Webhooks::start(conf)?;
-        let service =
-            Service::new(client, settings, Masters::load(conf)?, audit.clone(), metrics, webhooks);
-        let door = Arc::new(Door::new(service, audit)?);
+        let service = Service::new(
+            client,
+            settings,
+            KeyProvider::load(conf)?,
+            audit.clone(),
+            metrics,
+            webhooks,
+        );
+        let http_server = Arc::new(Server::new(service, audit)?);
         if !address.ip().is_loopback() && !is_guarded {
             tracing::warn!(
                 "S3 signatures are not checked: any client that reaches port {} can act as any user; set ozonide.s3.access.control=true to require authentication",
                 address.port()
             );
         }
-        let server = HttpServer::serve_router(ports, door.router(), LIMITS);
+        let server = HttpServer::serve_router(ports, http_server.router(), LIMITS);
         Ok(Self { address, secure_address, server, pages, checks_keys: is_guarded })
     }
 

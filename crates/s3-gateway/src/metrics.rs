@@ -57,7 +57,7 @@ pub struct Transfers {
 /// Counts of one gateway.
 pub struct Metrics {
     /// By operation: where it is counted. Some operations share a name.
-    places: Vec<usize>,
+    slots: Vec<usize>,
     outcomes: Vec<(String, Outcomes)>,
     pub gets: Transfers,
     pub puts: Transfers,
@@ -70,7 +70,7 @@ impl Metrics {
     /// Of all operations.
     pub fn new() -> Self {
         let mut outcomes: Vec<(String, Outcomes)> = Vec::new();
-        let place = |operation: &Operation| {
+        let slot = |operation: &Operation| {
             let name = name_of(*operation);
             let known = outcomes.iter().position(|(known, _)| *known == name);
             known.unwrap_or_else(|| {
@@ -78,14 +78,14 @@ impl Metrics {
                 outcomes.len() - 1
             })
         };
-        let places = Operation::ALL.iter().map(place).collect();
+        let slots = Operation::ALL.iter().map(slot).collect();
         let (gets, puts, copies, listed_keys) = Default::default();
-        Self { places, outcomes, gets, puts, copies, listed_keys }
+        Self { slots, outcomes, gets, puts, copies, listed_keys }
     }
 
     /// A call has ended. Data may still be on their way to the client.
     pub fn ended(&self, operation: Operation, took: Duration, has_failed: bool) {
-        let (_, outcomes) = &self.outcomes[self.places[operation as usize]];
+        let (_, outcomes) = &self.outcomes[self.slots[operation as usize]];
         let timer = if has_failed { &outcomes.failed } else { &outcomes.succeeded };
         timer.took(took);
     }

@@ -126,11 +126,11 @@ impl Secrets {
     async fn make(&self, caller: Caller, user: Option<String>, headers: &HeaderMap) -> Response {
         let user = match self.owner(caller, user).await {
             Ok(user) => user,
-            Err(refusal) => return *refusal,
+            Err(rejection) => return *rejection,
         };
         let made = match self.client.get_s3_secret(&user).await {
             Ok(made) => made,
-            Err(error) => return refused(&error),
+            Err(error) => return error_page(&error),
         };
         let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
         if accepted.is_some_and(|accepted| accepted.contains("json")) {
@@ -149,16 +149,16 @@ impl Secrets {
     async fn revoke(&self, caller: Caller, user: Option<String>) -> Response {
         let user = match self.owner(caller, user).await {
             Ok(user) => user,
-            Err(refusal) => return *refusal,
+            Err(rejection) => return *rejection,
         };
         match self.client.revoke_s3_secret(&user).await {
             Ok(()) => StatusCode::OK.into_response(),
-            Err(error) => refused(&error),
+            Err(error) => error_page(&error),
         }
     }
 }
 
-fn refused(error: &ClientError) -> Response {
+fn error_page(error: &ClientError) -> Response {
     let code = match error.status() {
         Some(Status::S3SecretAlreadyExists) => StatusCode::BAD_REQUEST,
         Some(Status::S3SecretNotFound) => StatusCode::NOT_FOUND,

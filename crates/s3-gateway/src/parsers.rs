@@ -17,7 +17,7 @@ use crate::authz::grants::{self, Owners};
 use crate::http::chunked::{Trailers, decode};
 use crate::http::operation::{Operation, Payload};
 use crate::http::{conditions, xml};
-use s3_policy::{Policy, Question};
+use s3_policy::{AccessRequest, Policy};
 
 /// A body in chunks, which comes in pieces of any length.
 pub fn body(data: &[u8], piece: usize) {
@@ -46,13 +46,13 @@ pub fn text(text: &str) {
     let context = BTreeMap::from([("aws:username".to_owned(), vec!["alice".to_owned()])]);
     for of_user in [false, true] {
         if let Ok(policy) = Policy::read(text, of_user) {
-            let question = Question {
+            let question = AccessRequest {
                 action: "s3:GetObject",
                 resource: "arn:aws:s3:::b/k",
                 caller: Some("alice"),
                 context: &context,
             };
-            policy.judge(&question);
+            policy.evaluate(&question);
             let _ = (policy.is_public(), policy.is_within("b"));
         }
     }

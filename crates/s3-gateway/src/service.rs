@@ -14,14 +14,14 @@ use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::authn::caller::Caller;
 use crate::authz::cache::KnownBuckets;
 use crate::http::context::RequestContext;
-use crate::http::memory_budget::Room;
+use crate::http::memory_budget::MemoryBudget;
 use crate::http::operation::Operation;
 use crate::invocation::{self, Output};
 use crate::metrics::Metrics;
 use crate::notify::webhooks::Webhooks;
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::settings::Settings;
-use crate::sse::master_keys::Masters;
+use crate::sse::master_keys::KeyProvider;
 
 /// Answers S3 calls about the buckets of one volume.
 #[derive(Clone)]
@@ -29,11 +29,11 @@ pub struct Service {
     client: OzoneClient,
     pub settings: Arc<Settings>,
     pub buckets: KnownBuckets,
-    pub masters: Arc<Masters>,
+    pub key_provider: Arc<KeyProvider>,
     pub audit: Option<Arc<AuditLog>>,
     pub metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
-    pub room: Room,
+    pub budget: MemoryBudget,
     pub md5_lanes: Lanes<Md5State>,
 }
 
@@ -42,15 +42,27 @@ impl Service {
     pub fn new(
         client: OzoneClient,
         settings: Settings,
-        masters: Masters,
+        key_provider: KeyProvider,
         audit: Option<Arc<AuditLog>>,
         metrics: Arc<Metrics>,
         webhooks: Webhooks,
     ) -> Self {
-        let (buckets, room) = (KnownBuckets::new(&settings.volume), Room::new(settings.data_bytes));
-        let (settings, masters, webhooks) = (settings.into(), masters.into(), webhooks.into());
+        let (buckets, budget) =
+            (KnownBuckets::new(&settings.volume), MemoryBudget::new(settings.data_bytes));
+        let (settings, key_provider, webhooks) =
+            (settings.into(), key_provider.into(), webhooks.into());
         let md5_lanes = Lanes::default();
-        Self { client, settings, buckets, masters, audit, metrics, webhooks, room, md5_lanes }
+        Self {
+            client,
+            settings,
+            buckets,
+            key_provider,
+            audit,
+            metrics,
+            webhooks,
+            budget,
+            md5_lanes,
+        }
     }
 
     /// The volume of all buckets.
@@ -110,19 +122,19 @@ pub fn date(time: &Timestamp) -> S3Result<DateTime<FixedOffset>> {
 /// What calls do. In brackets is what each is about; it must be what s3s has found in the request, so that nobody gets in with the
 /// rights for another bucket.
 macro_rules! serve {
-    (@places $input:ident) => {
+    (@resources $input:ident) => {
         Vec::new()
     };
-    (@places $input:ident [bucket]) => {
-        vec![Place { bucket: $input.bucket.clone(), key: String::new() }]
+    (@resources $input:ident [bucket]) => {
+        vec![Resource { bucket: $input.bucket.clone(), key: String::new() }]
     };
-    (@places $input:ident [bucket, key]) => {
-        vec![Place { bucket: $input.bucket.clone(), key: $input.key.clone() }]
+    (@resources $input:ident [bucket, key]) => {
+        vec![Resource { bucket: $input.bucket.clone(), key: $input.key.clone() }]
     };
-    (@places $input:ident [bucket, keys]) => {{
+    (@resources $input:ident [bucket, keys]) => {{
         let objects = $input.delete.objects.iter();
-        let place = |key: &String| Place { bucket: $input.bucket.clone(), key: key.clone() };
-        objects.map(|object| place(&object.key)).collect()
+        let resource = |key: &String| Resource { bucket: $input.bucket.clone(), key: key.clone() };
+        objects.map(|object| resource(&object.key)).collect()
     }};
     ($($operation:ident: $name:ident($input:ty) -> $output:ty $([$($part:ident),*])?;)*) => {
         #[async_trait]
@@ -133,9 +145,9 @@ macro_rules! serve {
                     request: S3Request<$input>,
                 ) -> S3Result<S3Response<$output>> {
                     let (mut head, input) = invocation::split(request);
-                    let places = serve!(@places input $([$($part),*])?);
+                    let resources = serve!(@resources input $([$($part),*])?);
                     let invocation =
-                        self.before_handler(Operation::$operation, &mut head, &input, places).await?;
+                        self.before_handler(Operation::$operation, &mut head, &input, resources).await?;
                     let mut result = self.$name(head.map_input(|()| input)).await;
                     let outcome = result.as_mut().map(|response| &mut response.output as &mut Output);
                     self.after_handler(invocation, outcome).await;

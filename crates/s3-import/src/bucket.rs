@@ -4,7 +4,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use http::{Method, StatusCode};
 
 use crate::listing::Listing;
-use crate::store::{Call, Store, header, status_of};
+use crate::store::{S3Request, Store, header, status_of};
 use crate::{Import, Run};
 
 /// The `Date` header has whole seconds, and takes time to arrive.
@@ -37,7 +37,7 @@ pub(crate) struct Buckets {
 
 /// How far the clock of a store is ahead of the local one.
 async fn clock_lead(store: &Store) -> anyhow::Result<TimeDelta> {
-    let response = store.exchange(&Call::new(Method::HEAD, ""), None).await?;
+    let response = store.exchange(&S3Request::new(Method::HEAD, ""), None).await?;
     let date = header(response.headers(), "date").map(DateTime::parse_from_rfc2822);
     Ok(date.and_then(Result::ok).map(|date| date.to_utc() - Utc::now()).unwrap_or_default())
 }
@@ -50,7 +50,7 @@ impl Buckets {
             Err(error) if status_of(&error) == Some(StatusCode::FORBIDDEN) => None,
             locks => Some(locks?.is_some_and(|it| it.contains("<ObjectLockEnabled>Enabled"))),
         };
-        let target_exists = match target.send(&Call::new(Method::HEAD, "")).await {
+        let target_exists = match target.send(&S3Request::new(Method::HEAD, "")).await {
             Ok(_) => true,
             // A user who may not list the bucket may still write to it.
             Err(error) => status_of(&error).ok_or(error)? != StatusCode::NOT_FOUND,
@@ -77,10 +77,10 @@ impl Run<'_> {
     /// Creates the target if it is missing, and enables versioning if the source has it.
     pub(crate) async fn prepare_target(&self) -> anyhow::Result<()> {
         let Import { source, target, .. } = self.import;
-        let put = |name| Call::new(Method::PUT, "").with(name, "");
+        let put = |name| S3Request::new(Method::PUT, "").with(name, "");
         if !self.buckets.target_exists {
             let tags = source.setting("tagging").await?;
-            let mut create = Call::new(Method::PUT, "");
+            let mut create = S3Request::new(Method::PUT, "");
             if self.buckets.has_locks == Some(true) {
                 create.headers.insert("x-amz-bucket-object-lock-enabled", "true".parse()?);
             }

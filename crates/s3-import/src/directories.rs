@@ -6,7 +6,7 @@ use http::{HeaderMap, Method, StatusCode};
 
 use crate::listing::Version;
 use crate::retry;
-use crate::store::{Call, Store, status_of};
+use crate::store::{S3Request, Store, status_of};
 
 /// Directories that are remembered. One that is forgotten is looked up again.
 const SEEN_MAX: usize = 100_000;
@@ -35,7 +35,7 @@ pub(crate) fn has_user_metadata(headers: &HeaderMap) -> bool {
 
 /// The directory as an object, if it has user metadata.
 pub(crate) async fn with_metadata(store: &Store, key: &str) -> anyhow::Result<Option<Version>> {
-    match retry::on_failure(async || store.head(&Call::new(Method::HEAD, key)).await).await {
+    match retry::on_failure(async || store.head(&S3Request::new(Method::HEAD, key)).await).await {
         Ok(headers) => Ok(has_user_metadata(&headers).then(|| Version {
             key: key.to_owned(),
             etag: Some(String::new()),

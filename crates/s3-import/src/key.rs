@@ -8,7 +8,7 @@ use crate::directories::has_user_metadata;
 use crate::history::{self, Stored};
 use crate::listing::{Listing, Version};
 use crate::properties::Properties;
-use crate::store::{Call, Rejected, header};
+use crate::store::{Rejected, S3Request, header};
 use crate::{Outcome, Run, retry};
 
 impl Run<'_> {
@@ -32,7 +32,7 @@ impl Run<'_> {
     /// The current version, without its time.
     async fn target_object(&self, key: &str) -> anyhow::Result<Option<Stored>> {
         let mut version = Version { key: key.to_owned(), ..Version::default() };
-        let headers = match self.import.target.head(&Call::new(Method::HEAD, key)).await {
+        let headers = match self.import.target.head(&S3Request::new(Method::HEAD, key)).await {
             Ok(headers) => headers,
             Err(error) => {
                 return match error.downcast_ref::<Rejected>() {

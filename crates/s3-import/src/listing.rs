@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use roxmltree::{Document, Node};
 
 use crate::retry;
-use crate::store::{Call, Store, field};
+use crate::store::{S3Request, Store, field};
 
 /// Rows of a page when one key is looked up: the others only share its prefix.
 const LOOKUP_ROWS: &str = "100";
@@ -47,12 +47,12 @@ impl Version {
         self.id.as_ref().map_or_else(|| text.to_owned(), |id| format!("version {id}: {text}"))
     }
 
-    pub fn call(&self, method: Method) -> Call {
-        Call::new(method, &self.key).with("versionId", self.id.as_deref())
+    pub fn call(&self, method: Method) -> S3Request {
+        S3Request::new(method, &self.key).with("versionId", self.id.as_deref())
     }
 
     /// A request that fails if the object was replaced since it was listed.
-    pub fn call_unchanged(&self, method: Method) -> anyhow::Result<Call> {
+    pub fn call_unchanged(&self, method: Method) -> anyhow::Result<S3Request> {
         let mut call = self.call(method);
         if let Some(etag) = self.etag.as_ref().filter(|it| !it.is_empty() && !self.is_directory()) {
             call.headers.insert(IF_MATCH, format!("\"{etag}\"").parse()?);
@@ -142,7 +142,7 @@ impl<'a> Listing<'a> {
             && let Some(markers) = self.next.take()
         {
             let (kind, value) = if self.versioned { ("versions", "") } else { ("list-type", "2") };
-            let call = Call::new(Method::GET, "")
+            let call = S3Request::new(Method::GET, "")
                 .with(kind, value)
                 .with("prefix", self.prefix)
                 .with("max-keys", self.rows_max)

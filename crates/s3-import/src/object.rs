@@ -14,7 +14,7 @@ use roxmltree::Document;
 use crate::history::SOURCE_ETAG;
 use crate::listing::Version;
 use crate::properties::{ENCRYPTION, Properties, is_java_ozone};
-use crate::store::{Call, Payload, field, header, status_of};
+use crate::store::{Payload, S3Request, field, header, status_of};
 use crate::{Run, retry};
 
 /// S3's limits: of every part but the last, and of the parts of an upload.
@@ -70,7 +70,7 @@ impl Run<'_> {
         version: &Version,
         current: Option<&str>,
     ) -> anyhow::Result<()> {
-        let mut call = Call::new(Method::DELETE, &version.key);
+        let mut call = S3Request::new(Method::DELETE, &version.key);
         if let Some(etag) = current.filter(|etag| !etag.is_empty()) {
             call.headers.insert(IF_MATCH, format!("\"{etag}\"").parse()?);
         }
@@ -117,12 +117,14 @@ impl Run<'_> {
     async fn target_can_encrypt(&self, key: &str) -> anyhow::Result<bool> {
         let target = &self.import.target;
         let probe = self.target_can_encrypt.get_or_try_init(|| async {
-            let mut create = Call::new(Method::POST, key).with("uploads", "");
+            let mut create = S3Request::new(Method::POST, key).with("uploads", "");
             create.headers.insert(ENCRYPTION, "AES256".parse()?);
             match target.text(&create).await {
                 Ok(response) => {
                     let id = xml_field(&response, "UploadId")?;
-                    target.text(&Call::new(Method::DELETE, key).with("uploadId", &*id)).await?;
+                    target
+                        .text(&S3Request::new(Method::DELETE, key).with("uploadId", &*id))
+                        .await?;
                     Ok(true)
                 }
                 Err(error) if status_of(&error) == Some(StatusCode::NOT_IMPLEMENTED) => Ok(false),
@@ -135,8 +137,8 @@ impl Run<'_> {
 
 impl Transfer<'_> {
     /// The request that creates the copy. `keeps_etag` is whether it will have the source's ETag by its data alone.
-    async fn create(&self, method: Method, keeps_etag: bool) -> anyhow::Result<Call> {
-        let mut call = Call::new(method, &self.version.key);
+    async fn create(&self, method: Method, keeps_etag: bool) -> anyhow::Result<S3Request> {
+        let mut call = S3Request::new(method, &self.version.key);
         call.headers = self.properties.request_headers()?;
         let default_encryption = self.run.buckets.target_encryption.as_deref();
         let keeps_etag = keeps_etag && !default_encryption.is_some_and(|it| it.contains("aws:kms"));
@@ -181,7 +183,7 @@ impl Transfer<'_> {
         let keeps_etag = self.md5.is_some() && matches!(split, Split::Parts(_)) && !has_java_etag;
         let create = self.create(Method::POST, keeps_etag).await?.with("uploads", "");
         let id = xml_field(&target.text(&create).await?, "UploadId")?;
-        let upload = |method| Call::new(method, &self.version.key).with("uploadId", &*id);
+        let upload = |method| S3Request::new(method, &self.version.key).with("uploadId", &*id);
         let result = async {
             let parts = self.copy_parts(split, &upload(Method::PUT)).await?;
             if let Split::Parts(_) = split {
@@ -206,7 +208,7 @@ impl Transfer<'_> {
         result
     }
 
-    async fn copy_parts(&self, split: Split, upload: &Call) -> anyhow::Result<Vec<Piped>> {
+    async fn copy_parts(&self, split: Split, upload: &S3Request) -> anyhow::Result<Vec<Piped>> {
         let size = self.version.size;
         let count = match split {
             Split::Parts(count) => count.into(),
@@ -263,8 +265,8 @@ impl Transfer<'_> {
     /// Uploads what the source returns, if `check` accepts its length.
     async fn pipe(
         &self,
-        get: &Call,
-        put: &Call,
+        get: &S3Request,
+        put: &S3Request,
         check: impl Fn(u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<Piped> {
         retry::while_throttled(async || {

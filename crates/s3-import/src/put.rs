@@ -6,7 +6,7 @@ use http::Method;
 use http_body_util::{BodyExt, Full};
 use roxmltree::Document;
 
-use crate::store::{Call, Payload, Store, body_text, error_in, field, header};
+use crate::store::{Payload, S3Request, Store, body_text, error_in, field, header};
 
 fn payload(data: Bytes) -> Payload {
     let length = data.len() as u64;
@@ -19,7 +19,8 @@ impl Store {
     /// # Errors
     /// The request failed or was rejected.
     pub async fn put(&self, path: &str, data: Bytes) -> anyhow::Result<()> {
-        let response = self.attempt(&Call::new(Method::PUT, path), Some(payload(data))).await?;
+        let response =
+            self.attempt(&S3Request::new(Method::PUT, path), Some(payload(data))).await?;
         body_text(response).await.map(drop)
     }
 
@@ -28,14 +29,14 @@ impl Store {
     /// # Errors
     /// A request failed or was rejected.
     pub async fn put_parts(&self, path: &str, parts: &[Bytes]) -> anyhow::Result<()> {
-        let create = Call::new(Method::POST, path).with("uploads", "");
+        let create = S3Request::new(Method::POST, path).with("uploads", "");
         let text = body_text(self.attempt(&create, None).await?).await?;
         let id = field(Document::parse(&text)?.root_element(), "UploadId").map(str::to_owned);
         let id = id.context("the response has no UploadId")?;
         let outcome = self.send_parts(path, &id, parts).await;
         if outcome.is_err() {
             // The first error is the one to report; the upload expires if this fails too.
-            let abort = Call::new(Method::DELETE, path).with("uploadId", id.as_str());
+            let abort = S3Request::new(Method::DELETE, path).with("uploadId", id.as_str());
             drop(self.attempt(&abort, None).await);
         }
         outcome
@@ -45,7 +46,7 @@ impl Store {
         let mut listed = Vec::new();
         for (data, number) in parts.iter().zip(1_u32..) {
             let number = number.to_string();
-            let call = Call::new(Method::PUT, path)
+            let call = S3Request::new(Method::PUT, path)
                 .with("partNumber", number.as_str())
                 .with("uploadId", id);
             let response = self.attempt(&call, Some(payload(data.clone()))).await?;
@@ -55,7 +56,7 @@ impl Store {
         }
         let document =
             format!("<CompleteMultipartUpload>{}</CompleteMultipartUpload>", listed.concat());
-        let complete = Call::new(Method::POST, path).with("uploadId", id).xml(document)?;
+        let complete = S3Request::new(Method::POST, path).with("uploadId", id).xml(document)?;
         let text = body_text(self.attempt(&complete, None).await?).await?;
         match error_in(&text) {
             Some(reason) => bail!("failed to complete the upload: {reason}"),

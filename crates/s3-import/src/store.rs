@@ -53,7 +53,7 @@ pub struct Store {
 
 /// A request about a bucket, or a key of it.
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct S3Request {
     method: Method,
     path: String,
     query: Vec<String>,
@@ -111,7 +111,7 @@ pub(crate) fn field<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
     node.children().find(|child| child.tag_name().name() == name)?.text()
 }
 
-impl Call {
+impl S3Request {
     pub fn new(method: Method, key: &str) -> Self {
         let path = if key.is_empty() {
             String::new()
@@ -169,7 +169,7 @@ impl Store {
     /// The response, whatever its status.
     pub(crate) async fn exchange(
         &self,
-        call: &Call,
+        call: &S3Request,
         payload: Option<Payload>,
     ) -> anyhow::Result<Response<Incoming>> {
         self.pacer.wait().await;
@@ -203,7 +203,7 @@ impl Store {
     /// Sends a request once. An error response is a [`Rejected`].
     pub(crate) async fn attempt(
         &self,
-        call: &Call,
+        call: &S3Request,
         payload: Option<Payload>,
     ) -> anyhow::Result<Response<Incoming>> {
         let response = self.exchange(call, payload).await?;
@@ -218,16 +218,16 @@ impl Store {
     }
 
     /// A successful response; throttling is waited out.
-    pub(crate) async fn send(&self, call: &Call) -> anyhow::Result<Response<Incoming>> {
+    pub(crate) async fn send(&self, call: &S3Request) -> anyhow::Result<Response<Incoming>> {
         retry::while_throttled(async || self.attempt(call, None).await).await
     }
 
-    pub(crate) async fn head(&self, call: &Call) -> anyhow::Result<HeaderMap> {
+    pub(crate) async fn head(&self, call: &S3Request) -> anyhow::Result<HeaderMap> {
         Ok(self.send(call).await?.into_parts().0.headers)
     }
 
     /// The body of a successful response. An error can also come with status 200.
-    pub(crate) async fn text(&self, call: &Call) -> anyhow::Result<String> {
+    pub(crate) async fn text(&self, call: &S3Request) -> anyhow::Result<String> {
         retry::while_throttled(async || {
             let text = body_text(self.attempt(call, None).await?).await?;
             match error_in(&text) {
@@ -242,7 +242,7 @@ impl Store {
 
     /// A setting of the bucket; `None` if it is not set, or the store has none of this kind.
     pub(crate) async fn setting(&self, name: &str) -> anyhow::Result<Option<String>> {
-        match self.text(&Call::new(Method::GET, "").with(name, "")).await {
+        match self.text(&S3Request::new(Method::GET, "").with(name, "")).await {
             Err(error)
                 if matches!(status_of(&error).map(|it| it.as_u16()), Some(404 | 405 | 501)) =>
             {

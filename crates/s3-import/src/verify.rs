@@ -11,7 +11,7 @@ use crate::directories::has_user_metadata;
 use crate::history::{self, Stored};
 use crate::listing::{Listing, Version};
 use crate::properties::ENCRYPTION;
-use crate::store::{Call, RESPONSE_TIMEOUT, Store, status_of};
+use crate::store::{RESPONSE_TIMEOUT, S3Request, Store, status_of};
 use crate::{Outcome, Run, retry};
 
 /// The MD5 of the data of a version, as the store returns them.
@@ -122,7 +122,7 @@ impl Run<'_> {
             if self.buckets.versioned {
                 return Ok(!Listing::history_of(source, key, true).await?.is_empty());
             }
-            match source.head(&Call::new(Method::HEAD, key)).await {
+            match source.head(&S3Request::new(Method::HEAD, key)).await {
                 Err(error) if status_of(&error) == Some(StatusCode::NOT_FOUND) => Ok(false),
                 head => head.map(|_| true),
             }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::dialect::Dialect;
 use crate::pattern::Pattern;
 use crate::statement::strings;
-use crate::{Question, condition_key, keys};
+use crate::{AccessRequest, condition_key, keys};
 
 /// The shortest prefixes of address ranges that AWS does not count as public.
 const PRIVATE_IPV4_PREFIX_MIN: u32 = 8;
@@ -191,7 +191,7 @@ impl Condition {
         })
     }
 
-    fn matches(&self, actual: &str, value: &Pattern, question: &Question<'_>) -> bool {
+    fn matches(&self, actual: &str, value: &Pattern, question: &AccessRequest<'_>) -> bool {
         let wanted = value.source();
         let order = match self.kind {
             Kind::Like => return value.matches(actual, question),
@@ -216,7 +216,7 @@ impl Condition {
         order.is_some_and(|order| self.wanted.contains(&order))
     }
 
-    pub fn holds(&self, question: &Question<'_>) -> bool {
+    pub fn holds(&self, question: &AccessRequest<'_>) -> bool {
         let actual = question.context.get(&self.key).map_or(&[][..], Vec::as_slice);
         if self.kind == Kind::Null {
             return self.values.iter().any(|it| (it.source() == "true") == actual.is_empty());

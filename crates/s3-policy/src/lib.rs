@@ -52,7 +52,7 @@ impl Verdict {
 }
 
 /// What somebody wants to do.
-pub struct Question<'a> {
+pub struct AccessRequest<'a> {
     /// `s3:GetObject`.
     pub action: &'a str,
     /// `arn:aws:s3:::bucket/key`.

@@ -1,7 +1,7 @@
 //! Strings with wildcards and policy variables.
 
 use crate::dialect::Dialect;
-use crate::{Question, keys};
+use crate::{AccessRequest, keys};
 
 /// One position of a pattern whose variables are substituted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,7 +81,7 @@ impl Segment {
     }
 }
 
-fn value_of<'a>(key: &str, question: &Question<'a>) -> Option<&'a str> {
+fn value_of<'a>(key: &str, question: &AccessRequest<'a>) -> Option<&'a str> {
     if keys::is_user_name(key) {
         // A name that looks like a wildcard never had a value, and stored policies rely on that.
         return question.caller.filter(|name| !name.contains(['*', '?']));
@@ -132,7 +132,7 @@ impl Pattern {
     }
 
     /// The value of a variable is literal, whatever characters it has.
-    fn substitute(&self, question: &Question<'_>) -> Option<Vec<Token>> {
+    fn substitute(&self, question: &AccessRequest<'_>) -> Option<Vec<Token>> {
         let mut all = Vec::with_capacity(self.source.len());
         for segment in &self.segments {
             match segment {
@@ -148,7 +148,7 @@ impl Pattern {
     }
 
     /// For operators without wildcards.
-    pub fn text(&self, question: &Question<'_>) -> Option<String> {
+    pub fn text(&self, question: &AccessRequest<'_>) -> Option<String> {
         let characters = self.substitute(question)?.into_iter().map(|token| match token {
             Token::Literal(character) => character,
             Token::AnyChar => '?',
@@ -157,18 +157,18 @@ impl Pattern {
         Some(characters.collect())
     }
 
-    pub fn matches(&self, text: &str, question: &Question<'_>) -> bool {
+    pub fn matches(&self, text: &str, question: &AccessRequest<'_>) -> bool {
         self.substitute(question).is_some_and(|pattern| matches(&pattern, text))
     }
 
     /// Whether it matches every text with this prefix.
-    pub fn matches_all_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+    pub fn matches_all_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         self.substitute(question)
             .is_some_and(|it| it.last() == Some(&Token::AnyString) && matches(&it, prefix))
     }
 
     /// Whether it may match a text with this prefix. From the first wildcard on, it is assumed to.
-    pub fn may_match_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+    pub fn may_match_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         let Some(pattern) = self.substitute(question) else { return false };
         let mut pattern = pattern.into_iter();
         for character in prefix.chars() {

@@ -6,7 +6,7 @@ use crate::condition::Condition;
 use crate::dialect::{self, Dialect};
 use crate::principal::Principals;
 use crate::statement::Statement;
-use crate::{ARN, Context, POLICY_BYTES_MAX, Question, Verdict, fits, keys};
+use crate::{ARN, AccessRequest, Context, POLICY_BYTES_MAX, Verdict, fits, keys};
 
 /// The versions of the policy language, the current one first.
 pub(crate) const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
@@ -105,7 +105,7 @@ impl Policy {
     }
 
     /// The combined effect of the statements that apply.
-    fn evaluate(&self, applies: impl Fn(&Statement) -> bool) -> Verdict {
+    fn evaluate_with(&self, applies: impl Fn(&Statement) -> bool) -> Verdict {
         let of = |statements: &[Statement]| {
             let applying = statements.iter().filter(|statement| applies(statement));
             applying.map(Statement::verdict).fold(Verdict::Silent, Verdict::and)
@@ -118,16 +118,16 @@ impl Policy {
     }
 
     /// Evaluates a request.
-    pub fn judge(&self, question: &Question<'_>) -> Verdict {
-        self.evaluate(|statement| {
+    pub fn evaluate(&self, question: &AccessRequest<'_>) -> Verdict {
+        self.evaluate_with(|statement| {
             statement.resources.include(question.resource, question)
                 && statement.matches_request(question)
         })
     }
 
     /// Evaluates a request for all resources that start with the one named: denied if any may be, allowed if all are.
-    pub fn judge_all_below(&self, question: &Question<'_>) -> Verdict {
-        self.evaluate(|statement| {
+    pub fn evaluate_all_below(&self, question: &AccessRequest<'_>) -> Verdict {
+        self.evaluate_with(|statement| {
             let is_meant = match statement.allows {
                 true => statement.resources.include_all_below(question.resource, question),
                 false => statement.resources.may_include_below(question.resource, question),
@@ -138,8 +138,9 @@ impl Policy {
 
     /// Whether it may allow any action on a bucket or in it; without a name, on any bucket.
     pub fn opens(&self, bucket: Option<&str>, caller: Option<&str>) -> bool {
-        let question = &Question { action: "", resource: "", caller, context: &Context::new() };
-        let verdict = self.evaluate(|Statement { allows, resources, .. }| match bucket {
+        let question =
+            &AccessRequest { action: "", resource: "", caller, context: &Context::new() };
+        let verdict = self.evaluate_with(|Statement { allows, resources, .. }| match bucket {
             _ if !allows => false,
             None => resources.may_include_below(ARN, question),
             Some(bucket) => {
@@ -153,7 +154,7 @@ impl Policy {
     /// Whether Block Public Access counts it as public: it allows something to others than fixed users or networks.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(|statement| {
-            statement.allows_everybody()
+            statement.allows_any_principal()
                 && !statement.conditions.iter().any(Condition::restricts_callers)
         })
     }
@@ -166,6 +167,6 @@ impl Policy {
 
     /// Whether it only allows things to everybody, which needs no authentication.
     pub fn only_opens(&self) -> bool {
-        self.statements.iter().all(Statement::allows_everybody)
+        self.statements.iter().all(Statement::allows_any_principal)
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum Principals {
     /// The user that the policy is attached to.
     Holder,
     /// Anonymous callers too.
-    Everybody,
+    Wildcard,
     These(Vec<String>),
     AllBut(Vec<String>),
 }
@@ -94,7 +94,7 @@ impl Principals {
         let mut entries = entries(element)?;
         entries.retain(|(kind, _)| matches!(*kind, "AWS" | "CanonicalUser"));
         if !all_but && entries.iter().any(|(_, name)| name == "*") {
-            return Ok(Self::Everybody);
+            return Ok(Self::Wildcard);
         }
         let names = entries.iter().filter_map(|(_, name)| user_name(name, dialect));
         let names = names.map(str::to_owned).collect();
@@ -104,7 +104,7 @@ impl Principals {
     pub fn include(&self, caller: Option<&str>) -> bool {
         let is_named = |names: &[String]| names.iter().any(|name| Some(name.as_str()) == caller);
         match self {
-            Self::Holder | Self::Everybody => true,
+            Self::Holder | Self::Wildcard => true,
             Self::These(names) => is_named(names),
             Self::AllBut(names) => !is_named(names),
         }

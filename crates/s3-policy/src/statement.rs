@@ -6,7 +6,7 @@ use crate::condition::Condition;
 use crate::dialect::Dialect;
 use crate::pattern::Pattern;
 use crate::principal::Principals;
-use crate::{Question, Verdict};
+use crate::{AccessRequest, Verdict};
 
 const ELEMENTS: [&str; 9] = [
     "Sid",
@@ -55,12 +55,12 @@ impl Patterns {
         Ok(Self { patterns: strings(value, name)?.into_iter().map(parse).collect(), all_but })
     }
 
-    pub fn include(&self, text: &str, question: &Question<'_>) -> bool {
+    pub fn include(&self, text: &str, question: &AccessRequest<'_>) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(text, question)) != self.all_but
     }
 
     /// Whether it may include a text with this prefix.
-    pub fn may_include_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+    pub fn may_include_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         if self.all_but {
             return !self.patterns.iter().any(|it| it.matches_all_below(prefix, question));
         }
@@ -68,7 +68,7 @@ impl Patterns {
     }
 
     /// Whether it certainly includes every text with this prefix.
-    pub fn include_all_below(&self, prefix: &str, question: &Question<'_>) -> bool {
+    pub fn include_all_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         !self.all_but && self.patterns.iter().any(|it| it.matches_all_below(prefix, question))
     }
 }
@@ -125,13 +125,13 @@ impl Statement {
     }
 
     /// Whether principal, action and conditions match; the resource is not considered.
-    pub fn matches_request(&self, question: &Question<'_>) -> bool {
+    pub fn matches_request(&self, question: &AccessRequest<'_>) -> bool {
         self.principals.include(question.caller)
             && self.actions.include(&question.action.to_ascii_lowercase(), question)
             && self.conditions.iter().all(|condition| condition.holds(question))
     }
 
-    pub fn allows_everybody(&self) -> bool {
-        self.allows && self.principals == Principals::Everybody
+    pub fn allows_any_principal(&self) -> bool {
+        self.allows && self.principals == Principals::Wildcard
     }
 }

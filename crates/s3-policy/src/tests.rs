@@ -3,7 +3,7 @@
 use super::*;
 use serde_json::{Value, json};
 
-fn judge(
+fn evaluate(
     policy: &str,
     caller: Option<&str>,
     action: &str,
@@ -13,8 +13,9 @@ fn judge(
     let policy = Policy::read(policy, false).unwrap();
     let context = context.iter().map(|(key, value)| ((*key).to_owned(), vec![(*value).to_owned()]));
     let resource = format!("{ARN}films{key}");
-    let question = Question { action, resource: &resource, caller, context: &context.collect() };
-    policy.judge(&question)
+    let question =
+        AccessRequest { action, resource: &resource, caller, context: &context.collect() };
+    policy.evaluate(&question)
 }
 
 fn policy(effect: &str, principal: &str, more: &str) -> String {
@@ -29,11 +30,11 @@ const ALL: &str = r#"{"AWS":"*"}"#;
 #[test]
 fn a_policy_allows_what_it_names_to_those_that_it_names() {
     let open = policy("Allow", ALL, "");
-    assert_eq!(judge(&open, None, "s3:GetObject", "/open/a/b", &[]), Verdict::Allow);
+    assert_eq!(evaluate(&open, None, "s3:GetObject", "/open/a/b", &[]), Verdict::Allow);
     for (action, key) in
         [("s3:GetObject", "/a"), ("s3:PutObject", "/open/a"), ("s3:GetObject", "x/open/a")]
     {
-        assert_eq!(judge(&open, None, action, key, &[]), Verdict::Silent, "{action} {key}");
+        assert_eq!(evaluate(&open, None, action, key, &[]), Verdict::Silent, "{action} {key}");
     }
     for principal in [
         "\"alice\"",
@@ -42,19 +43,19 @@ fn a_policy_allows_what_it_names_to_those_that_it_names() {
     ] {
         let mine = policy("Allow", principal, "");
         assert_eq!(
-            judge(&mine, Some("alice"), "s3:ListBucket", "", &[]),
+            evaluate(&mine, Some("alice"), "s3:ListBucket", "", &[]),
             Verdict::Allow,
             "{principal}"
         );
         assert_eq!(
-            judge(&mine, Some("bob"), "s3:ListBucket", "", &[]),
+            evaluate(&mine, Some("bob"), "s3:ListBucket", "", &[]),
             Verdict::Silent,
             "{principal}"
         );
-        assert_eq!(judge(&mine, None, "s3:ListBucket", "", &[]), Verdict::Silent, "{principal}");
+        assert_eq!(evaluate(&mine, None, "s3:ListBucket", "", &[]), Verdict::Silent, "{principal}");
     }
     assert_eq!(
-        judge(&policy("Deny", ALL, ""), Some("alice"), "s3:ListBucket", "", &[]),
+        evaluate(&policy("Deny", ALL, ""), Some("alice"), "s3:ListBucket", "", &[]),
         Verdict::Deny
     );
 }
@@ -77,7 +78,7 @@ fn statements_have_names_of_their_own_or_none() {
 fn conditions_are_held_against_the_request() {
     let holds = |condition: &str, context: &[(&str, &str)]| {
         let policy = policy("Allow", ALL, &format!(",\"Condition\":{{{condition}}}"));
-        judge(&policy, Some("alice"), "s3:ListBucket", "", context) == Verdict::Allow
+        evaluate(&policy, Some("alice"), "s3:ListBucket", "", context) == Verdict::Allow
     };
     for (condition, right, wrong) in [
         (r#""StringEquals":{"s3:prefix":["a/","${aws:username}/"]}"#, "alice/", "b/"),
@@ -136,7 +137,7 @@ fn a_malformed_or_unsupported_policy_cannot_be_read() {
 }
 
 #[test]
-fn a_policy_is_public_if_it_opens_something_to_everybody() {
+fn a_policy_is_public_if_it_allows_something_to_any_principal() {
     let is_public = |policy: &str| Policy::read(policy, false).unwrap().is_public();
     assert!(is_public(&policy("Allow", ALL, "")));
     assert!(!is_public(&policy("Deny", ALL, "")) && !is_public(&policy("Allow", "\"alice\"", "")));
@@ -175,7 +176,7 @@ fn set(text: &str) -> String {
 }
 
 #[test]
-fn a_condition_that_strangers_can_meet_leaves_a_policy_public() {
+fn a_condition_that_any_client_can_meet_leaves_a_policy_public() {
     for (operator, key, value, is_public) in [
         ("StringEqualsIfExists", "aws:username", json!("bob"), true),
         ("ForAllValues:StringEquals", "aws:username", json!("bob"), true),
@@ -208,7 +209,8 @@ fn policy_variables_ignore_case_and_have_defaults_and_escapes() {
         ("${aws:Referer}", None, "/é*", "/éa"),
     ] {
         let policy = set(&stored("Deny", pattern, &json!({})));
-        let verdict = |key| judge(&policy, caller, "s3:GetObject", key, &[("aws:referer", "é*")]);
+        let verdict =
+            |key| evaluate(&policy, caller, "s3:GetObject", key, &[("aws:referer", "é*")]);
         assert_eq!(
             [verdict(matching), verdict(other)],
             [Verdict::Deny, Verdict::Silent],
@@ -217,16 +219,16 @@ fn policy_variables_ignore_case_and_have_defaults_and_escapes() {
     }
 }
 
-fn judge_tags(policy: &str, keys: &[&str]) -> Verdict {
+fn evaluate_tags(policy: &str, keys: &[&str]) -> Verdict {
     let keys = keys.iter().map(ToString::to_string).collect();
     let context = &Context::from([("s3:requestobjecttagkeys".to_owned(), keys)]);
-    let question = Question {
+    let question = AccessRequest {
         action: "s3:PutObject",
         resource: "arn:aws:s3:::films/a",
         caller: None,
         context,
     };
-    Policy::read(policy, false).unwrap().judge(&question)
+    Policy::read(policy, false).unwrap().evaluate(&question)
 }
 
 #[test]
@@ -240,7 +242,7 @@ fn set_operators_apply_a_negation_to_each_value() {
     ] {
         let policy =
             set(&stored("Deny", "*", &json!({operator: {"s3:RequestObjectTagKeys": "team"}})));
-        let denied = requests.map(|keys| judge_tags(&policy, keys) == Verdict::Deny);
+        let denied = requests.map(|keys| evaluate_tags(&policy, keys) == Verdict::Deny);
         assert_eq!(denied, expected, "{operator}");
     }
 }
@@ -249,14 +251,14 @@ fn set_operators_apply_a_negation_to_each_value() {
 fn arn_equals_has_wildcards() {
     let key = "s3:x-amz-server-side-encryption-aws-kms-key-id";
     let policy = set(&stored("Allow", "*", &json!({"ArnEquals": {key: "arn:aws:kms:*:1:key/a"}})));
-    let verdict = |id| judge(&policy, None, "s3:PutObject", "/a", &[(key, id)]);
+    let verdict = |id| evaluate(&policy, None, "s3:PutObject", "/a", &[(key, id)]);
     assert_eq!(verdict("arn:aws:kms:eu:1:key/a"), Verdict::Allow);
     assert_eq!(verdict("arn:aws:kms:eu:1:key/b"), Verdict::Silent);
 }
 
 #[test]
 fn a_policy_of_an_earlier_release_allows_no_more_until_it_is_set_again() {
-    let read = |policy: &str| judge(policy, Some("bob"), "s3:GetObject", "/bob/a", &[]);
+    let read = |policy: &str| evaluate(policy, Some("bob"), "s3:GetObject", "/bob/a", &[]);
     let home = stored("Allow", "${aws:UserName}/*", &json!({}));
     assert_eq!([read(&home), read(&set(&home))], [Verdict::Silent, Verdict::Allow]);
     assert_eq!(read(&home.replace("Allow", "Deny")), Verdict::Deny);
@@ -264,7 +266,10 @@ fn a_policy_of_an_earlier_release_allows_no_more_until_it_is_set_again() {
 
     let condition = json!({"ForAnyValue:StringNotEquals": {"s3:RequestObjectTagKeys": "team"}});
     let tags = stored("Deny", "*", &condition);
-    assert_eq!([judge_tags(&tags, &[]), judge_tags(&tags, &["team", "x"])], [Verdict::Deny; 2]);
+    assert_eq!(
+        [evaluate_tags(&tags, &[]), evaluate_tags(&tags, &["team", "x"])],
+        [Verdict::Deny; 2]
+    );
 
     let of_role = |effect| {
         stored(effect, "*", &json!({})).replace(r#":"*""#, r#":"arn:aws:iam::1:role/bob""#)
@@ -277,7 +282,7 @@ fn a_time_may_have_any_iso_8601_zone() {
     let after = |time| stored("Allow", "*", &json!({"DateGreaterThan": {"aws:CurrentTime": time}}));
     for time in ["2020-03-04T00:00:00+0000", "2020-03-04T01:00:00.0+01", "2020-03-04T00:00Z"] {
         let policy = set(&after(time));
-        let at = |now| judge(&policy, None, "s3:GetObject", "/a", &[("aws:currenttime", now)]);
+        let at = |now| evaluate(&policy, None, "s3:GetObject", "/a", &[("aws:currenttime", now)]);
         assert_eq!(at("2020-03-04T00:00:00Z"), Verdict::Silent, "{time}");
         assert_eq!(at("2020-03-04T00:00:01Z"), Verdict::Allow, "{time}");
     }
@@ -295,7 +300,7 @@ fn a_folder_is_denied_if_anything_in_it_may_be_and_allowed_if_all_is() {
     ] {
         let policy = Policy::read(&stored(effect, pattern, &json!({})), false).unwrap();
         let (resource, context) = ("arn:aws:s3:::films/a/", &Context::new());
-        let question = Question { action: "s3:GetObject", resource, caller: None, context };
-        assert_eq!(policy.judge_all_below(&question), expected, "{effect} {pattern}");
+        let question = AccessRequest { action: "s3:GetObject", resource, caller: None, context };
+        assert_eq!(policy.evaluate_all_below(&question), expected, "{effect} {pattern}");
     }
 }

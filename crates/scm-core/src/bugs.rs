@@ -11,7 +11,7 @@ pub enum Bug {
     /// Copies on silent datanodes are a reason to delete others.
     SilentCopiesCount,
     /// A damaged copy is as good as any.
-    DamagedCopiesCount,
+    CorruptReplicasCount,
     /// One copy too many is deleted.
     OneTooManyGoes,
     /// Surplus goes wherever it is, racks or not.
@@ -19,7 +19,7 @@ pub enum Bug {
     /// Copies are made anywhere, racks or not.
     CopiesGoToAnyRack,
     /// An order that was not carried out is never given up.
-    OrdersNeverEnd,
+    PendingOpsNeverExpire,
     /// Copies on their way do not count.
     ComingCopiesDoNotCount,
     /// A datanode counts as gone while containers still need its copies.
@@ -51,11 +51,11 @@ impl Bug {
         Self::DeadCopiesCount,
         Self::DoomedCopiesCount,
         Self::SilentCopiesCount,
-        Self::DamagedCopiesCount,
+        Self::CorruptReplicasCount,
         Self::OneTooManyGoes,
         Self::SurplusGoesFromAnyRack,
         Self::CopiesGoToAnyRack,
-        Self::OrdersNeverEnd,
+        Self::PendingOpsNeverExpire,
         Self::ComingCopiesDoNotCount,
         Self::GoesWithItsCopies,
     ];

@@ -12,14 +12,14 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::balancer::Balancer;
 use crate::block::{Deletion, IdStock};
 use crate::ledger::Ledger;
-use crate::node::{Command, Leaving, NodeIndex, Nodes};
+use crate::node::{Command, DecommissionProgress, NodeIndex, Nodes};
 use crate::pipeline::Tuning;
 use crate::recovery::{Adoption, Announcements};
 use crate::replication::Manager;
 use crate::rng::Rng;
 use crate::rules::Rules;
 use crate::safe_mode::SafeMode;
-use crate::{Call, Millis, convert};
+use crate::{Millis, ReplicatedCall, convert};
 
 /// Lines for the log in one step; there is no point in more.
 const NOTES_MAX: usize = 100;
@@ -62,11 +62,11 @@ pub struct Core {
     pub(crate) removing: FxHashMap<PipelineId, Vec<DatanodeId>>,
     pub(crate) pipelines_wanted: bool,
     /// No census of all datanodes at the end of a step before this: it takes time where there are thousands.
-    pub(crate) census_after: Millis,
+    pub(crate) next_load_scan: Millis,
     pub(crate) balancer: Balancer,
     pub(crate) tuning: Tuning,
     /// Datanodes that leave, and how far they are.
-    pub(crate) leaving: BTreeMap<DatanodeId, Leaving>,
+    pub(crate) decommissions: BTreeMap<DatanodeId, DecommissionProgress>,
     /// Bytes of containers that datanodes have sent to each other, as far as they tell.
     pub(crate) bytes_sent: u64,
     /// Copies of dead datanodes that are still to be written off.
@@ -81,7 +81,7 @@ pub struct Core {
     errors: Vec<String>,
     #[cfg(any(test, feature = "planted-bugs"))]
     pub(crate) planted: Option<crate::bugs::Bug>,
-    outbox: Vec<Call>,
+    outbox: Vec<ReplicatedCall>,
     under_way: FxHashSet<CallKey>,
     coming: BTreeMap<PipelineId, Box<hdds::Pipeline>>,
     /// The id of the last command that was queued.
@@ -100,18 +100,18 @@ enum CallKey {
     Batch(String),
 }
 
-fn key_of(call: &Call) -> Option<CallKey> {
+fn key_of(call: &ReplicatedCall) -> Option<CallKey> {
     Some(match call {
-        Call::UpdateContainerState { id, event, .. } => CallKey::Container(*id, *event),
-        Call::RestoreContainer { id, .. } => CallKey::Restore(*id),
-        Call::AddContainer(info) => {
+        ReplicatedCall::UpdateContainerState { id, event, .. } => CallKey::Container(*id, *event),
+        ReplicatedCall::RestoreContainer { id, .. } => CallKey::Restore(*id),
+        ReplicatedCall::AddContainer(info) => {
             let pipeline = info.pipeline_id.as_ref().and_then(convert::pipeline_id)?;
             CallKey::NewContainer(pipeline, info.owner.clone())
         }
-        Call::AddPipeline(wire) => CallKey::NewPipeline(convert::pipeline_id(&wire.id)?),
-        Call::UpdatePipelineState { id, state } => CallKey::PipelineState(*id, *state),
-        Call::RemovePipeline(id) => CallKey::RemovePipeline(*id),
-        Call::AllocateBatch { name, .. } => CallKey::Batch(name.clone()),
+        ReplicatedCall::AddPipeline(wire) => CallKey::NewPipeline(convert::pipeline_id(&wire.id)?),
+        ReplicatedCall::UpdatePipelineState { id, state } => CallKey::PipelineState(*id, *state),
+        ReplicatedCall::RemovePipeline(id) => CallKey::RemovePipeline(*id),
+        ReplicatedCall::AllocateBatch { name, .. } => CallKey::Batch(name.clone()),
         _ => return None,
     })
 }
@@ -145,12 +145,12 @@ impl Core {
             surplus: FxHashSet::default(),
             removing: FxHashMap::default(),
             pipelines_wanted: false,
-            census_after: 0,
+            next_load_scan: 0,
             #[cfg(any(test, feature = "planted-bugs"))]
             planted: None,
             balancer: Balancer::default(),
             tuning: Tuning::default(),
-            leaving: BTreeMap::new(),
+            decommissions: BTreeMap::new(),
             bytes_sent: 0,
             burials: Vec::new(),
             leads_since: now,
@@ -227,7 +227,7 @@ impl Core {
         self.deletion.reset();
         self.replication.reset();
         self.balancer = Balancer::default();
-        self.leaving.clear();
+        self.decommissions.clear();
         self.closing.clear();
         self.surplus.clear();
         self.removing.clear();
@@ -238,7 +238,7 @@ impl Core {
     }
 
     /// Proposes a change, unless the same is under way. Only the leader's wishes count.
-    pub(crate) fn propose(&mut self, call: Call) {
+    pub(crate) fn propose(&mut self, call: ReplicatedCall) {
         if self.leader_term.is_none() {
             return;
         }
@@ -247,7 +247,7 @@ impl Core {
         {
             return;
         }
-        if let Call::AddPipeline(wire) = &call
+        if let ReplicatedCall::AddPipeline(wire) = &call
             && let Some(id) = convert::pipeline_id(&wire.id)
         {
             self.coming.insert(id, wire.clone());
@@ -256,59 +256,61 @@ impl Core {
     }
 
     /// Proposes one more of the kind that was just proposed.
-    pub(crate) fn propose_along(&mut self, call: Call) {
+    pub(crate) fn propose_along(&mut self, call: ReplicatedCall) {
         self.outbox.push(call);
     }
 
     /// The calls to replicate, in order; each must come back through [`Self::settled`]. Ends a step:
     /// missing pipelines are added.
-    pub fn take_calls(&mut self, now: Millis) -> Vec<Call> {
+    pub fn take_calls(&mut self, now: Millis) -> Vec<ReplicatedCall> {
         self.look_at_suspects(now);
-        if self.pipelines_wanted && now >= self.census_after {
+        if self.pipelines_wanted && now >= self.next_load_scan {
             self.create_pipelines(now);
         }
         std::mem::take(&mut self.outbox)
     }
 
     /// A call of this leader has been applied (or could not be): what follows from it.
-    pub fn settled(&mut self, call: &Call, applied: bool, now: Millis) {
+    pub fn settled(&mut self, call: &ReplicatedCall, applied: bool, now: Millis) {
         self.activity += 1;
         if let Some(key) = key_of(call) {
             self.under_way.remove(&key);
         }
-        if let Call::AddPipeline(wire) = call
+        if let ReplicatedCall::AddPipeline(wire) = call
             && let Some(id) = convert::pipeline_id(&wire.id)
         {
             self.coming.remove(&id);
         }
-        if let Call::AddContainer(info) = call {
+        if let ReplicatedCall::AddContainer(info) = call {
             self.adoption_settled(ContainerId(info.container_id.cast_unsigned()), now);
         }
         if applied && self.leader_term.is_some() {
             self.follow_up(call, now);
-        } else if let Call::RemoveTransactions { ids, .. } = call {
+        } else if let ReplicatedCall::RemoveTransactions { ids, .. } = call {
             self.deletion.forget(ids);
         }
     }
 
-    fn follow_up(&mut self, call: &Call, now: Millis) {
+    fn follow_up(&mut self, call: &ReplicatedCall, now: Millis) {
         match call {
-            Call::AddPipeline(wire) => {
+            ReplicatedCall::AddPipeline(wire) => {
                 if let Some(id) = convert::pipeline_id(&wire.id) {
                     self.announce_pipeline(id);
                 }
             }
-            Call::UpdatePipelineState { id, state: PipelineState::Open } => {
+            ReplicatedCall::UpdatePipelineState { id, state: PipelineState::Open } => {
                 self.safe_mode_pipeline_reported(*id);
                 self.evaluate_safe_mode(now);
             }
-            Call::UpdatePipelineState { state: PipelineState::Closed, .. } => self.want_pipelines(),
-            Call::RemovePipeline(id) => {
+            ReplicatedCall::UpdatePipelineState { state: PipelineState::Closed, .. } => {
+                self.want_pipelines()
+            }
+            ReplicatedCall::RemovePipeline(id) => {
                 self.dismiss_members(*id);
                 self.want_pipelines();
             }
-            Call::AddContainer(info) => self.check_new_container(info, now),
-            Call::UpdateContainerState { id, event, .. } => {
+            ReplicatedCall::AddContainer(info) => self.check_new_container(info, now),
+            ReplicatedCall::UpdateContainerState { id, event, .. } => {
                 if *event == ContainerEvent::Finalize {
                     self.release_reservation(*id);
                     self.lease(*id, now);
@@ -316,16 +318,18 @@ impl Core {
                 }
                 self.suspect(*id, None);
             }
-            Call::RestoreContainer { id, .. } => self.suspect(*id, None),
-            Call::UpdateContainerInfo(info) if info.suppressed() => self.evaluate_safe_mode(now),
+            ReplicatedCall::RestoreContainer { id, .. } => self.suspect(*id, None),
+            ReplicatedCall::UpdateContainerInfo(info) if info.suppressed() => {
+                self.evaluate_safe_mode(now)
+            }
             // The replication config of an adopted container may have been corrected.
-            Call::UpdateContainerInfo(info) if info.pipeline_id.is_none() => {
+            ReplicatedCall::UpdateContainerInfo(info) if info.pipeline_id.is_none() => {
                 self.suspect(ContainerId(info.container_id.cast_unsigned()), None);
             }
-            Call::AllocateBatch { name, expected, last } => {
+            ReplicatedCall::AllocateBatch { name, expected, last } => {
                 self.ids.add(name, expected + 1..=*last);
             }
-            Call::RemoveTransactions { ids, .. } => self.deletion.forget(ids),
+            ReplicatedCall::RemoveTransactions { ids, .. } => self.deletion.forget(ids),
             _ => {}
         }
     }

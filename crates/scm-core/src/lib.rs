@@ -51,8 +51,8 @@ mod test_world;
 pub mod topology;
 
 pub use crate::core::{Core, Identity};
-pub use ledger::{Ledger, Refusal};
-pub use log::Call;
+pub use ledger::{Ledger, Rejection};
+pub use log::ReplicatedCall;
 pub use recovery::RecoveryPlan;
 pub use rules::{Rules, UnknownContainer};
 

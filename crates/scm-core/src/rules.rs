@@ -69,7 +69,7 @@ pub struct Rules {
     /// All containers are looked at this often (`hdds.scm.replication.thread.interval`).
     pub examine_every_ms: Millis,
     /// An order about a copy that had no effect is given up after this long (`hdds.scm.replication.event.timeout`).
-    pub order_timeout_ms: Millis,
+    pub command_timeout_ms: Millis,
     /// Copies are sent by who has one, not fetched by who gets one (`hdds.scm.replication.push`).
     pub push_copies: bool,
     /// Copies that one datanode has to send at a time; twice as many if it leaves
@@ -152,7 +152,7 @@ impl Default for Rules {
             close_resend_ms: 300 * SECOND,
             command_deadline_ms: 6 * MINUTE,
             examine_every_ms: 300 * SECOND,
-            order_timeout_ms: 12 * MINUTE,
+            command_timeout_ms: 12 * MINUTE,
             push_copies: true,
             copies_per_node_max: 20,
             copies_under_way_share: 0.75,

@@ -106,7 +106,7 @@ impl SafeMode {
     }
 
     /// The message for a caller while active.
-    pub fn refuses(&self, operation: &str) -> Option<String> {
+    pub fn rejection_for(&self, operation: &str) -> Option<String> {
         self.active.then(|| format!("SafeModePrecheck failed for {operation}"))
     }
 

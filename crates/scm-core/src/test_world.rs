@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::block::{AllocatedBlock, Allocation, BlockRequest};
 use crate::container::named_containers;
 use crate::ledger::load::local_id_start;
-use crate::{Call, Core, Identity, Ledger, Millis, Rules, convert, tables};
+use crate::{Core, Identity, Ledger, Millis, ReplicatedCall, Rules, convert, tables};
 
 /// November 21, 2026.
 pub const START: Millis = 1_795_219_200_000;
@@ -27,7 +27,7 @@ pub struct World {
     pub store: MemoryStore,
     index: u64,
     /// Every call that was applied.
-    pub applied: Vec<Call>,
+    pub applied: Vec<ReplicatedCall>,
 }
 
 pub fn node_id(number: u8) -> DatanodeId {
@@ -112,9 +112,9 @@ impl World {
         }
     }
 
-    pub fn apply(&mut self, call: Call) {
+    pub fn apply(&mut self, call: ReplicatedCall) {
         self.index += 1;
-        let call = Call::decode(&call.encode()).unwrap();
+        let call = ReplicatedCall::decode(&call.encode()).unwrap();
         let mut batch = Batch::default();
         let answer = self.core.ledger.apply(&call, self.now, &mut batch);
         tables::put_transaction_info(&mut batch, 1, self.index);
@@ -173,7 +173,7 @@ impl World {
             data_node_layout_version: Some(layout),
         };
         let registration = self.core.register(&request, Some(&peer), None, self.now).unwrap();
-        assert_eq!(registration.refused, None);
+        assert_eq!(registration.rejection, None);
         self.full_report(number, &request.container_report);
     }
 
@@ -258,7 +258,7 @@ impl World {
                     return blocks;
                 }
                 Allocation::Wait(_) => self.settle(),
-                Allocation::Refused(error) | Allocation::NoPipeline(error) => panic!("{error}"),
+                Allocation::Rejected(error) | Allocation::NoPipeline(error) => panic!("{error}"),
             }
         }
         panic!("still waiting");
@@ -279,8 +279,8 @@ impl World {
 }
 
 /// A datanode has deleted the blocks that it was told to.
-pub fn confirm_deletions(world: &mut World, number: u8, told: &[(u8, ScmCommandProto)]) {
-    let own = told.iter().filter(|(to, _)| *to == number);
+pub fn confirm_deletions(world: &mut World, number: u8, sent: &[(u8, ScmCommandProto)]) {
+    let own = sent.iter().filter(|(to, _)| *to == number);
     let deletes = own.filter_map(|(_, command)| command.delete_blocks_command_proto.as_ref());
     let result = |transaction: &DeletedBlocksTransaction| DeleteBlockTransactionResult {
         tx_id: transaction.tx_id,

@@ -12,16 +12,16 @@ const ROOT_LEVEL: u32 = 1;
 
 /// A place in the tree: places below it, and datanodes that stand right here.
 #[derive(Default)]
-struct Place<'a> {
-    below: BTreeMap<&'a str, Place<'a>>,
+struct Subtree<'a> {
+    below: BTreeMap<&'a str, Subtree<'a>>,
     nodes: Vec<&'a DatanodeDetailsProto>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> Subtree<'a> {
     fn add(&mut self, location: &'a str, node: &'a DatanodeDetailsProto) {
         let parts = location.split('/').filter(|part| !part.is_empty());
-        let place = parts.fold(self, |place, part| place.below.entry(part).or_default());
-        place.nodes.push(node);
+        let subtree = parts.fold(self, |subtree, part| subtree.below.entry(part).or_default());
+        subtree.nodes.push(node);
     }
 
     /// `location` is the path of the place above.
@@ -34,9 +34,9 @@ impl<'a> Place<'a> {
         let inner: Vec<_> = self
             .below
             .iter()
-            .map(|(name, place)| (*name, place.to_proto(name, &path, level + 1, schema)))
+            .map(|(name, subtree)| (*name, subtree.to_proto(name, &path, level + 1, schema)))
             .collect();
-        let below: u32 = inner.iter().filter_map(|(_, place)| place.num_of_leaves).sum();
+        let below: u32 = inner.iter().filter_map(|(_, subtree)| subtree.num_of_leaves).sum();
         let leaves = self.nodes.iter().map(|details| ChildrenMap {
             network_name: details.network_name.clone(),
             network_node: Some(NetworkNode {
@@ -44,9 +44,9 @@ impl<'a> Place<'a> {
                 inner_node: None,
             }),
         });
-        let places = inner.into_iter().map(|(name, place)| ChildrenMap {
+        let subtrees = inner.into_iter().map(|(name, subtree)| ChildrenMap {
             network_name: Some(name.to_owned()),
-            network_node: Some(NetworkNode { datanode_details: None, inner_node: Some(place) }),
+            network_node: Some(NetworkNode { datanode_details: None, inner_node: Some(subtree) }),
         });
         InnerNode {
             node_topology: Some(NodeTopology {
@@ -56,7 +56,7 @@ impl<'a> Place<'a> {
                 level: Some(level),
             }),
             num_of_leaves: Some(below + self.nodes.len() as u32),
-            children_map: places.chain(leaves).collect(),
+            children_map: subtrees.chain(leaves).collect(),
         }
     }
 }
@@ -64,7 +64,7 @@ impl<'a> Place<'a> {
 impl Core {
     /// The tree of racks and datanodes that are not dead.
     pub fn cluster_tree(&self) -> InnerNode {
-        let mut root = Place::default();
+        let mut root = Subtree::default();
         for node in self.nodes.iter() {
             if node.health != hdds_types::NodeHealth::Dead {
                 root.add(node.location(), &node.details);
@@ -140,12 +140,12 @@ mod tests {
             .iter()
             .map(|child| child.network_node.as_ref().unwrap().inner_node.as_ref().unwrap())
             .collect();
-        let place = |at: usize| {
+        let subtree = |at: usize| {
             let topology = racks[at].node_topology.as_ref().unwrap();
             (topology.name.as_deref(), topology.location.as_deref(), topology.level)
         };
-        assert_eq!(place(0), (Some("dc"), Some("/"), Some(2)));
-        assert_eq!(place(1), (Some("default-rack"), Some("/"), Some(2)));
+        assert_eq!(subtree(0), (Some("dc"), Some("/"), Some(2)));
+        assert_eq!(subtree(1), (Some("default-rack"), Some("/"), Some(2)));
         let leaf = racks[1].children_map[0].network_node.as_ref().unwrap();
         assert_eq!(leaf.datanode_details.as_ref().unwrap().host_name, "dn1");
     }
@@ -154,10 +154,10 @@ mod tests {
     fn the_client_s_own_datanode_comes_first_then_its_rack() {
         let mut world = World::new(Rules::default());
         for number in 1..=3 {
-            let mut place = details(number);
+            let mut located = details(number);
             let rack = if number == 3 { "/far" } else { "/near" };
-            place.network_location = Some(rack.to_owned());
-            world.register_with(number, place, Vec::new());
+            located.network_location = Some(rack.to_owned());
+            world.register_with(number, located, Vec::new());
         }
         let ids: Vec<String> = [3, 1, 2].iter().map(|n| node_id(*n).to_string()).collect();
         let sorted = world.core.sort_datanodes("10.0.0.2", DEFAULT_RACK, &ids);

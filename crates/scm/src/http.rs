@@ -14,8 +14,8 @@ use ozone_metrics::Records;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use crate::ha::checkpoint::HttpCheckpoints;
 use crate::machine::Machine;
-use crate::ring::checkpoint::HttpCheckpoints;
 use crate::rpc::Calls;
 use crate::settings::ScmSettings;
 use crate::shared::Shared;
@@ -127,7 +127,7 @@ pub async fn start(
         title: "Storage Container Manager",
         conf: Arc::new(conf.clone()),
         registry,
-        beans: Arc::new(move || vec![info(&about), nodes(&about), leaving(&about)]),
+        beans: Arc::new(move || vec![info(&about), nodes(&about), decommission(&about)]),
     };
     *pages.lock() = Some(daemon.clone());
     let routes = digests::page(move || machine.digests()).merge(checkpoint::routes(checkpoints));
@@ -266,14 +266,19 @@ fn nodes(about: &About) -> Bean {
 
 /// `NodeDecommissionMetrics`: how far datanodes are that leave. The Java command reads its figures from here, one key for
 /// each datanode and figure.
-fn leaving(about: &About) -> Bean {
+fn decommission(about: &About) -> Bean {
     let rows = about.shared.read(|core| {
-        let row = |(node, leaving): (&scm_core::node::Node, &scm_core::node::Leaving)| {
-            let figures =
-                [leaving.pipelines, leaving.lacking.len(), leaving.unclosed.len(), leaving.ready];
-            (node.details.host_name.clone(), figures, leaving.since_ms)
-        };
-        core.leaving().map(row).collect::<Vec<_>>()
+        let row =
+            |(node, progress): (&scm_core::node::Node, &scm_core::node::DecommissionProgress)| {
+                let figures = [
+                    progress.pipelines,
+                    progress.lacking.len(),
+                    progress.unclosed.len(),
+                    progress.ready,
+                ];
+                (node.details.host_name.clone(), figures, progress.since_ms)
+            };
+        core.decommissions().map(row).collect::<Vec<_>>()
     });
     let total = |figure: usize| rows.iter().map(|(_, figures, _)| figures[figure]).sum::<usize>();
     let mut attributes = serde_json::Map::new();

@@ -7,20 +7,21 @@
 //!  clock ─► services ──────────┘        └─► calls ─► driver ─► Raft log ─► machine: Ledger::apply
 //!                                                                   └─► batch ─► scm.db, now and then
 //! ```
-//! Every change of the replicated state is a [`scm_core::Call`] in the Raft log of the group that is
+//! Every change of the replicated state is a [`scm_core::ReplicatedCall`] in the Raft log of the group that is
 //! named after the cluster. Applied calls are in memory at once; their table rows collect in a batch
 //! that is written together with the log index it reaches. Reads never touch the disk.
 //!
 //! Invariants: nobody waits for Raft or disk while holding the lock; a block is handed out without a
 //! log entry of its own; a restart replays the log from the index in the tables; nothing on the disk changes
 //! before it is sure that this version can go on with what is there (`log_check.rs`).
-//! Several SCMs are one ring (`ring/`), in which each hears all datanodes, and the leader alone orders them about.
+//! Several SCMs are one ring (`ha/`), in which each hears all datanodes, and the leader alone orders them about.
 //! Start reading at [`Scm`], then `shared.rs`, `machine.rs`, `rpc/`.
 
 mod authorization;
 mod clock;
 mod database;
 mod diagnosis;
+mod ha;
 mod http;
 mod log_check;
 mod machine;
@@ -30,7 +31,6 @@ mod reconfig;
 pub mod recovery;
 mod replicate;
 mod restore;
-mod ring;
 mod rpc;
 mod security;
 mod server;

@@ -14,7 +14,7 @@ use prost::Message;
 use ratis_log::format::{self, Frame, Kind};
 use ratis_proto::common::LogEntryProto;
 use ratis_proto::common::log_entry_proto::LogEntryBody;
-use scm_core::Call;
+use scm_core::ReplicatedCall;
 
 /// An entry that stands in the way.
 struct Obstacle {
@@ -31,7 +31,7 @@ pub fn check(
     ratis: &Path,
     group: GroupId,
     durable: Option<u64>,
-    obstacle: &dyn Fn(&Call) -> Option<String>,
+    obstacle: &dyn Fn(&ReplicatedCall) -> Option<String>,
 ) -> anyhow::Result<()> {
     let directory = ratis.join(group.to_string()).join("current");
     let from = durable.map_or(0, |durable| durable + 1);
@@ -46,7 +46,7 @@ pub fn check(
 fn first_obstacle(
     directory: &Path,
     from: u64,
-    obstacle: &dyn Fn(&Call) -> Option<String>,
+    obstacle: &dyn Fn(&ReplicatedCall) -> Option<String>,
 ) -> anyhow::Result<Option<Obstacle>> {
     for path in segments(directory, from)? {
         let bytes =
@@ -60,7 +60,7 @@ fn first_obstacle(
             if kind != Kind::StateMachine || index < from {
                 continue;
             }
-            if let Some(text) = judge(body, obstacle) {
+            if let Some(text) = check_entry(body, obstacle) {
                 return Ok(Some(Obstacle { index, text }));
             }
         }
@@ -68,13 +68,16 @@ fn first_obstacle(
     Ok(None)
 }
 
-fn judge(body: &[u8], obstacle: &dyn Fn(&Call) -> Option<String>) -> Option<String> {
+fn check_entry(
+    body: &[u8],
+    obstacle: &dyn Fn(&ReplicatedCall) -> Option<String>,
+) -> Option<String> {
     let entry = match LogEntryProto::decode(body) {
         Ok(entry) => entry,
         Err(error) => return Some(error.to_string()),
     };
     let Some(LogEntryBody::StateMachineLogEntry(entry)) = entry.log_entry_body else { return None };
-    match Call::decode(&entry.log_data) {
+    match ReplicatedCall::decode(&entry.log_data) {
         Ok(call) => obstacle(&call),
         Err(error) => Some(error.to_string()),
     }
@@ -153,7 +156,7 @@ mod tests {
         assert!(error.contains("stop it cleanly"), "{error}");
         // The tables have it: it does not matter any more.
         check(ratis.path(), GROUP, Some(1), &|_| None).unwrap();
-        let object = |call: &Call| Some(format!("no {}", call.name()));
+        let object = |call: &ReplicatedCall| Some(format!("no {}", call.name()));
         let error = check(ratis.path(), GROUP, Some(1), &object).unwrap_err().to_string();
         assert!(error.contains("entry 2") && error.contains("no addFinalizingMark"), "{error}");
     }

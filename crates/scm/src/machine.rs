@@ -20,10 +20,10 @@ use ozone_db::{Batch, DbError, Durability, MemoryStore, Store};
 use ozone_transport::Dialer;
 use parking_lot::{Mutex, RwLock};
 use scm_core::log::Answer;
-use scm_core::{Call, tables};
+use scm_core::{ReplicatedCall, tables};
 use tokio::sync::watch;
 
-use crate::ring::{Ring, install};
+use crate::ha::{HaManager, install};
 use crate::rpc::class;
 use crate::security::Secrets;
 use crate::settings::ScmSettings;
@@ -35,7 +35,7 @@ pub struct Machine {
     shared: Arc<Shared>,
     store: RwLock<Arc<dyn Store>>,
     /// For taking over the tables of the leader, while this SCM runs.
-    ring: Mutex<Option<(Ring, Weak<Self>)>>,
+    ha: Mutex<Option<(HaManager, Weak<Self>)>>,
     pending: Mutex<Pending>,
     /// Held while a batch is written, so that batches go in order.
     writing: Mutex<()>,
@@ -83,11 +83,11 @@ impl Machine {
         let pending = Pending { applied: durable, durable, digests, ..Pending::default() };
         let (pending, writing) = (Mutex::new(pending), Mutex::new(()));
         let (failure, left) = (watch::Sender::new(None), watch::Sender::new(false));
-        let (store, ring) = (RwLock::new(store), Mutex::new(None));
+        let (store, ha) = (RwLock::new(store), Mutex::new(None));
         Ok(Self {
             shared,
             store,
-            ring,
+            ha,
             pending,
             writing,
             group,
@@ -115,13 +115,13 @@ impl Machine {
     }
 
     /// Tells it the ring that it takes part in.
-    pub fn enter(self: &Arc<Self>, ring: Ring) {
-        *self.ring.lock() = Some((ring, Arc::downgrade(self)));
+    pub fn enter(self: &Arc<Self>, ha: HaManager) {
+        *self.ha.lock() = Some((ha, Arc::downgrade(self)));
     }
 
     /// It takes part in none any more: the two would hold each other for ever.
     pub fn leave(&self) {
-        *self.ring.lock() = None;
+        *self.ha.lock() = None;
     }
 
     /// Ends when this SCM is no member any more.
@@ -205,7 +205,8 @@ impl Machine {
 
     /// Applies one encoded call.
     fn apply_one(&self, at: TermIndex, entry: &[u8]) -> Result<Bytes, StateMachineError> {
-        let call = Call::decode(entry).map_err(|error| self.stop_at(at, &error.to_string()))?;
+        let call =
+            ReplicatedCall::decode(entry).map_err(|error| self.stop_at(at, &error.to_string()))?;
         let answer = self.shared.apply(|core, now| {
             let mut pending = self.pending.lock();
             if let Some(text) = &pending.broken {
@@ -227,14 +228,14 @@ impl Machine {
             for edit in &batch.edits[before..] {
                 digests.add_edit(&tables::agreed(edit));
             }
-            applied.map_err(|refusal| {
-                tracing::info!(%at, %refusal, "replicated request rejected");
-                failure(refusal.class, refusal.message)
+            applied.map_err(|rejection| {
+                tracing::info!(%at, refusal = %rejection, "replicated request rejected");
+                failure(rejection.class, rejection.message)
             })
         })?;
         match call {
-            Call::FinalizeLayoutFeature(version) => self.note_layout(at, version)?,
-            Call::UpdateKeys(keys) => {
+            ReplicatedCall::FinalizeLayoutFeature(version) => self.note_layout(at, version)?,
+            ReplicatedCall::UpdateKeys(keys) => {
                 let keys = keys.iter().map(SecretKey::from_proto).collect::<Result<_, _>>();
                 let kept =
                     keys.map_err(std::io::Error::other).and_then(|keys| self.secrets.keep(keys));
@@ -362,11 +363,11 @@ impl StateMachine for Machine {
         leader: PeerId,
         _: TermIndex,
     ) -> BoxFuture<'static, Result<TermIndex, StateMachineError>> {
-        let known = self.ring.lock().clone();
-        let known = known.and_then(|(ring, machine)| Some((ring, machine.upgrade()?)));
+        let known = self.ha.lock().clone();
+        let known = known.and_then(|(ha, machine)| Some((ha, machine.upgrade()?)));
         Box::pin(async move {
             let installed = match known {
-                Some((ring, machine)) => install::install(machine, ring, leader).await,
+                Some((ha, machine)) => install::install(machine, ha, leader).await,
                 None => Err(anyhow::anyhow!("this SCM is starting or stopping")),
             };
             installed.map_err(|error| failure("java.io.IOException", format!("{error:#}")))

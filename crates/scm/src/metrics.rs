@@ -233,11 +233,11 @@ impl Replication {
         record.gauge("OverReplicatedQueueSize", self.waiting.1);
         let totals = &self.totals;
         for (name, count) in [
-            ("ReplicationCmdsSentTotal", totals.copies_ordered),
+            ("ReplicationCmdsSentTotal", totals.replications_sent),
             ("ReplicasCreatedTotal", totals.copies_made),
             ("ReplicaCreateTimeoutTotal", totals.copies_late),
             ("ReplicationBytesCompletedTotal", totals.bytes_copied),
-            ("DeletionCmdsSentTotal", totals.deletions_ordered),
+            ("DeletionCmdsSentTotal", totals.deletions_sent),
             ("ReplicasDeletedTotal", totals.deletions_done),
             ("ReplicaDeleteTimeoutTotal", totals.deletions_late),
             ("ReplicateContainerCmdsDeferredTotal", totals.replications_deferred),

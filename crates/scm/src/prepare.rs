@@ -175,7 +175,8 @@ impl Uninitialized {
         }
         let settings = ScmSettings::read(conf)?;
         let conf = &SecuritySettings::logged_in(conf, Service::Scm, &settings.host)?;
-        let security = SecuritySettings::door(conf, Service::Scm, &settings.host, &RULES, None)?;
+        let security =
+            SecuritySettings::server_security(conf, Service::Scm, &settings.host, &RULES, None)?;
         let limits = ServerSettings { security, ..ServerSettings::read(conf)? };
         let protocol: Arc<dyn Protocol> = Arc::new(NotInitialized);
         let server =

@@ -10,14 +10,14 @@ use multiraft::{GroupId, TermIndex};
 use ozone_config::Configuration;
 use ozone_daemon::archive::Copy;
 use ozone_daemon::recovery::{Backup, Repair, require_stopped};
-use ozone_daemon::{directories, durable, outvoted, removed};
+use ozone_daemon::{directories, diverged, durable, removed};
 use ozone_db::{Batch, Durability, Store};
 use scm_core::ledger::load::local_id_start;
 use scm_core::node::LAYOUT_VERSION;
-use scm_core::{Call, Ledger, tables};
+use scm_core::{Ledger, ReplicatedCall, tables};
 
 use crate::clock::wall_now;
-use crate::ring::{Member, change};
+use crate::ha::{Member, change};
 use crate::settings::ScmSettings;
 use crate::storage::{self, DB_DIRS, Initialized};
 use crate::{database, security};
@@ -150,7 +150,7 @@ fn state(settings: &ScmSettings, base: &Path, group: Option<GroupId>) -> Vec<Pat
     let database = ScmSettings::database(base);
     let mut paths = vec![database.with_added_extension("replaced"), database];
     paths.extend(group.map(|group| settings.ratis_directory.join(group.to_string())));
-    paths.extend(outvoted::markers(base, "scm"));
+    paths.extend(diverged::markers(base, "scm"));
     paths.push(removed::marker(base, "scm"));
     paths
 }
@@ -174,7 +174,7 @@ fn replay(
     ledger.set_layout_version(version.layout_version);
     let mut last = tables::transaction_info(store)?;
     multiraft::look_behind(log, group, last.map(|(_, index)| index), &mut |at, entry| {
-        match Call::decode(&entry.log_data) {
+        match ReplicatedCall::decode(&entry.log_data) {
             // A call that the state does not allow has no effect on any member.
             Ok(call) => drop(ledger.apply(&call, now, &mut batch)),
             Err(error) => {

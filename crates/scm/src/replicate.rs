@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use multiraft::{ClientRequest, GroupId, MultiRaft, RaftError};
-use scm_core::Call;
+use scm_core::ReplicatedCall;
 use scm_core::log::Answer;
 use thiserror::Error;
 
@@ -13,7 +13,7 @@ use thiserror::Error;
 pub enum SubmitError {
     /// The state does not allow it; `class` is the Java exception.
     #[error("{message}")]
-    Refused {
+    Rejected {
         /// Java class.
         class: String,
         /// What is wrong.
@@ -31,7 +31,7 @@ pub enum SubmitError {
 #[async_trait]
 pub trait Replicator: Send + Sync + 'static {
     /// Returns once the call is applied here.
-    async fn submit(&self, call: &Call) -> Result<Answer, SubmitError>;
+    async fn submit(&self, call: &ReplicatedCall) -> Result<Answer, SubmitError>;
 }
 
 /// Through the Raft group of this SCM.
@@ -52,7 +52,7 @@ impl RaftReplicator {
 
 #[async_trait]
 impl Replicator for RaftReplicator {
-    async fn submit(&self, call: &Call) -> Result<Answer, SubmitError> {
+    async fn submit(&self, call: &ReplicatedCall) -> Result<Answer, SubmitError> {
         let request = ClientRequest {
             client: self.client,
             call: self.next.fetch_add(1, Ordering::Relaxed),
@@ -62,7 +62,7 @@ impl Replicator for RaftReplicator {
         match self.raft.write(self.group, request).await {
             Ok(reply) => Ok(Answer::decode(&reply.message)),
             Err(RaftError::StateMachine(error)) => {
-                Err(SubmitError::Refused { class: error.class, message: error.message })
+                Err(SubmitError::Rejected { class: error.class, message: error.message })
             }
             Err(error @ RaftError::NotLeader { .. }) => {
                 Err(SubmitError::NotLeader(error.to_string()))

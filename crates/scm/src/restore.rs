@@ -16,7 +16,7 @@ use crate::storage::{CLUSTER_ID, CLUSTER_PREFIX, SCM_ID};
 /// Fills in what `pairs` lacks from the one ring of a lone SCM below `ratis`. False when that says nothing, or
 /// not for sure.
 pub fn complete(pairs: &mut BTreeMap<String, String>, ratis: &Path) -> bool {
-    let rings: Vec<(Uuid, Uuid)> = rings(ratis)
+    let raft_groups: Vec<(Uuid, Uuid)> = raft_groups(ratis)
         .into_iter()
         .filter(|(cluster, scm)| {
             let fits =
@@ -24,7 +24,7 @@ pub fn complete(pairs: &mut BTreeMap<String, String>, ratis: &Path) -> bool {
             fits(CLUSTER_ID, format!("{CLUSTER_PREFIX}{cluster}")) && fits(SCM_ID, scm.to_string())
         })
         .collect();
-    let [(cluster, scm)] = rings[..] else { return false };
+    let [(cluster, scm)] = raft_groups[..] else { return false };
     pairs.insert(CLUSTER_ID.to_owned(), format!("{CLUSTER_PREFIX}{cluster}"));
     pairs.insert(SCM_ID.to_owned(), scm.to_string());
     true
@@ -32,7 +32,7 @@ pub fn complete(pairs: &mut BTreeMap<String, String>, ratis: &Path) -> bool {
 
 /// Groups of one member whose id is a UUID. Older versions of Ozone keep those of other daemons there as well:
 /// Ozone Managers have names instead, but a datanode's cannot be told from an SCM's.
-fn rings(ratis: &Path) -> Vec<(Uuid, Uuid)> {
+fn raft_groups(ratis: &Path) -> Vec<(Uuid, Uuid)> {
     let Ok(entries) = fs::read_dir(ratis) else { return Vec::new() };
     let groups = entries.flatten().filter_map(|entry| {
         let group = entry.file_name().to_str()?.parse().ok()?;

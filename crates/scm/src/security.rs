@@ -231,7 +231,7 @@ pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> any
         kept.created_ms = kept.created_ms.min(now.saturating_sub(1));
         keys.push(kept.to_proto());
     }
-    let call = scm_core::Call::UpdateKeys(keys);
+    let call = scm_core::ReplicatedCall::UpdateKeys(keys);
     service.submit(call).await.map_err(|error| anyhow::anyhow!("{error}"))?;
     tracing::info!(key = %new.id, "rotated the secret key that signs tokens");
     Ok(true)

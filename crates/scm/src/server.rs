@@ -16,7 +16,7 @@ use multiraft::{GroupId, Leadership, MultiRaft, Role};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
-use ozone_daemon::{durable, outvoted, permissions, recovery};
+use ozone_daemon::{diverged, durable, permissions, recovery};
 use ozone_db::Store;
 use ozone_http::suspension::Suspension;
 use ozone_http::{HttpServer, PageClient, digests};
@@ -30,10 +30,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::authorization::RULES;
 use crate::clock::Clock;
+use crate::ha::checkpoint::{self, Checkpoints};
+use crate::ha::{HaManager, agreement, change};
 use crate::machine::{Machine, Machines};
 use crate::replicate::RaftReplicator;
-use crate::ring::checkpoint::{self, Checkpoints};
-use crate::ring::{Ring, agreement, change};
 use crate::rpc::{
     self, BlockProtocol, DatanodeProtocol, LocationProtocol, Service, audit, finalize,
 };
@@ -55,7 +55,7 @@ pub struct Scm {
     identity: Identity,
     pub(crate) shared: Arc<Shared>,
     machine: Arc<Machine>,
-    ring: Ring,
+    ha: HaManager,
     client: RpcServer,
     datanode: RpcServer,
     block: RpcServer,
@@ -95,7 +95,7 @@ impl Scm {
             layout: version.layout_version,
             clock,
         };
-        outvoted::check(&base, "scm")?;
+        diverged::check(&base, "scm")?;
         ozone_daemon::removed::check(&base, "scm")?;
         recovery::check(&base, "scm")?;
         database::recover(&opening.database)?;
@@ -126,13 +126,14 @@ impl Scm {
         }
         let for_scms = tls.as_ref().map(|tls| tls.server(Peers::Daemons)).transpose()?;
         let raft =
-            join_ring(&settings, &identity, group, tls.clone(), &machine, founds_group).await?;
+            join_raft_group(&settings, &identity, group, tls.clone(), &machine, founds_group)
+                .await?;
         let mode = permissions::mode(conf, "ozone.scm.db.dirs.permissions")?;
         permissions::restrict(&settings.ratis_directory, mode);
-        storage::note_ring(&version_file, &identity.scm_id)?;
+        storage::record_ha_enabled(&version_file, &identity.scm_id)?;
         let (own, members) = (settings.own.clone(), settings.members.clone());
-        let ring = Ring::new(raft.clone(), group, &identity.scm_id, own, members);
-        machine.enter(ring.clone());
+        let ha = HaManager::new(raft.clone(), group, &identity.scm_id, own, members);
+        machine.enter(ha.clone());
         let (ratis, ..) = raft.addresses();
         let replicator = Arc::new(RaftReplicator::new(raft.clone(), group));
         let (stop_services, stop_driver) = (CancellationToken::new(), CancellationToken::new());
@@ -148,7 +149,7 @@ impl Scm {
             let client = ScmBlockClient::from_conf(conf, &storage::process_user())?;
             client.expect_cluster(&identity.cluster_id);
             let (own, cluster) = (settings.own.clone(), identity.cluster_id.clone());
-            tasks.spawn(ring.clone().join(own, cluster, client, stop_services.clone()));
+            tasks.spawn(ha.clone().join(own, cluster, client, stop_services.clone()));
         }
         let ready = follow_leadership(
             &raft,
@@ -164,7 +165,7 @@ impl Scm {
             shared: Arc::clone(&shared),
             replicator,
             host: settings.host.clone(),
-            ring: ring.clone(),
+            ha: ha.clone(),
             calls: Arc::default(),
             pipeline_wait: settings.pipeline_wait,
             racks: Arc::new(ClientRacks::new(settings.racks.clone(), DEFAULT_RACK)),
@@ -186,8 +187,9 @@ impl Scm {
         let audit = AuditLog::open(conf, "scm", "SCMAudit", &settings.host)?;
         let location = audit::of_locations(LocationProtocol(service.clone()), audit.as_ref());
         let location = Arc::new(rpc::WithOwnMethods(location, service.clone()));
-        let door = SecuritySettings::door(conf, Daemon::Scm, &settings.host, &RULES, None)?;
-        let limits = ServerSettings { security: door, ..ServerSettings::read(conf)? };
+        let server_security =
+            SecuritySettings::server_security(conf, Daemon::Scm, &settings.host, &RULES, None)?;
+        let limits = ServerSettings { security: server_security, ..ServerSettings::read(conf)? };
         let certificates = match security {
             Some(security) => {
                 let (service, conf) = (service.clone(), conf.clone());
@@ -243,7 +245,7 @@ impl Scm {
             &tasks,
             &stop_services,
         );
-        tasks.spawn(ring.clone().give_way_without_disk(machine.clone(), stop_services.clone()));
+        tasks.spawn(ha.clone().give_way_without_disk(machine.clone(), stop_services.clone()));
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
         let (own, members) = (settings.own.clone(), settings.members.clone());
@@ -269,7 +271,7 @@ impl Scm {
             identity,
             shared,
             machine,
-            ring,
+            ha,
             client,
             datanode,
             block,
@@ -305,7 +307,7 @@ impl Scm {
 
     /// Port of the Raft ring (9894).
     pub fn ratis_address(&self) -> SocketAddr {
-        self.ring.raft().addresses().0
+        self.ha.raft().addresses().0
     }
 
     /// `CID-<uuid>`.
@@ -339,8 +341,8 @@ impl Scm {
 
     /// The ring that it takes part in.
     #[cfg(test)]
-    pub(crate) fn ring(&self) -> &Ring {
-        &self.ring
+    pub(crate) fn ha(&self) -> &HaManager {
+        &self.ha
     }
 
     /// Ends when the others have let this SCM go: shut it down then.
@@ -368,7 +370,7 @@ impl Scm {
         self.tasks.wait().await;
         self.stop_driver.cancel();
         self.driver.await.context("the SCM background task failed")?;
-        self.ring.raft().shutdown().await;
+        self.ha.raft().shutdown().await;
         let machine = self.machine;
         machine.leave();
         tokio::task::spawn_blocking(move || machine.flush())
@@ -424,13 +426,13 @@ impl Opening {
         }
         ledger.set_layout_version(self.layout);
         log_check::check(&self.ratis, self.group, durable, &|call| ledger.obstacle(call))?;
-        tell_kept(&ledger);
+        log_kept_rows(&ledger);
         Ok(ledger)
     }
 }
 
 /// Names the rows that are left as they are.
-fn tell_kept(ledger: &Ledger) {
+fn log_kept_rows(ledger: &Ledger) {
     for id in &ledger.kept.containers {
         tracing::warn!(container = %id, "unsupported container record; the container cannot be read, and its record and replicas are kept");
     }
@@ -440,7 +442,7 @@ fn tell_kept(ledger: &Ledger) {
 }
 
 /// Starts the engine. The first SCM begins a ring alone; any other learns from the leader who is in it.
-async fn join_ring(
+async fn join_raft_group(
     settings: &ScmSettings,
     identity: &Identity,
     group: GroupId,

@@ -42,7 +42,7 @@ pub fn start(
         tasks.spawn(repeat_in_steps(Arc::clone(shared), interval, stop.clone(), step));
     };
     in_steps(REPLICATION_INTERVAL, Core::replicate);
-    in_steps(REPLICATION_INTERVAL, Core::follow_leaving);
+    in_steps(REPLICATION_INTERVAL, Core::monitor_decommission);
     in_steps(REPLICATION_INTERVAL, Core::bury_some);
     in_steps(REPLICATION_INTERVAL, Core::balance);
     tasks.spawn(check_nodes(Arc::clone(shared), settings.health_interval, stop.clone()));
@@ -51,7 +51,7 @@ pub fn start(
     every(settings.scrub_interval, Core::scrub_pipelines);
     every(settings.deletion_interval, Core::delete_blocks);
     every(CLOSE_INTERVAL, Core::close_expired_containers);
-    tasks.spawn(tell_safe_mode(Arc::clone(shared), safe_mode_log_interval, stop.clone()));
+    tasks.spawn(log_safe_mode(Arc::clone(shared), safe_mode_log_interval, stop.clone()));
     tasks.spawn(flush(Arc::clone(machine), settings.flush_interval, stop.clone()));
 }
 
@@ -83,7 +83,7 @@ async fn repeat_in_steps(
 }
 
 /// Says what is missing, as long as SCM is in safe mode (`SCMSafeModeManager`).
-async fn tell_safe_mode(shared: Arc<Shared>, interval: Interval, stop: CancellationToken) {
+async fn log_safe_mode(shared: Arc<Shared>, interval: Interval, stop: CancellationToken) {
     while stop.run_until_cancelled(interval.sleep()).await.is_some() {
         if let Some(missing) = shared.read(missing_to_leave_safe_mode) {
             tracing::warn!(

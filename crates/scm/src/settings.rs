@@ -20,7 +20,7 @@ use scm_core::balancer::{self, Balancing};
 use scm_core::pipeline::PipelineLimit;
 use scm_core::{Rules, UnknownContainer};
 
-use crate::ring::Member;
+use crate::ha::Member;
 
 const RATIS_PORT: u16 = 9894;
 const GRPC_PORT: u16 = 9895;
@@ -260,7 +260,7 @@ fn node_and_container_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::
         );
     }
     rules.command_deadline_ms = timeout - offset;
-    rules.order_timeout_ms = timeout;
+    rules.command_timeout_ms = timeout;
     // Two windows of this length are remembered.
     let mut window = rules.pending_container_ms / 2;
     millis(conf, "ozone.scm.pending.container.roll.interval", &mut window)?;

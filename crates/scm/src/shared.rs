@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use scm_core::log::Answer;
-use scm_core::{Call, Core, Millis};
+use scm_core::{Core, Millis, ReplicatedCall};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -20,12 +20,12 @@ pub struct Shared {
     core: Mutex<Core>,
     clock: Clock,
     changed: watch::Sender<u64>,
-    calls: mpsc::UnboundedSender<Call>,
+    calls: mpsc::UnboundedSender<ReplicatedCall>,
 }
 
 impl Shared {
     /// The second part is for [`drive`].
-    pub fn new(core: Core, clock: Clock) -> (Arc<Self>, mpsc::UnboundedReceiver<Call>) {
+    pub fn new(core: Core, clock: Clock) -> (Arc<Self>, mpsc::UnboundedReceiver<ReplicatedCall>) {
         // Unbounded in type only: the core proposes each wish once until it is settled.
         let (calls, queue) = mpsc::unbounded_channel();
         let shared = Self { core: Mutex::new(core), clock, changed: watch::Sender::new(0), calls };
@@ -84,7 +84,7 @@ impl Shared {
     pub async fn submit(
         &self,
         replicator: &dyn Replicator,
-        call: Call,
+        call: ReplicatedCall,
     ) -> Result<Answer, SubmitError> {
         let answer = replicator.submit(&call).await;
         let applied = !matches!(answer, Err(_) | Ok(Answer::Boolean(false)));
@@ -102,7 +102,7 @@ impl Shared {
 pub async fn drive(
     shared: Arc<Shared>,
     replicator: Arc<dyn Replicator>,
-    mut calls: mpsc::UnboundedReceiver<Call>,
+    mut calls: mpsc::UnboundedReceiver<ReplicatedCall>,
     stop: CancellationToken,
 ) {
     let slots = Arc::new(Semaphore::new(CALLS_UNDER_WAY_MAX));

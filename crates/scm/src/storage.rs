@@ -25,7 +25,7 @@ pub(crate) const CLUSTER_ID: &str = "clusterID";
 pub(crate) const SCM_ID: &str = "scmUuid";
 const NODE_TYPE: &str = "nodeType";
 const LAYOUT: &str = "layoutVersion";
-const HAS_RING: &str = "scmHA";
+const SCM_HA: &str = "scmHA";
 const FIRST_SCM: &str = "primaryScmNodeId";
 /// This SCM has had a Raft log. Java Ozone passes over the key.
 const HAS_RUN: &str = "ozonideHasRun";
@@ -156,7 +156,7 @@ fn create(base: &Path, cluster_id: String, first: Option<String>) -> anyhow::Res
         (SCM_ID, scm_id),
         ("cTime", wall_now().to_string()),
         (LAYOUT, LAYOUT_VERSION.to_string()),
-        (HAS_RING, "true".to_owned()),
+        (SCM_HA, "true".to_owned()),
         (FIRST_SCM, first_scm),
     ];
     let pairs: BTreeMap<String, String> =
@@ -233,11 +233,11 @@ pub fn raise_layout(path: &Path, version: u32) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// The file cannot be read or written.
-pub fn note_ring(path: &Path, scm_id: &str) -> anyhow::Result<()> {
+pub fn record_ha_enabled(path: &Path, scm_id: &str) -> anyhow::Result<()> {
     update(path, |pairs| {
         pairs.insert(HAS_RUN.to_owned(), "true".to_owned());
-        if pairs.get(HAS_RING).is_none_or(|value| !value.eq_ignore_ascii_case("true")) {
-            pairs.insert(HAS_RING.to_owned(), "true".to_owned());
+        if pairs.get(SCM_HA).is_none_or(|value| !value.eq_ignore_ascii_case("true")) {
+            pairs.insert(SCM_HA.to_owned(), "true".to_owned());
             pairs.insert(FIRST_SCM.to_owned(), scm_id.to_owned());
         }
     })
@@ -289,7 +289,7 @@ fn read_whole(
         (NODE_TYPE, "SCM".to_owned()),
         ("cTime", wall_now().to_string()),
         (LAYOUT, LAYOUT_VERSION.to_string()),
-        (HAS_RING, "true".to_owned()),
+        (SCM_HA, "true".to_owned()),
         (FIRST_SCM, id),
     ] {
         pairs.entry(key.to_owned()).or_insert(value);

@@ -11,7 +11,7 @@ use hdds_proto::hdds::upgrade_finalization_status::Status;
 use multiraft::StateMachine;
 use ozone_config::Configuration;
 use ozone_db::{Batch, DbError, Durability, MemoryStore, Range, Store};
-use scm_core::{Call, Core, Identity, Ledger, Rules};
+use scm_core::{Core, Identity, Ledger, ReplicatedCall, Rules};
 
 use crate::clock::Clock;
 use crate::machine::Machine;
@@ -29,7 +29,7 @@ fn pairs(directory: &Path) -> std::collections::BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_file_that_a_power_cut_tore_is_written_anew() {
+async fn a_version_file_that_a_power_cut_tore_is_rewritten() {
     let directory = tempfile::tempdir().unwrap();
     let conf = configuration(directory.path());
     let made = init(&conf).unwrap();
@@ -47,7 +47,7 @@ async fn a_version_file_that_a_power_cut_tore_is_written_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_version_file_without_a_ring_is_refused_by_name() {
+async fn an_empty_version_file_without_a_raft_group_is_rejected_by_name() {
     let directory = tempfile::tempdir().unwrap();
     let conf = configuration(directory.path());
     init(&conf).unwrap();
@@ -118,7 +118,7 @@ async fn a_directory_that_it_cannot_go_on_with_keeps_every_byte() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_is_made_final_only_when_somebody_asks() {
+async fn an_upgrade_is_finalized_only_on_request() {
     let directory = tempfile::tempdir().unwrap();
     let conf = configuration(directory.path());
     init(&conf).unwrap();
@@ -204,14 +204,14 @@ fn fragile(says: &'static str) -> (Machine, Arc<AtomicBool>) {
 fn apply(machine: &Machine, index: u64) -> Result<Bytes, multiraft::StateMachineError> {
     let at = multiraft::TermIndex { term: 1, index };
     let body = ratis_proto::common::StateMachineLogEntryProto {
-        log_data: Call::AddFinalizingMark.encode(),
+        log_data: ReplicatedCall::AddFinalizingMark.encode(),
         ..Default::default()
     };
     machine.apply(vec![multiraft::Committed { at, entry: body, context: None }]).remove(0)
 }
 
 #[tokio::test]
-async fn an_scm_whose_tables_are_damaged_ends_and_says_what_to_do() {
+async fn an_scm_whose_tables_are_corrupt_ends_and_says_what_to_do() {
     let (machine, fails) = fragile("Corruption: block checksum mismatch");
     apply(&machine, 1).unwrap();
     fails.store(true, Ordering::Relaxed);
@@ -224,17 +224,17 @@ async fn an_scm_whose_tables_are_damaged_ends_and_says_what_to_do() {
 }
 
 #[tokio::test]
-async fn while_the_tables_cannot_be_written_changes_are_refused() {
+async fn while_the_tables_cannot_be_written_changes_are_rejected() {
     let (machine, fails) = fragile("IO error: No such device");
-    let entry = Call::AddFinalizingMark.encode();
+    let entry = ReplicatedCall::AddFinalizingMark.encode();
     apply(&machine, 1).unwrap();
     assert!(machine.prepare(entry.clone(), None).is_ok());
 
     fails.store(true, Ordering::Relaxed);
     assert!(machine.flush().is_err());
-    let refused = machine.prepare(entry.clone(), None).err().unwrap();
-    assert!(refused.class.ends_with("RetriableWithNoFailoverException"), "{}", refused.class);
-    assert!(refused.message.contains("No such device"), "{refused}");
+    let rejected = machine.prepare(entry.clone(), None).err().unwrap();
+    assert!(rejected.class.ends_with("RetriableWithNoFailoverException"), "{}", rejected.class);
+    assert!(rejected.message.contains("No such device"), "{rejected}");
 
     // The disk is back: everything that was applied meanwhile is written.
     apply(&machine, 2).unwrap();

@@ -202,7 +202,7 @@ fn init_makes_a_cluster_once() {
 }
 
 #[test]
-fn the_version_file_of_a_genuine_scm_is_taken_over() {
+fn the_version_file_of_a_java_scm_is_taken_over() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("scm/current/VERSION");
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -356,7 +356,7 @@ fn copy_directory(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_reach_clients_with_the_genuine_classes() {
+async fn failures_reach_clients_with_the_java_classes() {
     let directory = tempfile::tempdir().unwrap();
     let conf = configuration(directory.path());
     init(&conf).unwrap();
@@ -505,10 +505,10 @@ async fn the_replication_manager_and_block_deletion_follow_a_reconfiguration() {
 
 async fn until_commanded(nodes: &mut [FakeDatanode], kind: CommandType) {
     let begun = Instant::now();
-    let told = |node: &FakeDatanode| {
+    let has_command = |node: &FakeDatanode| {
         node.seen.iter().any(|command| command.command_type == i32::from(kind))
     };
-    while !nodes.iter().all(told) {
+    while !nodes.iter().all(has_command) {
         assert!(begun.elapsed() < DEADLINE, "{kind:?} did not come");
         for node in nodes.iter_mut() {
             node.beat().await;

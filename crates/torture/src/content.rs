@@ -68,11 +68,11 @@ impl Content {
         let mut offset = 0;
         for piece in read {
             let rest = usize::try_from(self.length - offset).unwrap_or(usize::MAX);
-            let judged = &piece[..piece.len().min(rest)];
-            if let Some((at, expected, found)) = self.first_wrong(offset, judged) {
+            let compared = &piece[..piece.len().min(rest)];
+            if let Some((at, expected, found)) = self.first_wrong(offset, compared) {
                 return Some(Difference::Byte { offset: at, expected, found });
             }
-            offset += judged.len() as u64;
+            offset += compared.len() as u64;
         }
         (found != self.length).then_some(Difference::Length { found })
     }

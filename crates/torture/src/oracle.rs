@@ -65,7 +65,7 @@ impl Oracle {
     }
 
     /// The operation failed and cannot take effect any more.
-    pub fn refuse(&self, name: &str, mark: Mark) {
+    pub fn record_failure(&self, name: &str, mark: Mark) {
         self.change(name, |entry| entry.timeline[mark.0] = State::Void);
     }
 
@@ -151,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_write_may_never_be_seen_and_an_open_one_always() {
+    fn a_rejected_write_may_never_be_seen_and_an_open_one_always() {
         let oracle = Oracle::default();
         let mark = oracle.begin("k", A);
         oracle.settle("k", mark);
         let mark = oracle.begin("k", B);
-        oracle.refuse("k", mark);
+        oracle.record_failure("k", mark);
         assert_eq!(oracle.allowed("k", oracle.now("k")), [A]);
         oracle.begin("k", State::Absent);
         oracle.leave_open("k", None);

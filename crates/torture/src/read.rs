@@ -76,7 +76,7 @@ fn is_absent(error: &ClientError) -> bool {
 ///
 /// # Errors
 /// A short name of the violation, and its detail.
-pub fn judge(seen: &Seen, allowed: &[State]) -> Result<State, (&'static str, String)> {
+pub fn check_seen(seen: &Seen, allowed: &[State]) -> Result<State, (&'static str, String)> {
     let Seen::Bytes(pieces) = seen else {
         return match allowed.contains(&State::Absent) {
             true => Ok(State::Absent),
@@ -103,7 +103,7 @@ pub fn judge(seen: &Seen, allowed: &[State]) -> Result<State, (&'static str, Str
 
 impl Run {
     /// Reads a name, judges it, counts it. Whether it could be read.
-    pub async fn read_and_judge(
+    pub async fn read_and_check(
         &self,
         client: &OzoneClient,
         space: &Space,
@@ -112,7 +112,7 @@ impl Run {
         let began = Instant::now();
         let mark = space.oracle.now(name);
         let message = match read(client, space, name, self.options.operation_limit).await {
-            Ok(seen) => return self.judged(space, name, mark, &seen, began),
+            Ok(seen) => return self.record_verdict(space, name, mark, &seen, began),
             Err(ReadFailure::Client(error)) => error.to_string(),
             Err(ReadFailure::TooLong) => TIMED_OUT.to_owned(),
         };
@@ -121,7 +121,7 @@ impl Run {
         None
     }
 
-    fn judged(
+    fn record_verdict(
         &self,
         space: &Space,
         name: &str,
@@ -131,7 +131,7 @@ impl Run {
     ) -> Option<State> {
         let allowed = space.oracle.allowed(name, mark);
         let pieces = seen.pieces();
-        match judge(seen, &allowed) {
+        match check_seen(seen, &allowed) {
             Ok(state) => {
                 let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
                 self.stats.done(Op::Read, began, bytes);
@@ -153,7 +153,7 @@ pub async fn reader(run: Arc<Run>, number: u32) {
     while !run.stopping() {
         let space = &run.spaces[random.random_range(0..run.spaces.len())];
         if let Some(name) = space.oracle.pick(random.random_range(0..usize::MAX)) {
-            run.read_and_judge(&client, space, &name).await;
+            run.read_and_check(&client, space, &name).await;
         }
         pause(&run, &mut random).await;
     }
@@ -170,15 +170,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_is_judged_by_all_that_it_may_have_seen() {
+    fn a_read_is_checked_by_all_that_it_may_have_seen() {
         let old = Content { id: 1, length: 100 };
         let new = Content { id: 2, length: 50 };
         let bytes = |content: Content| Seen::Bytes(content.pieces().collect());
         let both = [State::Holds(old), State::Holds(new)];
-        assert_eq!(judge(&bytes(old), &both), Ok(State::Holds(old)));
-        assert_eq!(judge(&bytes(new), &both), Ok(State::Holds(new)));
-        assert_eq!(judge(&Seen::Nothing, &[State::Absent]), Ok(State::Absent));
-        let verdict = |seen: &Seen, allowed: &[State]| judge(seen, allowed).unwrap_err().0;
+        assert_eq!(check_seen(&bytes(old), &both), Ok(State::Holds(old)));
+        assert_eq!(check_seen(&bytes(new), &both), Ok(State::Holds(new)));
+        assert_eq!(check_seen(&Seen::Nothing, &[State::Absent]), Ok(State::Absent));
+        let verdict = |seen: &Seen, allowed: &[State]| check_seen(seen, allowed).unwrap_err().0;
         assert_eq!(verdict(&Seen::Nothing, &both), "lost key");
         assert_eq!(verdict(&bytes(old), &[State::Holds(new)]), "wrong bytes");
         assert_eq!(verdict(&bytes(old), &[State::Absent]), "key that should not be");

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::oracle::State;
-use crate::read::{ReadFailure, judge, pause, read};
+use crate::read::{ReadFailure, check_seen, pause, read};
 use crate::run::{Run, Space, VOLUME};
 use crate::stats::{Op, TIMED_OUT};
 use restore::Workspace;
@@ -169,7 +169,7 @@ impl Snapshots {
                     began,
                     seen.pieces().iter().map(Bytes::len).sum::<usize>() as u64,
                 );
-                return Some(match judge(&seen, allowed) {
+                return Some(match check_seen(&seen, allowed) {
                     Ok(state) => vec![state],
                     Err((what, detail)) => {
                         self.run.violation(space, path, what, detail, seen.pieces());

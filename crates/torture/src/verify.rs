@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::oracle::State;
-use crate::read::{Seen, judge, read};
+use crate::read::{Seen, check_seen, read};
 use crate::run::{Run, Space, VOLUME};
 use crate::stats::{Op, round};
 
@@ -62,7 +62,7 @@ impl Run {
             let mut left = Vec::new();
             for name in std::mem::take(&mut wanted) {
                 if let Ok(Some(_)) =
-                    timeout(ATTEMPT_LIMIT, self.read_and_judge(client, space, &name)).await
+                    timeout(ATTEMPT_LIMIT, self.read_and_check(client, space, &name)).await
                 {
                     continue;
                 }
@@ -99,7 +99,7 @@ impl Run {
         let written = written.await.map_err(|error: ozone_client::ClientError| error.to_string());
         written.inspect_err(|message| self.stats.failed(Op::Put, began, name, message))?;
         space.oracle.settle(name, mark);
-        self.read_and_judge(client, space, name)
+        self.read_and_check(client, space, name)
             .await
             .map(drop)
             .ok_or_else(|| "cannot be read back".to_owned())
@@ -131,10 +131,10 @@ impl Run {
             }
             holding += seen.values().filter(|state| matches!(state, State::Holds(_))).count();
             absent += seen.values().filter(|state| **state == State::Absent).count();
-            self.judge_renames(at, &names, &seen);
+            self.check_renames(at, &names, &seen);
             let space = &self.spaces[at];
             let listing = Instant::now();
-            while let Err(error) = self.list_and_judge(self.client(0), space, "").await {
+            while let Err(error) = self.list_and_check(self.client(0), space, "").await {
                 if listing.elapsed() > self.options.recovery_limit {
                     self.violation(space, "", "listing fails", error.to_string(), &[]);
                     break;
@@ -154,7 +154,7 @@ impl Run {
     async fn verify_name(&self, task: u32, space: &Space, name: &str) -> State {
         let began = Instant::now();
         loop {
-            if let Some(state) = self.read_and_judge(self.client(task), space, name).await {
+            if let Some(state) = self.read_and_check(self.client(task), space, name).await {
                 return state;
             }
             let hopeless = self.violations().len() >= HOPELESS_AFTER;
@@ -172,7 +172,7 @@ impl Run {
     }
 
     /// A rename without a clear answer has happened, or it has not.
-    fn judge_renames(
+    fn check_renames(
         &self,
         at: usize,
         names: &[(String, Option<String>)],
@@ -210,7 +210,7 @@ impl Run {
                         _ => read_from(client, &key.locations, node).await,
                     };
                     match read {
-                        Ok(pieces) => match judge(&Seen::Bytes(pieces.clone()), &[state]) {
+                        Ok(pieces) => match check_seen(&Seen::Bytes(pieces.clone()), &[state]) {
                             Ok(_) => good += 1,
                             Err((_, detail)) => {
                                 self.violation(space, &name, "wrong replica", detail, &pieces);
@@ -318,11 +318,12 @@ async fn read_from(
         pipeline.nodes = vec![chosen];
         pipeline.order = Vec::new();
         location.pipeline = Some(Arc::new(pipeline));
-        let told = |error: hdds_client::BlockError| format!("{host}: {error}");
+        let describe = |error: hdds_client::BlockError| format!("{host}: {error}");
         let (offset, length) = (location.offset, location.length);
-        let mut reader =
-            BlockReader::open(client.datanodes(), &location, offset, length).await.map_err(told)?;
-        while let Some(piece) = reader.next().await.map_err(told)? {
+        let mut reader = BlockReader::open(client.datanodes(), &location, offset, length)
+            .await
+            .map_err(describe)?;
+        while let Some(piece) = reader.next().await.map_err(describe)? {
             pieces.push(piece);
         }
     }

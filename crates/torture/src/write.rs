@@ -89,7 +89,7 @@ impl Writer {
             }
             90..97 => {
                 let Some(name) = self.take(at) else { return };
-                run.read_and_judge(&self.client, space, &name).await;
+                run.read_and_check(&self.client, space, &name).await;
                 self.live[at].push(name);
             }
             97 => self.abandon(space).await,
@@ -147,7 +147,7 @@ impl Writer {
             Err(_) => self.run.stats.failed(op, began, name, TIMED_OUT),
         }
         match stage {
-            Stage::Writing => space.oracle.refuse(name, mark),
+            Stage::Writing => space.oracle.record_failure(name, mark),
             Stage::Closing => space.oracle.leave_open(name, None),
         }
         // A refused overwrite leaves the old key.
@@ -174,7 +174,7 @@ impl Writer {
             Ok(Err(error)) => self.failed(Op::Put, began, &name, &error),
             Err(_) => run.stats.failed(Op::Put, began, &name, TIMED_OUT),
         }
-        space.oracle.refuse(&name, mark);
+        space.oracle.record_failure(&name, mark);
     }
 
     async fn delete(&self, space: &Space, name: &str) {
@@ -224,7 +224,7 @@ impl Writer {
         let (prefix, began) = (prefix_of(self.number), Instant::now());
         match timeout(
             self.run.options.operation_limit,
-            self.run.list_and_judge(&self.client, space, &prefix),
+            self.run.list_and_check(&self.client, space, &prefix),
         )
         .await
         {
@@ -256,7 +256,7 @@ impl Run {
     ///
     /// # Errors
     /// The listing failed.
-    pub async fn list_and_judge(
+    pub async fn list_and_check(
         &self,
         client: &OzoneClient,
         space: &Space,

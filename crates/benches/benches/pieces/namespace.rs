@@ -59,7 +59,7 @@ impl Om {
     fn caller(&self) -> Caller<'_> {
         let unique_id = 1000 + self.index;
         Caller {
-            is_judged: false,
+            policies_evaluated: false,
             user: USER,
             principal: USER,
             rules: &self.rules,

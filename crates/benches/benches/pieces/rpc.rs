@@ -45,7 +45,7 @@ fn frames_and_headers(bencher: Bencher<'_, '_>) {
     let stream = one.repeat(FRAMES);
     bencher.counter(ItemsCount::new(FRAMES)).counter(BytesCount::new(stream.len())).bench(|| {
         let mut buffer = FrameBuffer::new(FRAME_BYTES_MAX, false);
-        buffer.room().extend_from_slice(&stream);
+        buffer.read_buffer().extend_from_slice(&stream);
         buffer.arrived(stream.len());
         let mut seen = 0;
         while let Ok(Some(mut frame)) = buffer.next() {

@@ -9,7 +9,7 @@ use hdds_types::{ContainerId, DatanodeId};
 use ozone_db::{Batch, MemoryStore};
 use scm_core::balancer::Balancing;
 use scm_core::container::{REPLICAS_PER_STEP, named_containers};
-use scm_core::{Call, Core, Identity, Ledger, Millis, Rules, convert};
+use scm_core::{Core, Identity, Ledger, Millis, ReplicatedCall, Rules, convert};
 use uuid::Uuid;
 
 use crate::measure::Locks;
@@ -105,7 +105,7 @@ impl Cluster {
                 used_bytes: CONTAINER_BYTES,
                 ..ContainerInfoProto::default()
             };
-            let call = Call::AddContainer(Box::new(info));
+            let call = ReplicatedCall::AddContainer(Box::new(info));
             ledger.apply(&call, START, &mut Batch::default()).expect("a new container");
         }
         let identity = Identity { cluster_id: "CID-1".to_owned(), scm_id: "1".to_owned() };
@@ -241,7 +241,7 @@ impl Cluster {
     fn tick(&mut self) {
         let second = (self.now - START) / SECOND;
         while self.with("replicate", Core::replicate) {}
-        while self.with("leaving", Core::follow_leaving) {}
+        while self.with("leaving", Core::monitor_decommission) {}
         while self.with("bury", Core::bury_some) {}
         while self.with("balance", Core::balance) {}
         self.with("close", Core::close_expired_containers);

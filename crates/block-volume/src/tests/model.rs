@@ -211,8 +211,8 @@ impl Run {
     /// The command may be interrupted at any point.
     async fn snapshot(&mut self, at: usize) {
         let (snapshot, name) = (format!("s{}", self.version), &self.subjects[at].name);
-        let patience = Duration::from_millis(self.rng.random_range(0..1_000));
-        if let Ok(taken) = timeout(patience, self.disks.snapshot(name, &snapshot)).await {
+        let wait_limit = Duration::from_millis(self.rng.random_range(0..1_000));
+        if let Ok(taken) = timeout(wait_limit, self.disks.snapshot(name, &snapshot)).await {
             taken.unwrap();
         } else {
             sleep(Duration::from_secs(1)).await;

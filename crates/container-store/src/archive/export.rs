@@ -11,7 +11,7 @@ use tar::{Builder, EntryType, Header};
 
 use super::{Archived, CHUNKS, DATABASE, DESCRIPTOR, ROWS, copy_rows, failed};
 use crate::descriptor::Descriptor;
-use crate::packing::without_place;
+use crate::packing::without_location;
 use crate::tables::{BLOCK_DATA, DELETE_TXNS, LAST_CHUNK_INFO, METADATA};
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume,
@@ -91,18 +91,18 @@ impl ContainerStore {
         }
         let created = container.host().create_dir(&folder);
         created.map_err(|error| failed(container.id(), "failed to create the archive", &error))?;
-        let has_places = container.counters.packed_bytes.load(Ordering::Acquire) > 0;
+        let has_packed_blocks = container.counters.packed_bytes.load(Ordering::Acquire) > 0;
         // The counters first, for a BCSID must not be ahead of the blocks.
         for table in TABLES.into_iter().rev() {
             let file = folder.join(format!("{table}.data"));
-            if table != BLOCK_DATA || !has_places {
+            if table != BLOCK_DATA || !has_packed_blocks {
                 rows.export(table, &file)?;
                 continue;
             }
             // Java Ozone would keep the pack offsets, and pass them on.
             let stripped = (self.open_database)(&scratch.join("rows.db"), &[ROWS])?;
             let visit = |visitor: ozone_db::Visitor<'_>| rows.visit(BLOCK_DATA, None, visitor);
-            copy_rows(visit, stripped.as_ref(), ROWS, |_, row| without_place(row).map(Some))?;
+            copy_rows(visit, stripped.as_ref(), ROWS, |_, row| without_location(row).map(Some))?;
             stripped.export_rows(ROWS, Range::ALL, &file)?;
         }
         Ok(folder)

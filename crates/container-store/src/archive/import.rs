@@ -22,8 +22,8 @@ use super::{CHUNKS, DATABASE, DESCRIPTOR, ROWS, copy_rows, failed};
 use crate::container::{Presence, database_path, descriptor_path};
 
 use crate::descriptor::Descriptor;
-use crate::pack::{PACKED_BYTES_MAX, Pack, Place};
-use crate::packing::without_place;
+use crate::pack::{PACKED_BYTES_MAX, Pack, PackLocation};
+use crate::packing::without_location;
 use crate::sync::Epoch;
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume,
@@ -36,7 +36,7 @@ const DESCRIPTOR_BYTES_MAX: u64 = 1 << 20;
 const COPY_BYTES: u64 = 256 << 10;
 
 /// A copy that is arriving; what there is of it goes when this is dropped.
-pub(super) struct Arrival<'a> {
+pub(super) struct IncomingReplica<'a> {
     store: &'a ContainerStore,
     id: ContainerId,
     volume: Arc<Volume>,
@@ -44,7 +44,7 @@ pub(super) struct Arrival<'a> {
     /// Kept free for it, in bytes.
     promised: i64,
     /// Small blocks among what has come, in a pack already.
-    packed: FxHashMap<i64, Place>,
+    packed: FxHashMap<i64, PackLocation>,
     /// Bytes of those records that rows name; the others are chunks that were never committed.
     packed_bytes: Cell<i64>,
     /// When it began, by the syncs of the file system.
@@ -53,7 +53,7 @@ pub(super) struct Arrival<'a> {
     pack: Option<Pack>,
 }
 
-impl Drop for Arrival<'_> {
+impl Drop for IncomingReplica<'_> {
     fn drop(&mut self) {
         self.volume.space.add_committed(-self.promised);
         if let Err(error) = destroy::scratch(&self.volume, &self.dir) {
@@ -75,11 +75,11 @@ impl ContainerStore {
         bytes: u64,
         archive: impl Read,
     ) -> Result<Arc<Container>, StoreError> {
-        let mut arrival = self.expect_copy(id, bytes)?;
-        let descriptor = arrival.unpack(archive)?;
-        let container = arrival.put_in_place(descriptor)?;
+        let mut incoming = self.expect_copy(id, bytes)?;
+        let descriptor = incoming.unpack(archive)?;
+        let container = incoming.put_in_place(descriptor)?;
         let settled =
-            self.check_arrived(&arrival, &container).and_then(|()| self.enter_copy(&container));
+            self.check_arrived(&incoming, &container).and_then(|()| self.enter_copy(&container));
         if let Err(error) = settled {
             self.discard_unfinished(&container);
             return Err(error);
@@ -90,7 +90,7 @@ impl ContainerStore {
         Ok(container)
     }
 
-    fn expect_copy(&self, id: ContainerId, bytes: u64) -> Result<Arrival<'_>, StoreError> {
+    fn expect_copy(&self, id: ContainerId, bytes: u64) -> Result<IncomingReplica<'_>, StoreError> {
         let exists = || {
             let message = format!("Container already exists with container Id {id}");
             StoreError::new(Code::ContainerExists, message)
@@ -101,7 +101,7 @@ impl ContainerStore {
         let volume = volume::choose(self.volumes(), bytes).inspect_err(|_| {
             self.arriving.lock().remove(&id);
         })?;
-        Ok(self.arrival(id, bytes, volume))
+        Ok(self.incoming(id, bytes, volume))
     }
 
     /// For a container that is here, on another disk.
@@ -110,9 +110,9 @@ impl ContainerStore {
         id: ContainerId,
         bytes: u64,
         volume: &Arc<Volume>,
-    ) -> Result<Arrival<'_>, StoreError> {
-        let room = volume.usage().map_or(0, |usage| usage.usable());
-        if volume.is_failed() || room <= bytes {
+    ) -> Result<IncomingReplica<'_>, StoreError> {
+        let free_bytes = volume.usage().map_or(0, |usage| usage.usable());
+        if volume.is_failed() || free_bytes <= bytes {
             let message =
                 format!("{} has no free space for container {id}", volume.root().display());
             return Err(StoreError::new(Code::DiskOutOfSpace, message));
@@ -121,16 +121,16 @@ impl ContainerStore {
             let message = format!("container {id} is already being imported or moved");
             return Err(StoreError::new(Code::ContainerExists, message));
         }
-        Ok(self.arrival(id, bytes, volume.clone()))
+        Ok(self.incoming(id, bytes, volume.clone()))
     }
 
-    fn arrival(&self, id: ContainerId, bytes: u64, volume: Arc<Volume>) -> Arrival<'_> {
+    fn incoming(&self, id: ContainerId, bytes: u64, volume: Arc<Volume>) -> IncomingReplica<'_> {
         let promised = i64::try_from(bytes).unwrap_or(i64::MAX);
         volume.space.add_committed(promised);
         let dir = volume.copies_dir().join(format!("in-{id}"));
         let packed = FxHashMap::default();
         let began = volume.file_system_sync.epoch();
-        Arrival {
+        IncomingReplica {
             store: self,
             id,
             began,
@@ -146,11 +146,11 @@ impl ContainerStore {
     /// Its rows are loaded, and everything fits its checksums.
     pub(super) fn check_arrived(
         &self,
-        arrival: &Arrival<'_>,
+        incoming: &IncomingReplica<'_>,
         container: &Arc<Container>,
     ) -> Result<(), StoreError> {
         if container.schema() == Schema::Three {
-            self.load_copied_rows(arrival)?;
+            self.load_copied_rows(incoming)?;
         }
         scan::load_rows(container)?;
         if let Some(doubt) = container.doubt() {
@@ -181,40 +181,40 @@ impl ContainerStore {
     }
 
     /// Only rows of this container come into the database that it shares with others, whatever the sender has packed.
-    fn load_copied_rows(&self, arrival: &Arrival<'_>) -> Result<(), StoreError> {
-        destroy::rows(&arrival.volume, arrival.id)?;
+    fn load_copied_rows(&self, incoming: &IncomingReplica<'_>) -> Result<(), StoreError> {
+        destroy::rows(&incoming.volume, incoming.id)?;
         for table in tables::ALL {
-            let file = arrival.dir.join(DATABASE).join(format!("{table}.data"));
+            let file = incoming.dir.join(DATABASE).join(format!("{table}.data"));
             let size = match self.host().metadata(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
                 found => {
                     found
-                        .map_err(|e| failed(arrival.id, "failed to read its block metadata", &e))?
+                        .map_err(|e| failed(incoming.id, "failed to read its block metadata", &e))?
                         .len
                 }
             };
             if size == 0 {
                 continue;
             }
-            let scratch = (self.open_database)(&arrival.dir.join(format!("{table}.db")), &[ROWS])?;
+            let scratch = (self.open_database)(&incoming.dir.join(format!("{table}.db")), &[ROWS])?;
             scratch.import_rows(ROWS, &file)?;
             let visit =
                 |visitor: ozone_db::Visitor<'_>| Ok(scratch.visit(ROWS, Range::ALL, visitor)?);
-            let convert = |key: &[u8], value: &[u8]| arrival.row_of_copy(table, key, value);
-            copy_rows(visit, arrival.volume.database(), table, convert)?;
+            let convert = |key: &[u8], value: &[u8]| incoming.row_of_copy(table, key, value);
+            copy_rows(visit, incoming.volume.database(), table, convert)?;
         }
         let mut last = Batch::default();
-        if arrival.pack.is_some() {
-            let packed = arrival.packed_bytes.get();
-            let key = tables::key(arrival.id, tables::PACKED_BYTES);
+        if incoming.pack.is_some() {
+            let packed = incoming.packed_bytes.get();
+            let key = tables::key(incoming.id, tables::PACKED_BYTES);
             last.put(tables::METADATA, key, tables::counter(packed));
         }
         // Carries the log of all writes before it to the disk.
-        Ok(arrival.volume.database().write(last, Durability::Synced)?)
+        Ok(incoming.volume.database().write(last, Durability::Synced)?)
     }
 }
 
-impl Arrival<'_> {
+impl IncomingReplica<'_> {
     /// Puts the files of an archive where they belong, below `dir`.
     pub(super) fn unpack(&mut self, archive: impl Read) -> Result<Descriptor, StoreError> {
         let id = self.id;
@@ -253,7 +253,7 @@ impl Arrival<'_> {
                 continue;
             }
             let path = self
-                .place_of(&name)
+                .path_of(&name)
                 .ok_or_else(|| self.strange(&format!("an unexpected file {name:?}")))?;
             self.save(&mut entry, &path).map_err(fail)?;
             if self.volume.usage().is_some_and(|usage| usage.is_full()) {
@@ -309,10 +309,10 @@ impl Arrival<'_> {
             Some(suffix) if suffix == tables::PACKED_BYTES.as_bytes() => Ok(None),
             Some(_) if table != tables::BLOCK_DATA => Ok(Some(value.to_vec())),
             Some(_) => {
-                let mut row = without_place(value)?;
-                if let Some(place) = tables::number_of(key).and_then(|id| self.packed.get(&id)) {
-                    place.append_to(&mut row);
-                    self.packed_bytes.set(self.packed_bytes.get() + place.record_bytes());
+                let mut row = without_location(value)?;
+                if let Some(location) = tables::number_of(key).and_then(|id| self.packed.get(&id)) {
+                    location.append_to(&mut row);
+                    self.packed_bytes.set(self.packed_bytes.get() + location.record_bytes());
                 }
                 Ok(Some(row))
             }
@@ -332,7 +332,7 @@ impl Arrival<'_> {
     }
 
     /// Where a file of the archive goes; `None` for what does not belong there.
-    fn place_of(&self, name: &str) -> Option<PathBuf> {
+    fn path_of(&self, name: &str) -> Option<PathBuf> {
         let folder = |name: &str| is_file_name(name).then(|| name.to_owned());
         if let Some(file) = name.strip_prefix("chunks/").and_then(folder) {
             return Some(self.dir.join("container").join(CHUNKS).join(file));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::failed;
-use super::import::Arrival;
+use super::import::IncomingReplica;
 
 use crate::{Code, Container, ContainerStore, ReplicaState, StoreError, Volume};
 
@@ -45,15 +45,15 @@ impl ContainerStore {
     ) -> Result<Arc<Container>, StoreError> {
         let id = container.id();
         let bytes = self.check_export(container)?.bytes;
-        let mut arrival = self.expect_on(id, bytes, volume)?;
+        let mut incoming = self.expect_on(id, bytes, volume)?;
         // No block is removed from it until it has moved.
         let _content = container.content.read();
         let (pipe, out) =
             io::pipe().map_err(|error| failed(id, "failed to start the move", &error))?;
-        let descriptor = self.send_over(container, out, &mut arrival, Paced { pipe, pace })?;
-        let moved = arrival.put_in_place(descriptor)?;
+        let descriptor = self.send_over(container, out, &mut incoming, Paced { pipe, pace })?;
+        let moved = incoming.put_in_place(descriptor)?;
         let switched =
-            self.check_arrived(&arrival, &moved).and_then(|()| self.switch(container, &moved));
+            self.check_arrived(&incoming, &moved).and_then(|()| self.switch(container, &moved));
         if let Err(error) = switched {
             self.discard_unfinished(&moved);
             return Err(error);
@@ -65,12 +65,12 @@ impl ContainerStore {
         &self,
         container: &Container,
         out: PipeWriter,
-        arrival: &mut Arrival<'_>,
+        incoming: &mut IncomingReplica<'_>,
         pipe: Paced<'_>,
     ) -> Result<crate::descriptor::Descriptor, StoreError> {
         std::thread::scope(|scope| {
             let packing = scope.spawn(|| self.export(container, out));
-            let arrived = arrival.unpack(pipe);
+            let arrived = incoming.unpack(pipe);
             let packed = packing.join().unwrap_or_else(|_| {
                 let message = format!("failed to export container {}", container.id());
                 Err(StoreError::new(Code::ContainerInternalError, message))

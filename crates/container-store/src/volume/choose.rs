@@ -32,14 +32,14 @@ fn best<T: Copy>(disks: &[(Usage, T)], bytes: u64) -> Option<T> {
         disks.iter().map(|(usage, _)| i128::from(part(usage))).sum::<i128>()
     };
     let taken = |usage: &Usage| usage.used.saturating_add(usage.committed);
-    let (all_taken, capacity, room) =
+    let (all_taken, capacity, free_bytes) =
         (sum(taken), sum(|usage| usage.capacity).max(1), sum(Usage::usable));
     let load = |usage: &Usage| {
         // A container that is nearly full is written as fast as an empty one. Imports show in the committed bytes only.
         let open = usage.open_containers.max(usage.committed.div_ceil(bytes.max(1)));
         let above_share =
             i128::from(taken(usage)) - all_taken.saturating_mul(usage.capacity.into()) / capacity;
-        let is_tight = i128::from(usage.usable()) * 2 * (disks.len() as i128) < room;
+        let is_tight = i128::from(usage.usable()) * 2 * (disks.len() as i128) < free_bytes;
         (open + u64::from(is_tight || above_share >= bytes.into()), is_tight, above_share)
     };
     let fitting = disks.iter().filter(|(usage, _)| usage.usable() > bytes);

@@ -17,7 +17,7 @@ use ozone_db::{
 use ozone_host::Host;
 use parking_lot::{Mutex, RwLock};
 
-use super::health::{Health, Trouble};
+use super::health::{FailureTracker, Health};
 use crate::settings::OpenDatabase;
 
 /// Between two attempts to open it.
@@ -84,7 +84,7 @@ pub(crate) struct Shared {
     tables: &'static [&'static str],
     open: OpenDatabase,
     now: RwLock<Now>,
-    trouble: Trouble,
+    tracker: FailureTracker,
 }
 
 struct Now {
@@ -130,10 +130,10 @@ impl Database {
         store: Arc<dyn Store>,
     ) -> Self {
         let now = Now { store: Some(store), generation: 0, tried: health.host().now() };
-        let trouble = Trouble::new(health, "database");
+        let tracker = FailureTracker::new(health, "database");
         let (open, now, unsynced) = (open.clone(), RwLock::new(now), Mutex::default());
         Self {
-            shared: Arc::new(Shared { unsynced, path, tables, open, now, trouble }),
+            shared: Arc::new(Shared { unsynced, path, tables, open, now, tracker }),
             waits: true,
         }
     }
@@ -169,7 +169,7 @@ impl Database {
     ) -> Result<T, DbError> {
         let mut has_waited = false;
         loop {
-            if self.trouble.health().is_given_up() {
+            if self.tracker.health().has_failed() {
                 return Err(self.error("the volume has failed"));
             }
             let (generation, done) = {
@@ -186,7 +186,7 @@ impl Database {
                 Some(Err(error @ DbError::Engine { .. })) => (error, true),
                 Some(done) => {
                     if has_waited && done.is_ok() {
-                        self.trouble.over();
+                        self.tracker.over();
                     }
                     return done;
                 }
@@ -195,7 +195,7 @@ impl Database {
             let text = error.to_string();
             let is_shortage = is_shortage(&text);
             let wait = !is_open || is_shortage || (again && !is_full(&text));
-            if !wait || !self.waits || !self.trouble.bear(&error, is_shortage) {
+            if !wait || !self.waits || !self.tracker.bear(&error, is_shortage) {
                 return Err(error);
             }
             has_waited = true;
@@ -207,10 +207,10 @@ impl Database {
 
     /// Opens it again, unless somebody has done so since `generation` or tried just now.
     fn reopen(&self, generation: u64) {
-        let (mut now, host) = (self.now.write(), self.trouble.health().host());
+        let (mut now, host) = (self.now.write(), self.tracker.health().host());
         if now.generation != generation
             || (now.store.is_none() && host.now().duration_since(now.tried) < OPEN_PAUSE)
-            || self.trouble.health().is_given_up()
+            || self.tracker.health().has_failed()
         {
             return;
         }
@@ -344,7 +344,7 @@ mod tests {
     struct Fragile {
         rows: Arc<MemoryStore>,
         faults: Arc<AtomicU32>,
-        refuses: AtomicBool,
+        fails: AtomicBool,
     }
 
     impl Store for Fragile {
@@ -362,10 +362,10 @@ mod tests {
         }
 
         fn write(&self, batch: Batch, durability: Durability) -> Result<(), DbError> {
-            if self.refuses.load(Ordering::SeqCst) {
+            if self.fails.load(Ordering::SeqCst) {
                 return Err(io_error());
             }
-            fail(&self.faults).inspect_err(|_| self.refuses.store(true, Ordering::SeqCst))?;
+            fail(&self.faults).inspect_err(|_| self.fails.store(true, Ordering::SeqCst))?;
             self.rows.write(batch, durability)
         }
 
@@ -403,7 +403,7 @@ mod tests {
         database: Database,
     }
 
-    fn bench(patience: Duration) -> Bench {
+    fn bench(fault_timeout: Duration) -> Bench {
         let dir = tempfile::tempdir().unwrap();
         let (faults, opened) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
         let rows = Arc::new(MemoryStore::default());
@@ -413,11 +413,11 @@ mod tests {
             std::fs::create_dir_all(path).unwrap();
             std::fs::write(path.join(MARK), "").unwrap();
             count.fetch_add(1, Ordering::SeqCst);
-            let refuses = AtomicBool::new(false);
-            let store = Fragile { rows: data.clone(), faults: coming.clone(), refuses };
+            let fails = AtomicBool::new(false);
+            let store = Fragile { rows: data.clone(), faults: coming.clone(), fails };
             Ok(Arc::new(store) as Arc<dyn Store>)
         });
-        let health = Health::new(&Host::default(), dir.path(), patience);
+        let health = Health::new(&Host::default(), dir.path(), fault_timeout);
         let path = dir.path().join("container.db");
         let database = Database::open(path, TABLES, &open, health.clone()).unwrap();
         Bench { _dir: dir, faults, opened, rows, health, database }
@@ -442,7 +442,7 @@ mod tests {
         for key in keys {
             assert!(bench.database.get("t", key.as_bytes()).unwrap().is_some(), "{key}");
         }
-        assert!(!bench.health.is_given_up());
+        assert!(!bench.health.has_failed());
         assert!(bench.opened.load(Ordering::SeqCst) > 1);
     }
 
@@ -451,7 +451,7 @@ mod tests {
         let bench = bench(Duration::from_millis(30));
         bench.faults.store(u32::MAX, Ordering::SeqCst);
         put(&bench.database, "lost").unwrap_err();
-        assert!(bench.health.is_given_up());
+        assert!(bench.health.has_failed());
         bench.faults.store(0, Ordering::SeqCst);
         put(&bench.database, "later").unwrap_err();
         assert_eq!(bench.rows.get("t", b"later").unwrap(), None);
@@ -463,7 +463,7 @@ mod tests {
         std::fs::remove_dir_all(&bench.database.path).unwrap();
         bench.faults.store(1, Ordering::SeqCst);
         put(&bench.database, "x").unwrap_err();
-        assert!(bench.health.is_given_up());
+        assert!(bench.health.has_failed());
         assert_eq!(bench.opened.load(Ordering::SeqCst), 1);
         assert!(!bench.database.path.exists());
     }

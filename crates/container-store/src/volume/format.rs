@@ -67,7 +67,7 @@ pub enum FormatError {
     #[error(
         "{path} is corrupt and the volume's storageID cannot be recovered; write it into the file: it is the name (DS-...) of the directory that holds container.db"
     )]
-    Damaged {
+    Corrupt {
         /// The `VERSION` file.
         path: PathBuf,
     },
@@ -139,7 +139,7 @@ pub fn open_or_format(
             let storage_id = match is_known {
                 true => storage_id,
                 false => known_storage_id(host, hdds, cluster_id)
-                    .ok_or_else(|| FormatError::Damaged { path: path.clone() })?,
+                    .ok_or_else(|| FormatError::Corrupt { path: path.clone() })?,
             };
             tracing::warn!(path = %path.display(), storage_id, "rebuilt a corrupt VERSION file");
             let version = version(storage_id);
@@ -238,7 +238,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_new_disk_is_formatted_once_and_refuses_other_owners() {
+    fn a_new_disk_is_formatted_once_and_rejects_other_owners() {
         let dir = tempfile::tempdir().unwrap();
         let hdds = dir.path().join("hdds");
         let first = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_tore_from_the_file_is_written_anew_where_it_is_known() {
+    fn what_a_crash_tore_from_the_file_is_rewritten_where_it_is_known() {
         let dir = tempfile::tempdir().unwrap();
         let hdds = dir.path().join("hdds");
         let first = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap();
@@ -296,7 +296,7 @@ mod tests {
         fs::remove_dir(home).unwrap();
         fs::write(hdds.join("VERSION"), "").unwrap();
         let error = open_or_format(&Host::default(), &hdds, "CID-1", "dn").unwrap_err();
-        assert!(matches!(error, FormatError::Damaged { .. }), "{error}");
+        assert!(matches!(error, FormatError::Corrupt { .. }), "{error}");
         assert_eq!(fs::read(hdds.join("VERSION")).unwrap(), b"", "left as it was");
     }
 

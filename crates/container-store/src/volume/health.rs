@@ -31,30 +31,30 @@ pub(crate) struct Health {
 struct Inner {
     host: Host,
     root: PathBuf,
-    patience: Duration,
-    given_up: AtomicBool,
+    fault_timeout: Duration,
+    failed: AtomicBool,
     /// The datanode is stopping: nobody waits any more.
     hurried: AtomicBool,
 }
 
 impl Health {
     /// A disk that is well.
-    pub fn new(host: &Host, root: &Path, patience: Duration) -> Self {
-        Self::with(host, root, patience, false)
+    pub fn new(host: &Host, root: &Path, fault_timeout: Duration) -> Self {
+        Self::with(host, root, fault_timeout, false)
     }
 
     /// Of a disk that the datanode cannot do without: it is never given up.
-    pub fn forgiving(host: &Host, root: &Path, patience: Duration) -> Self {
-        Self::with(host, root, patience, true)
+    pub fn forgiving(host: &Host, root: &Path, fault_timeout: Duration) -> Self {
+        Self::with(host, root, fault_timeout, true)
     }
 
-    fn with(host: &Host, root: &Path, patience: Duration, forgives: bool) -> Self {
-        let (given_up, hurried) = (AtomicBool::new(false), AtomicBool::new(false));
+    fn with(host: &Host, root: &Path, fault_timeout: Duration, forgives: bool) -> Self {
+        let (failed, hurried) = (AtomicBool::new(false), AtomicBool::new(false));
         let disk = Arc::new(Inner {
             host: host.clone(),
             root: root.to_owned(),
-            patience,
-            given_up,
+            fault_timeout,
+            failed,
             hurried,
         });
         Self { disk, forgives }
@@ -69,13 +69,13 @@ impl Health {
         &self.disk.host
     }
 
-    pub fn is_given_up(&self) -> bool {
-        self.disk.given_up.load(Ordering::Acquire)
+    pub fn has_failed(&self) -> bool {
+        self.disk.failed.load(Ordering::Acquire)
     }
 
     /// Nothing on this disk is used any more. Said once.
     pub fn give_up(&self, reason: &dyn Display) {
-        if !self.disk.given_up.swap(true, Ordering::AcqRel) {
+        if !self.disk.failed.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 volume = %self.disk.root.display(), %reason,
                 "volume failed; its containers are reported as lost. Repair the disk and restart the datanode"
@@ -90,7 +90,7 @@ impl Health {
 }
 
 /// One kind of steps that may fail, from the first failure on.
-pub(crate) struct Trouble {
+pub(crate) struct FailureTracker {
     health: Health,
     /// What fails, for the log.
     what: &'static str,
@@ -98,20 +98,20 @@ pub(crate) struct Trouble {
     since: Mutex<Option<Instant>>,
 }
 
-impl Trouble {
+impl FailureTracker {
     pub fn new(health: Health, what: &'static str) -> Self {
         Self { health, what, present: AtomicBool::new(false), since: Mutex::new(None) }
     }
 
     /// A step failed: pauses, and tells whether to try it again. `passes` for a shortage of the process.
     pub fn bear(&self, error: &dyn Display, passes: bool) -> bool {
-        if self.health.is_given_up() {
+        if self.health.has_failed() {
             return false;
         }
         let inner = &self.health.disk;
         if inner.hurried.load(Ordering::Acquire) {
             // What comes after the failed step must fail as well.
-            inner.given_up.store(true, Ordering::Release);
+            inner.failed.store(true, Ordering::Release);
             return false;
         }
         {
@@ -127,7 +127,7 @@ impl Trouble {
                     );
                 }
                 Some(_) if passes => *since = Some(now),
-                Some(begun) if now.duration_since(begun) >= inner.patience => {
+                Some(begun) if now.duration_since(begun) >= inner.fault_timeout => {
                     if self.health.forgives {
                         *since = None;
                     } else {
@@ -138,8 +138,8 @@ impl Trouble {
                 Some(_) => {}
             }
         }
-        inner.host.sleep(PAUSE.min(inner.patience));
-        !self.health.is_given_up()
+        inner.host.sleep(PAUSE.min(inner.fault_timeout));
+        !self.health.has_failed()
     }
 
     /// The disk does what it failed to do. Costs nothing while there is no trouble.
@@ -167,60 +167,66 @@ impl Trouble {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(20);
+    const FAULT_TIMEOUT: Duration = Duration::from_millis(20);
 
     #[test]
     fn a_lasting_fault_gives_the_disk_up_and_a_shortage_never_does() {
-        let trouble =
-            Trouble::new(Health::new(&Host::default(), Path::new("/d"), PATIENCE), "write");
+        let tracker = FailureTracker::new(
+            Health::new(&Host::default(), Path::new("/d"), FAULT_TIMEOUT),
+            "write",
+        );
         let begun = Instant::now();
-        while begun.elapsed() < 3 * PATIENCE {
-            assert!(trouble.bear(&"too many open files", true));
+        while begun.elapsed() < 3 * FAULT_TIMEOUT {
+            assert!(tracker.bear(&"too many open files", true));
         }
-        while trouble.bear(&"input/output error", false) {}
-        assert!(trouble.health().is_given_up());
-        assert!(!trouble.bear(&"too many open files", true));
+        while tracker.bear(&"input/output error", false) {}
+        assert!(tracker.health().has_failed());
+        assert!(!tracker.bear(&"too many open files", true));
     }
 
     #[test]
     fn a_fault_that_is_over_does_not_count_against_the_next() {
-        let trouble =
-            Trouble::new(Health::new(&Host::default(), Path::new("/d"), PATIENCE), "write");
+        let tracker = FailureTracker::new(
+            Health::new(&Host::default(), Path::new("/d"), FAULT_TIMEOUT),
+            "write",
+        );
         for _ in 0..5 {
-            assert!(trouble.bear(&"input/output error", false));
-            trouble.over();
+            assert!(tracker.bear(&"input/output error", false));
+            tracker.over();
         }
-        assert!(!trouble.health().is_given_up());
+        assert!(!tracker.health().has_failed());
     }
 
     #[test]
     fn a_stop_waits_for_no_disk_and_lets_nothing_follow_a_failed_step() {
-        let trouble = Trouble::new(
+        let tracker = FailureTracker::new(
             Health::new(&Host::default(), Path::new("/d"), Duration::from_secs(3600)),
             "write",
         );
-        trouble.health().hurry();
-        assert!(!trouble.health().is_given_up());
-        assert!(!trouble.bear(&"input/output error", false));
-        assert!(trouble.health().is_given_up());
+        tracker.health().hurry();
+        assert!(!tracker.health().has_failed());
+        assert!(!tracker.bear(&"input/output error", false));
+        assert!(tracker.health().has_failed());
     }
 
     #[test]
-    fn a_part_that_fails_leaves_the_disk_in_use_and_is_given_up_with_it() {
-        let disk = Health::new(&Host::default(), Path::new("/d"), PATIENCE);
-        let part = Trouble::new(disk.of_part(), "database");
+    fn a_part_that_fails_leaves_the_disk_in_use_and_fails_with_it() {
+        let disk = Health::new(&Host::default(), Path::new("/d"), FAULT_TIMEOUT);
+        let part = FailureTracker::new(disk.of_part(), "database");
         while part.bear(&"input/output error", false) {}
-        assert!(!disk.is_given_up());
+        assert!(!disk.has_failed());
         disk.give_up(&"input/output error");
         assert!(!part.bear(&"input/output error", false));
     }
 
     #[test]
     fn a_disk_that_the_datanode_needs_gets_another_chance() {
-        let trouble =
-            Trouble::new(Health::forgiving(&Host::default(), Path::new("/d"), PATIENCE), "write");
-        while trouble.bear(&"input/output error", false) {}
-        assert!(!trouble.health().is_given_up());
-        assert!(trouble.bear(&"input/output error", false));
+        let tracker = FailureTracker::new(
+            Health::forgiving(&Host::default(), Path::new("/d"), FAULT_TIMEOUT),
+            "write",
+        );
+        while tracker.bear(&"input/output error", false) {}
+        assert!(!tracker.health().has_failed());
+        assert!(tracker.bear(&"input/output error", false));
     }
 }

@@ -53,8 +53,8 @@ pub(super) fn find(
     }
     let at = |folder: &Path| folder.join(disk.storage_id).join("container.db");
     let beside = at(disk.cluster_dir);
-    let places = usable.iter().map(|folder| at(folder)).chain([beside.clone()]);
-    let mut found = places.filter(|path| database::exists(disk.host, path));
+    let locations = usable.iter().map(|folder| at(folder)).chain([beside.clone()]);
+    let mut found = locations.filter(|path| database::exists(disk.host, path));
     if let Some(first) = found.next() {
         for other in found {
             tracing::warn!(used = %first.display(), unused = %other.display(), "found two databases for one volume");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_with_containers_and_no_database_is_refused_by_name() {
+    fn a_disk_with_containers_and_no_database_is_rejected_by_name() {
         let disks = Disks::new();
         let container = disks.path("d1/hdds/CID-1/current/containerDir0/7/metadata");
         fs::create_dir_all(&container).unwrap();

@@ -36,7 +36,7 @@ pub(crate) use health::Health;
 pub(crate) use inodes::RESERVE as INODE_RESERVE;
 pub use space::{Space, SpaceLimits, Usage};
 
-use health::Trouble;
+use health::FailureTracker;
 
 use crate::block_file::BlockIo;
 use crate::chunk::OpenBlocks;
@@ -142,7 +142,7 @@ pub struct Volume {
     pub(crate) block_io: BlockIo,
     health: Health,
     /// Steps on files.
-    trouble: Trouble,
+    tracker: FailureTracker,
     /// Its loss was told.
     settled: AtomicBool,
     failed_checks: AtomicU32,
@@ -188,7 +188,7 @@ impl Volume {
             absent_dirs: &settings.absent_dirs,
         };
         let path = home::find(&disk, &settings.database_dirs, cluster_id, datanode)?;
-        let health = Health::new(host, &volume.root, settings.fault_patience);
+        let health = Health::new(host, &volume.root, settings.fault_timeout);
         let database = if settings.layout < LAYOUT_SHARED_DATABASE && !database::exists(host, &path)
         {
             Database::absent(path, &tables::ALL, open_database, health.clone())
@@ -228,7 +228,7 @@ impl Volume {
                 settings.direct_bytes_min,
                 Buffers::shared().clone(),
             ),
-            trouble: Trouble::new(health.clone(), "files"),
+            tracker: FailureTracker::new(health.clone(), "files"),
             health,
             settled: AtomicBool::new(false),
             layout: AtomicU32::new(settings.layout),
@@ -328,7 +328,7 @@ impl Volume {
 
     /// Whether the disk was given up.
     pub fn is_failed(&self) -> bool {
-        self.health.is_given_up()
+        self.health.has_failed()
     }
 
     /// For what may fail by itself while the disk is well.
@@ -365,7 +365,7 @@ impl Volume {
                 Ok(done) => {
                     // Steps that never failed prove nothing: some need no disk.
                     if has_failed {
-                        self.trouble.over();
+                        self.tracker.over();
                     }
                     return Ok(done);
                 }
@@ -374,7 +374,7 @@ impl Volume {
             };
             has_failed = true;
             if limits::is_shortage(&error) {
-                if self.trouble.bear(&error, true) {
+                if self.tracker.bear(&error, true) {
                     continue;
                 }
                 return Err(error);
@@ -382,12 +382,12 @@ impl Volume {
             match self.probe() {
                 Err(cause) if !is_full(&cause) => {
                     was_well = false;
-                    if !self.trouble.bear(&cause, limits::is_shortage(&cause)) {
+                    if !self.tracker.bear(&cause, limits::is_shortage(&cause)) {
                         return Err(error);
                     }
                 }
                 _ => {
-                    self.trouble.over();
+                    self.tracker.over();
                     // Once more: the fault may have passed in between.
                     if std::mem::replace(&mut was_well, true) {
                         return Err(error);
@@ -400,7 +400,7 @@ impl Volume {
     /// Whether somebody waits for it to answer again.
     #[cfg(test)]
     pub(crate) fn is_in_trouble(&self) -> bool {
-        self.trouble.is_present()
+        self.tracker.is_present()
     }
 
     /// The figures of now; a disk that does not answer has none.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use container_store::{Container, ContainerStore, Volume};
 use hdds_proto::hdds::VolumeReportProto;
 
-use super::Orders;
+use super::BalancerConfig;
 
 /// A container to move.
 pub struct Move {
@@ -66,8 +66,8 @@ impl Disks {
     }
 
     /// Whether no disk differs by more than the threshold.
-    pub fn are_even(&self, orders: &Orders) -> bool {
-        let (ideal, threshold) = (self.ideal(), orders.threshold / 100.0);
+    pub fn are_even(&self, config: &BalancerConfig) -> bool {
+        let (ideal, threshold) = (self.ideal(), config.threshold / 100.0);
         self.fullness.iter().all(|disk| (disk.part_with(0) - ideal).abs() < threshold)
     }
 
@@ -78,8 +78,8 @@ impl Disks {
         clippy::cast_sign_loss,
         reason = "an estimate of a positive number"
     )]
-    pub fn bytes_to_move(&self, orders: &Orders) -> u64 {
-        let most = self.ideal() + orders.threshold / 100.0;
+    pub fn bytes_to_move(&self, config: &BalancerConfig) -> u64 {
+        let most = self.ideal() + config.threshold / 100.0;
         let surplus =
             |disk: &Fullness| ((disk.part_with(0) - most).max(0.0) * disk.capacity as f64) as u64;
         self.fullness.iter().map(surplus).sum()
@@ -104,20 +104,20 @@ impl Disks {
     }
 
     /// Moves that can go on at the same time; the disks count as if they were done.
-    pub fn choose(&mut self, store: &ContainerStore, orders: &Orders) -> Vec<Move> {
+    pub fn choose(&mut self, store: &ContainerStore, config: &BalancerConfig) -> Vec<Move> {
         let mut containers = store.containers();
         containers
-            .retain(|container| orders.allow(container.state()) && container.bytes_used() > 0);
+            .retain(|container| config.allow(container.state()) && container.bytes_used() > 0);
         // The largest first: fewer moves.
         containers.sort_by_key(|container| std::cmp::Reverse(container.bytes_used()));
         let mut moves = Vec::new();
-        while moves.len() < orders.threads {
+        while moves.len() < config.threads {
             let sizes = containers.iter().map(|container| {
                 let at =
                     self.volumes.iter().position(|volume| Arc::ptr_eq(volume, container.volume()));
                 (at, container.bytes_used())
             });
-            let Some((which, to)) = choose(&self.fullness, sizes, orders.threshold) else { break };
+            let Some((which, to)) = choose(&self.fullness, sizes, config.threshold) else { break };
             let container = containers.remove(which);
             let bytes = container.bytes_used();
             let from = self.volumes.iter().position(|v| Arc::ptr_eq(v, container.volume()));
@@ -146,13 +146,13 @@ fn choose(
 ) -> Option<(usize, usize)> {
     let ideal = ideal(disks);
     let (low, high) = (ideal - threshold / 100.0, ideal + threshold / 100.0);
-    let mut order: Vec<usize> = (0..disks.len()).collect();
-    order.sort_by(|one, other| disks[*one].part_with(0).total_cmp(&disks[*other].part_with(0)));
-    let (emptiest, fullest) = (*order.first()?, *order.last()?);
+    let mut by_usage: Vec<usize> = (0..disks.len()).collect();
+    by_usage.sort_by(|one, other| disks[*one].part_with(0).total_cmp(&disks[*other].part_with(0)));
+    let (emptiest, fullest) = (*by_usage.first()?, *by_usage.last()?);
     if disks[fullest].part_with(0) < high && disks[emptiest].part_with(0) > low {
         return None;
     }
-    order.into_iter().filter(|to| *to != fullest).find_map(|to| {
+    by_usage.into_iter().filter(|to| *to != fullest).find_map(|to| {
         let fits = |bytes: u64| {
             bytes < disks[to].usable
                 && disks[to].part_with(bytes) < high
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_disk_gives_to_the_emptiest_that_has_room() {
+    fn the_fullest_disk_gives_to_the_emptiest_that_has_space() {
         let disks = [disk(800), disk(300), disk(100)];
         assert_eq!(chosen(&disks, &[(1, 50), (0, 50)]), Some((1, 2)));
         // It would be fuller than the threshold allows: a smaller one.

@@ -7,7 +7,7 @@
 //! What a move leaves on the old disk stays for some minutes: clients may be reading it.
 
 mod choose;
-mod orders;
+mod config;
 mod protocol;
 
 use std::io::ErrorKind;
@@ -34,7 +34,7 @@ pub(crate) use protocol::NAME as PROTOCOL_NAME;
 use crate::node::{Node, Services};
 use crate::pace::Pace;
 use choose::{Disks, Move};
-pub use orders::Orders;
+pub use config::BalancerConfig;
 
 /// Name of its port among those of a datanode.
 pub const PORT: &str = "CLIENT_RPC";
@@ -47,7 +47,7 @@ pub struct BalancerSettings {
     /// `info.dir`, else the metadata directory: what was ordered last.
     pub file: PathBuf,
     /// What holds until somebody orders something else.
-    pub orders: Orders,
+    pub config: BalancerConfig,
     /// `service.interval`, 60 s.
     pub interval: Duration,
     /// `replica.deletion.delay`, 5 min.
@@ -81,7 +81,7 @@ impl BalancerSettings {
         Ok(Self {
             is_on: conf.boolean("hdds.datanode.disk.balancer.enabled", true)?,
             file: dir.join("diskBalancer.info"),
-            orders: Orders::read(conf)?,
+            config: BalancerConfig::read(conf)?,
             interval: time(
                 "hdds.datanode.disk.balancer.service.interval",
                 Duration::from_secs(60),
@@ -103,7 +103,7 @@ impl BalancerSettings {
 /// What it does, and has done since the start.
 pub struct DiskBalancer {
     settings: BalancerSettings,
-    orders: Mutex<Orders>,
+    config: Mutex<BalancerConfig>,
     /// Copies that moves left on their old disks, and when they may go.
     left: Mutex<Vec<(Instant, Arc<Container>)>>,
     moved: AtomicU64,
@@ -114,15 +114,15 @@ pub struct DiskBalancer {
 impl DiskBalancer {
     /// Goes on as it was ordered last.
     pub fn new(settings: BalancerSettings) -> Self {
-        let orders = match Orders::load(&settings.file) {
-            Ok(orders) => orders.unwrap_or_else(|| settings.orders.clone()),
+        let config = match BalancerConfig::load(&settings.file) {
+            Ok(config) => config.unwrap_or_else(|| settings.config.clone()),
             Err(error) => {
                 tracing::warn!(path = %settings.file.display(), "failed to read the disk balancer configuration; the disk balancer is stopped: {error:#}");
-                Orders { status: Status::Stopped, ..settings.orders.clone() }
+                BalancerConfig { status: Status::Stopped, ..settings.config.clone() }
             }
         };
         Self {
-            orders: Mutex::new(orders),
+            config: Mutex::new(config),
             settings,
             left: Mutex::default(),
             moved: AtomicU64::new(0),
@@ -132,20 +132,23 @@ impl DiskBalancer {
     }
 
     /// Changes the orders, and notes them.
-    fn order(&self, change: impl FnOnce(&mut Orders) -> anyhow::Result<()>) -> anyhow::Result<()> {
-        let mut orders = self.orders.lock();
-        let mut changed = orders.clone();
+    fn update_config(
+        &self,
+        change: impl FnOnce(&mut BalancerConfig) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut config = self.config.lock();
+        let mut changed = config.clone();
         change(&mut changed)?;
-        if changed != *orders {
+        if changed != *config {
             changed.save(&self.settings.file)?;
-            *orders = changed;
+            *config = changed;
         }
         Ok(())
     }
 
     fn set_status(&self, status: Status) {
-        let set = self.order(|orders| {
-            orders.status = status;
+        let set = self.update_config(|config| {
+            config.status = status;
             Ok(())
         });
         if let Err(error) = set {
@@ -159,7 +162,7 @@ impl DiskBalancer {
     }
 
     fn runs(&self) -> bool {
-        self.orders.lock().status == Status::Running
+        self.config.lock().status == Status::Running
     }
 
     /// Adds its figures to a page of metrics.
@@ -179,7 +182,7 @@ impl DiskBalancer {
 pub async fn start(node: &Arc<Node>, services: &Arc<Services>) -> anyhow::Result<RpcServer> {
     let settings = &node.disk_balancer.settings;
     let on = |port| SocketAddr::from((node.settings.bind_address, port));
-    let security = node.security.as_ref().and_then(|security| security.door.clone());
+    let security = node.security.as_ref().and_then(|security| security.server_security.clone());
     let limits = ServerSettings { io_threads: 1, security, ..ServerSettings::default() };
     let mut protocols: Vec<(&'static str, Arc<dyn Protocol>)> = Vec::new();
     protocols.extend(node.reconfig.get().map(|server| (ozone_reconfig::PROTOCOL, server.clone())));
@@ -220,24 +223,24 @@ fn turn(node: &Node, services: &Services) {
     let balancer = &node.disk_balancer;
     remove_left(balancer, services);
     let serves = node.identity.lock().state == OperationalState::InService;
-    let status = balancer.orders.lock().status;
+    let status = balancer.config.lock().status;
     match (status, serves) {
         (Status::Running, false) => balancer.set_status(Status::Paused),
         (Status::Paused, true) => balancer.set_status(Status::Running),
         _ => {}
     }
     while balancer.runs() && !node.stop.is_cancelled() {
-        let orders = balancer.orders.lock().clone();
+        let config = balancer.config.lock().clone();
         let mut disks = balancer.disks(services);
-        let moves = disks.choose(&services.store, &orders);
+        let moves = disks.choose(&services.store, &config);
         if moves.is_empty() {
-            if orders.stops_when_even && disks.are_even(&orders) {
+            if config.stops_when_even && disks.are_even(&config) {
                 tracing::info!("the volumes are balanced; stopping the disk balancer");
                 balancer.set_status(Status::Stopped);
             }
             return;
         }
-        if !carry_out(node, services, &moves, orders.megabytes_per_second << 20) {
+        if !carry_out(node, services, &moves, config.megabytes_per_second << 20) {
             // What failed may work a minute later.
             return;
         }

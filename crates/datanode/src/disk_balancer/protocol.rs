@@ -65,7 +65,7 @@ impl Protocol for DiskBalancerProtocol {
             }
             tracing::info!(method, user = %context.user, "disk balancer configuration request");
         }
-        let refused = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
+        let to_rpc_error = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
         Ok(match method {
             "getDiskBalancerInfo" => {
                 encode(&GetDiskBalancerInfoResponseProto { info: info(&node, &services) })
@@ -73,24 +73,26 @@ impl Protocol for DiskBalancerProtocol {
             "startDiskBalancer" => {
                 let wanted: StartDiskBalancerRequestProto = decode(request)?;
                 let serves = node.identity.lock().state == OperationalState::InService;
-                let ordered = balancer.order(|orders| {
-                    orders.status = if serves { Status::Running } else { Status::Paused };
-                    wanted.config.as_ref().map_or(Ok(()), |config| orders.update(config))
+                let updated = balancer.update_config(|config| {
+                    config.status = if serves { Status::Running } else { Status::Paused };
+                    wanted.config.as_ref().map_or(Ok(()), |proto| config.update(proto))
                 });
-                ordered.map_err(refused)?;
+                updated.map_err(to_rpc_error)?;
                 encode(&StartDiskBalancerResponseProto {})
             }
             "stopDiskBalancer" => {
-                let ordered = balancer.order(|orders| {
-                    orders.status = Status::Stopped;
+                let updated = balancer.update_config(|config| {
+                    config.status = Status::Stopped;
                     Ok(())
                 });
-                ordered.map_err(refused)?;
+                updated.map_err(to_rpc_error)?;
                 encode(&StopDiskBalancerResponseProto {})
             }
             _ => {
                 let wanted: UpdateDiskBalancerConfigurationRequestProto = decode(request)?;
-                balancer.order(|orders| orders.update(&wanted.config)).map_err(refused)?;
+                balancer
+                    .update_config(|config| config.update(&wanted.config))
+                    .map_err(to_rpc_error)?;
                 encode(&UpdateDiskBalancerConfigurationResponseProto {})
             }
         })
@@ -99,16 +101,16 @@ impl Protocol for DiskBalancerProtocol {
 
 fn info(node: &Node, services: &Services) -> DatanodeDiskBalancerInfoProto {
     let (balancer, disks) = (&node.disk_balancer, node.disk_balancer.disks(services));
-    let orders = balancer.orders.lock().clone();
-    let runs = orders.status == Status::Running;
+    let config = balancer.config.lock().clone();
+    let runs = config.status == Status::Running;
     DatanodeDiskBalancerInfoProto {
         node: details(node, Some(services)),
         current_volume_density_sum: disks.density(),
-        running_status: Some(orders.status.into()),
-        disk_balancer_conf: Some(orders.to_proto()),
+        running_status: Some(config.status.into()),
+        disk_balancer_conf: Some(config.to_proto()),
         success_move_count: Some(balancer.moved.load(Ordering::Relaxed)),
         failure_move_count: Some(balancer.failed.load(Ordering::Relaxed)),
-        bytes_to_move: Some(if runs { disks.bytes_to_move(&orders) } else { 0 }),
+        bytes_to_move: Some(if runs { disks.bytes_to_move(&config) } else { 0 }),
         bytes_moved: Some(balancer.bytes.load(Ordering::Relaxed)),
         ideal_usage: Some(disks.ideal()),
         volume_info: disks.report(),

@@ -138,7 +138,7 @@ mod tests {
     fn failures_are_noted_with_what_they_are_about() {
         let request = get_block();
         let error = StoreError::new(Code::NoSuchBlock, "Unable to find the block.");
-        let entry = entry(&request, &reply::refusal(&request, &error)).unwrap();
+        let entry = entry(&request, &reply::error_response(&request, &error)).unwrap();
         assert_eq!(entry.operation, "GET_BLOCK");
         assert_eq!(entry.parameters, "blockData=conID: 7 locID: 9 bcsId: 3 replicaIndex: null");
         assert_eq!(entry.failure.as_deref(), Some("NO_SUCH_BLOCK Unable to find the block."));

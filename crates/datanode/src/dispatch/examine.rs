@@ -37,9 +37,9 @@ impl Dispatcher {
             let chunk = ChunkWrite { local_id: id.local_id, info, data: bytes::Bytes::new() };
             if let Err(error) = self.store.read_chunk_verified(container, &chunk) {
                 tracing::error!(container = %container.id(), block = id.local_id, %error, "corrupt block found");
-                let (this, damaged) = (self.clone(), container.clone());
+                let (this, corrupt) = (self.clone(), container.clone());
                 return drop(container.volume().threads.write(container.id().0, move || {
-                    this.doubt(&damaged, &error);
+                    this.doubt(&corrupt, &error);
                     Ok(())
                 }));
             }

@@ -142,7 +142,7 @@ impl Dispatcher {
         {
             self.store.release(id);
         }
-        let response = handled.unwrap_or_else(|error| reply::refusal(&request, &error));
+        let response = handled.unwrap_or_else(|error| reply::error_response(&request, &error));
         self.note(&request, &response);
         response
     }
@@ -173,7 +173,7 @@ impl Dispatcher {
             let container = self.locate(kind, request)?;
             self.run(kind, &container, request, Origin::Applied(index))
         });
-        let response = handled.unwrap_or_else(|error| reply::refusal(request, &error));
+        let response = handled.unwrap_or_else(|error| reply::error_response(request, &error));
         self.note(request, &response);
         response
     }

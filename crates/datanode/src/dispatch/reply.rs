@@ -23,7 +23,7 @@ pub fn success(request: &ContainerCommandRequestProto) -> ContainerCommandRespon
 }
 
 /// A refusal of `request`.
-pub fn refusal(
+pub fn error_response(
     request: &ContainerCommandRequestProto,
     error: &StoreError,
 ) -> ContainerCommandResponseProto {

@@ -100,7 +100,7 @@ impl Dispatcher {
             Some(Scan::Queued) => (scan::QUEUED, None),
             Some(Scan::Running(bytes)) => (scan::RUNNING, Some((scan::BYTES, bytes.to_string()))),
             Some(Scan::Ended(Ok(Scanned::Sound))) => (scan::HEALTHY, None),
-            Some(Scan::Ended(Ok(Scanned::Damaged(what)))) => {
+            Some(Scan::Ended(Ok(Scanned::Corrupt(what)))) => {
                 (scan::CORRUPT, Some((scan::DETAIL, what)))
             }
             Some(Scan::Ended(Ok(Scanned::Stopped))) => (scan::FAILED, None),

@@ -71,7 +71,7 @@ impl BlockStream {
             }
             Err(error) => {
                 self.pieces.clear();
-                Some(reply::refusal(&self.request, &error))
+                Some(reply::error_response(&self.request, &error))
             }
         }
     }

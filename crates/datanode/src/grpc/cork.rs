@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_a_bulk_is_let_go_by_the_turn_after_its_flush() {
+    async fn the_end_of_a_bulk_is_released_by_the_turn_after_its_flush() {
         let (mut corked, mut peer) = pair().await;
         let data = [7; 20_000];
         corked.write_all(&data).await.unwrap();

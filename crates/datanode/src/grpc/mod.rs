@@ -118,8 +118,8 @@ impl Service<http::Request<Body>> for Xceiver {
         }
         let requests = Messages::new(body, MESSAGE_BYTES_MAX, BULK_PATH);
         let (dispatcher, stop) = (self.dispatcher.clone(), self.stop.clone());
-        let call = Box::new(Call { stop, dispatcher, requests, reading: None });
-        let responses = futures_util::stream::try_unfold(call, Call::next);
+        let call = Box::new(CommandCall { stop, dispatcher, requests, reading: None });
+        let responses = futures_util::stream::try_unfold(call, CommandCall::next);
         let body = Frames { responses: Box::pin(responses), bulk: None, done: false };
         let mut response = http::Response::new(Body::new(body));
         let grpc = http::HeaderValue::from_static("application/grpc");
@@ -170,14 +170,14 @@ impl http_body::Body for Frames {
 }
 
 /// One call.
-struct Call {
+struct CommandCall {
     stop: CancellationToken,
     dispatcher: Arc<Dispatcher>,
     requests: Messages<Request>,
     reading: Option<Box<BlockStream>>,
 }
 
-impl Call {
+impl CommandCall {
     async fn next(mut self: Box<Self>) -> Result<Option<(Response, Box<Self>)>, Status> {
         loop {
             if let Some(reading) = &mut self.reading {
@@ -199,7 +199,7 @@ impl Call {
             };
             match opened {
                 Ok(reading) => self.reading = Some(Box::new(reading)),
-                Err(error) => return Ok(Some((reply::refusal(&request, &error), self))),
+                Err(error) => return Ok(Some((reply::error_response(&request, &error), self))),
             }
         }
     }

@@ -23,12 +23,12 @@ use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::care;
-use crate::copy::{Copies, CopyOrder, Task};
 use crate::dispatch::replicas::{Closing, deletion_reason};
 use crate::layout;
 use crate::node::{Node, Services};
 use crate::pipeline::message;
+use crate::replication::{ReplicationCommand, ReplicationSupervisor, Task};
+use crate::scanner;
 
 /// Wait before SCM is asked to close a pipeline that cannot be made here: it makes a new one at once.
 const PIPELINE_FAILED_PAUSE: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ const THROTTLED: [Type; 4] = [
 ];
 
 /// An order and what it is carried out on.
-pub struct Order {
+pub struct QueuedCommand {
     /// The order.
     pub command: ScmCommandProto,
     /// The services.
@@ -52,44 +52,44 @@ pub struct Order {
 pub struct Commands {
     /// Orders that came to their turn after their deadline.
     pub late: Counter,
-    sender: mpsc::Sender<Order>,
+    sender: mpsc::Sender<QueuedCommand>,
     waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
 }
 
 /// The receiving end.
 pub struct Executor {
-    orders: mpsc::Receiver<Order>,
+    receiver: mpsc::Receiver<QueuedCommand>,
     waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
 }
 
 impl Commands {
     /// A queue of so many orders.
-    pub fn new(orders_max: usize) -> (Self, Executor) {
-        let (sender, orders) = mpsc::channel(orders_max.max(1));
+    pub fn new(queue_limit: usize) -> (Self, Executor) {
+        let (sender, receiver) = mpsc::channel(queue_limit.max(1));
         let waiting = Arc::<Mutex<BTreeMap<i32, u32>>>::default();
         (
             Self { late: Counter::default(), sender, waiting: waiting.clone() },
-            Executor { orders, waiting },
+            Executor { receiver, waiting },
         )
     }
 
     /// Adds an order; beyond the limit it is dropped, SCM repeats what matters.
-    pub fn add(&self, order: Order) {
-        let kind = order.command.command_type;
+    pub fn add(&self, queued: QueuedCommand) {
+        let kind = queued.command.command_type;
         *self.waiting.lock().entry(kind).or_default() += 1;
-        if self.sender.try_send(order).is_err() {
+        if self.sender.try_send(queued).is_err() {
             done(&self.waiting, kind);
             tracing::warn!(kind, "the SCM command queue is full; dropped a command");
         }
     }
 
-    /// How many of each type wait, with `copies` that have left this queue for their own.
-    pub fn queue_report(&self, copies: u32) -> CommandQueueReportProto {
+    /// How many of each type wait, with `replication` that have left this queue for their own.
+    pub fn queue_report(&self, replication: u32) -> CommandQueueReportProto {
         let mut counts = self.waiting.lock().clone();
         for kind in THROTTLED {
             counts.entry(kind.into()).or_default();
         }
-        *counts.entry(Type::ReplicateContainerCommand.into()).or_default() += copies;
+        *counts.entry(Type::ReplicateContainerCommand.into()).or_default() += replication;
         let (command, count) = counts.into_iter().unzip();
         CommandQueueReportProto { command, count }
     }
@@ -108,11 +108,11 @@ fn done(waiting: &Mutex<BTreeMap<i32, u32>>, kind: i32) {
 impl Executor {
     /// Carries orders out, one after another, until `stop`.
     pub async fn run(mut self, node: Arc<Node>, stop: CancellationToken) {
-        while let Some(Some(order)) = stop.run_until_cancelled(self.orders.recv()).await {
-            let kind = order.command.command_type;
-            let term = order.command.term;
+        while let Some(Some(queued)) = stop.run_until_cancelled(self.receiver.recv()).await {
+            let kind = queued.command.command_type;
+            let term = queued.command.term;
             if node.leadership.counts(term) {
-                if stop.run_until_cancelled(execute(&node, order)).await.is_none() {
+                if stop.run_until_cancelled(execute(&node, queued)).await.is_none() {
                     return;
                 }
             } else {
@@ -148,8 +148,8 @@ impl Node {
     }
 }
 
-async fn execute(node: &Arc<Node>, order: Order) {
-    let Order { command, services } = order;
+async fn execute(node: &Arc<Node>, queued: QueuedCommand) {
+    let QueuedCommand { command, services } = queued;
     let kind = command.command_type();
     let (deadline, term) = (deadline(&command), command.term);
     tracing::debug!(command = kind.as_str_name(), "received an SCM command");
@@ -176,19 +176,20 @@ async fn execute(node: &Arc<Node>, order: Order) {
         }
         Type::ReplicateContainerCommand => {
             if let Some(command) = command.replicate_container_command_proto {
-                let order = CopyOrder { command: Task::Replicate(command), deadline, term };
-                Copies::add(node, &services, order);
+                let job = ReplicationCommand { command: Task::Replicate(command), deadline, term };
+                ReplicationSupervisor::add(node, &services, job);
             }
         }
         Type::ReconstructEcContainersCommand => {
             if let Some(command) = command.reconstruct_ec_containers_command_proto {
-                let order = CopyOrder { command: Task::Reconstruct(command), deadline, term };
-                Copies::add(node, &services, order);
+                let job =
+                    ReplicationCommand { command: Task::Reconstruct(command), deadline, term };
+                ReplicationSupervisor::add(node, &services, job);
             }
         }
         Type::ReconcileContainerCommand => {
             if let Some(command) = command.reconcile_container_command_proto {
-                care::start_reconciliation(node, &services, *command);
+                scanner::start_reconciliation(node, &services, *command);
             }
         }
         Type::DeleteBlocksCommand => {
@@ -273,7 +274,7 @@ async fn create_pipeline(
         if peer.id != own.as_bytes() {
             let (raft, peers) = (services.raft.clone(), peers.clone());
             tokio::spawn(async move {
-                if let Err(error) = raft.tell_peer_to_add(&peer, id.0, &peers).await {
+                if let Err(error) = raft.add_group_on_peer(&peer, id.0, &peers).await {
                     tracing::debug!(pipeline = %id, peer = peer.address, %error, "failed to notify a pipeline member");
                 }
             });
@@ -334,7 +335,7 @@ async fn close_pipeline(
     for peer in peers.into_iter().filter(|peer| peer.id != own.as_bytes()) {
         let raft = services.raft.clone();
         tokio::spawn(async move {
-            if let Err(error) = raft.tell_peer_to_remove(&peer, id.0).await {
+            if let Err(error) = raft.remove_group_on_peer(&peer, id.0).await {
                 tracing::debug!(pipeline = %id, peer = peer.address, %error, "failed to notify a pipeline member");
             }
         });
@@ -491,17 +492,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scm_is_told_once_of_each_kind_that_it_throttles_how_many_orders_wait() {
+    fn queued_commands_are_reported_once_for_each_kind_that_scm_throttles() {
         let (commands, _) = Commands::new(9);
         commands.waiting.lock().insert(Type::ReplicateContainerCommand.into(), 2);
         let report = commands.queue_report(3);
-        let told: Vec<_> = report.command().zip(report.count.iter().copied()).collect();
+        let counts: Vec<_> = report.command().zip(report.count.iter().copied()).collect();
         let expected = [
             (Type::DeleteBlocksCommand, 0),
             (Type::DeleteContainerCommand, 0),
             (Type::ReplicateContainerCommand, 5),
             (Type::ReconstructEcContainersCommand, 0),
         ];
-        assert_eq!(told, expected);
+        assert_eq!(counts, expected);
     }
 }

@@ -16,7 +16,7 @@ use rand::Rng;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::commands::Order;
+use super::commands::QueuedCommand;
 use super::{Mail, Mailbox, reports};
 use crate::node::{Network, Node, Services};
 
@@ -229,7 +229,7 @@ impl Endpoint {
         request.pipeline_reports = pipelines.then(|| reports::pipeline_report(services));
         request.data_node_layout_version = Some(reports::layout(services));
         request.command_queue_report =
-            Some(self.node.commands.queue_report(self.node.copies.count()));
+            Some(self.node.commands.queue_report(self.node.replication.count()));
         let begun = Instant::now();
         let answer = self.client.send_heartbeat(request).await;
         self.node.heartbeats.done(begun.elapsed(), answer.is_err());
@@ -258,7 +258,7 @@ impl Endpoint {
         }
         for command in response.commands {
             if !reregister(&command) {
-                self.node.commands.add(Order { command, services: services.clone() });
+                self.node.commands.add(QueuedCommand { command, services: services.clone() });
             }
         }
         Ok(registered)

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_of_an_earlier_leader_do_not_count() {
+    fn commands_of_an_earlier_leader_do_not_count() {
         let leadership = Leadership::default();
         assert!(leadership.counts(Some(2)));
         assert!(leadership.counts(Some(3)));

@@ -11,11 +11,11 @@ use hdds_proto::hdds::{
 use hdds_types::PipelineId;
 use multiraft::Role;
 
-use crate::copy;
 use crate::disk_balancer;
 use crate::identity::CURRENT_VERSION;
 use crate::layout::LAYOUT_VERSION;
 use crate::node::{Node, Services};
+use crate::replication;
 
 /// Who we are, with the ports in use.
 pub fn details(node: &Node, services: Option<&Services>) -> DatanodeDetailsProto {
@@ -27,7 +27,7 @@ pub fn details(node: &Node, services: Option<&Services>) -> DatanodeDetailsProto
     ports.extend(pages.filter_map(|(name, number)| Some(port(name, number?))));
     if let Some(services) = services {
         let (server, client, admin) = services.raft.addresses();
-        ports.push(port(copy::PORT, services.copies_port));
+        ports.push(port(replication::PORT, services.replication_port));
         let operators = services.operators.get();
         ports.extend(operators.map(|server| port(disk_balancer::PORT, server.address().port())));
         ports.push(port("RATIS", client.port()));
@@ -87,7 +87,7 @@ pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
         storage_report: services.store.storage_reports(),
         metadata_storage_report: metadata.collect(),
         db_storage_report: Vec::new(),
-        sent: Some(node.copies.sent()),
+        sent: Some(node.replication.sent()),
         repairs_cells: Some(true),
     }
 }

@@ -28,8 +28,8 @@ use ratis_proto::common::StateMachineLogEntryProto;
 use rustc_hash::FxHashMap;
 
 use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
-use super::small::{Outline, is_small_block};
-use super::{io, message, not_open, refused, snapshot};
+use super::small::{CommandSummary, is_small_block};
+use super::{io, message, not_open, snapshot, to_ratis_error};
 use crate::dispatch::write::{self, Origin};
 use crate::dispatch::{self, Dispatcher, reply};
 use crate::heartbeat::Outbox;
@@ -108,13 +108,13 @@ impl ContainerStateMachine {
         if kind == Type::WriteChunk && bulk.is_empty() {
             return Err(io("a WriteChunk carries no data"));
         }
-        let id = dispatch::container_id(request).map_err(|error| refused(&error))?;
+        let id = dispatch::container_id(request).map_err(|error| to_ratis_error(&error))?;
         let store = &self.dispatcher.store;
         let Some(container) = store.get(id) else {
             return self.dispatcher.admit(kind, request).map(drop).map_err(|error| {
                 match error.code {
                     Code::ClosedContainerIo => not_open(error.message),
-                    _ => refused(&error),
+                    _ => to_ratis_error(&error),
                 }
             });
         };
@@ -124,8 +124,10 @@ impl ContainerStateMachine {
             return Err(not_open(format!("Container {id} in {state} state")));
         }
         if let Some((_, local_id)) = written_block(request) {
-            store.check_not_finalized(&container, local_id).map_err(|error| refused(&error))?;
-            self.dispatcher.admit(kind, request).map_err(|error| refused(&error))?;
+            store
+                .check_not_finalized(&container, local_id)
+                .map_err(|error| to_ratis_error(&error))?;
+            self.dispatcher.admit(kind, request).map_err(|error| to_ratis_error(&error))?;
         }
         Ok(())
     }
@@ -161,22 +163,22 @@ impl ContainerStateMachine {
             Ok(Step::Written) => {
                 let mut response = reply::success(&request);
                 response.write_chunk = Some(Box::new(write::wrote(None)));
-                replies.set(at, self.judge(&request, response));
+                replies.set(at, self.to_outcome(&request, response));
             }
             Ok(Step::Alone) => {
                 self.commit(replies);
                 let response = match self.check_not_behind(&request) {
                     Ok(()) => self.dispatcher.apply(&request, index),
-                    Err(error) => reply::refusal(&request, &error),
+                    Err(error) => reply::error_response(&request, &error),
                 };
                 if let Some(block) = block.filter(|_| response.result() == Code::Success) {
                     self.first_chunks.release(block, index);
                 }
-                replies.set(at, self.judge(&request, response));
+                replies.set(at, self.to_outcome(&request, response));
             }
             Err(error) => {
-                let response = reply::refusal(&request, &error);
-                replies.set(at, self.judge(&request, response));
+                let response = reply::error_response(&request, &error);
+                replies.set(at, self.to_outcome(&request, response));
             }
         }
     }
@@ -329,15 +331,19 @@ impl ContainerStateMachine {
                 }
                 Err(error) => {
                     self.dispatcher.doubt(&container, &error);
-                    reply::refusal(&request, &error)
+                    reply::error_response(&request, &error)
                 }
             };
-            replies.set(at, self.judge(&request, response));
+            replies.set(at, self.to_outcome(&request, response));
         }
     }
 
     /// A refusal that every replica shares is an answer; after any other, this replica lacks the entry.
-    fn judge(&self, request: &Request, response: Response) -> Result<Bytes, StateMachineError> {
+    fn to_outcome(
+        &self,
+        request: &Request,
+        response: Response,
+    ) -> Result<Bytes, StateMachineError> {
         let code = response.result();
         if is_shared(code) {
             return Ok(Bytes::from(response.encode_to_vec()));
@@ -353,7 +359,7 @@ impl ContainerStateMachine {
             request.cmd_type,
             code.as_str_name()
         ));
-        Err(refused(&StoreError::new(code, text)))
+        Err(to_ratis_error(&StoreError::new(code, text)))
     }
 
     fn fail(&self, message: String) {
@@ -394,9 +400,9 @@ impl StateMachine for ContainerStateMachine {
         _: Option<Context>,
     ) -> Result<Transaction, StateMachineError> {
         let (mut request, bulk) = message::decode(message).map_err(io)?;
-        self.dispatcher.check_token_now(&request).map_err(|error| refused(&error))?;
+        self.dispatcher.check_token_now(&request).map_err(|error| to_ratis_error(&error))?;
         message::address(&mut request, self.group).map_err(io)?;
-        let kind = dispatch::kind(&request).map_err(|error| refused(&error))?;
+        let kind = dispatch::kind(&request).map_err(|error| to_ratis_error(&error))?;
         message::restore_bulk(&mut request, bulk.clone());
         self.check(kind, &request, &bulk)?;
         let log = Bytes::from(request.encode_to_vec());
@@ -419,7 +425,7 @@ impl StateMachine for ContainerStateMachine {
         }
         self.dispatcher.check_token_now(&request).ok()?;
         let error = self.dispatcher.locate(Type::FinalizeBlock, &request).err()?;
-        let response = reply::refusal(&request, &error);
+        let response = reply::error_response(&request, &error);
         (error.code == Code::ContainerNotFound).then(|| response.encode_to_vec().into())
     }
 
@@ -469,7 +475,7 @@ impl StateMachine for ContainerStateMachine {
                     tracing::error!(pipeline = %group, %at, %error, "failed to write chunk");
                     let reason = Reason::StatemachineTransactionFailed;
                     outbox.close_pipeline(PipelineId(group), reason, error.message.clone());
-                    Err(refused(&error))
+                    Err(to_ratis_error(&error))
                 }
             }
         }
@@ -505,7 +511,7 @@ impl StateMachine for ContainerStateMachine {
                 // It would wait for ever; what is committed is safe on the others.
                 let reason = Reason::StatemachineTransactionFailed;
                 outbox.close_pipeline(PipelineId(group), reason, error.message.clone());
-                refused(&error)
+                to_ratis_error(&error)
             })
         }
         .boxed()
@@ -523,7 +529,7 @@ impl StateMachine for ContainerStateMachine {
                 Ok(request) => self.apply_one(position, at.index, request, bulk, &mut replies),
                 Err(error) => {
                     self.fail(error.message.clone());
-                    replies.set(position, Err(refused(&error)));
+                    replies.set(position, Err(to_ratis_error(&error)));
                 }
             }
         }
@@ -545,7 +551,7 @@ impl StateMachine for ContainerStateMachine {
         let dispatcher = self.dispatcher.clone();
         async move {
             let (request, _) = message::decode(message).map_err(io)?;
-            let kind = dispatch::kind(&request).map_err(|error| refused(&error))?;
+            let kind = dispatch::kind(&request).map_err(|error| to_ratis_error(&error))?;
             if !dispatch::is_read(kind, &request) {
                 return Err(io(format!("{} is not a read-only command", kind.as_str_name())));
             }
@@ -569,7 +575,7 @@ impl StateMachine for ContainerStateMachine {
         self.sync(at.index).map_err(|error| {
             // Only a replay of the log brings the data back.
             self.fail(error.message.clone());
-            refused(&error)
+            to_ratis_error(&error)
         })?;
         let map = Container2BcsidMapProto { container2_bcsid: map };
         snapshot::write(store.host(), &self.directory, at, &map).map_err(io)?;
@@ -584,7 +590,7 @@ impl StateMachine for ContainerStateMachine {
         if !(1..=PACKED_BYTES_MAX).contains(&bytes) {
             return false;
         }
-        let Ok(request) = Outline::decode(entry.log_data.as_ref()) else { return false };
+        let Ok(request) = CommandSummary::decode(entry.log_data.as_ref()) else { return false };
         // Without packs the chunk needs a file anyway, and Java Ozone can take over the log.
         let holds = || {
             let request = Request::decode(entry.log_data.as_ref()).ok()?;

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_messages_and_foreign_pipelines_are_refused() {
+    fn cut_messages_and_foreign_pipelines_are_rejected() {
         let message = recorded();
         for len in [0, 3, 4, 50] {
             assert!(decode(message.slice(..len)).is_err(), "{len}");

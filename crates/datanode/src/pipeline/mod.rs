@@ -139,7 +139,8 @@ impl StateMachines for Pipelines {
     ) -> Result<(), StateMachineError> {
         self.outbox.report_pipelines_now();
         let machine = self.machine(group, directory);
-        drain::drain(&self.dispatcher, &group.to_string(), &machine, log).map_err(|e| refused(&e))
+        drain::drain(&self.dispatcher, &group.to_string(), &machine, log)
+            .map_err(|e| to_ratis_error(&e))
     }
 
     fn removed(&self, group: GroupId) {
@@ -151,7 +152,7 @@ impl StateMachines for Pipelines {
 }
 
 /// A refusal as Ratis carries it to clients.
-fn refused(error: &StoreError) -> StateMachineError {
+fn to_ratis_error(error: &StoreError) -> StateMachineError {
     StateMachineError { class: STORAGE_CONTAINER.to_owned(), message: error.message.clone() }
 }
 

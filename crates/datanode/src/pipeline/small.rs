@@ -20,7 +20,7 @@ fn is_whole(eof: Option<bool>, chunks: impl Iterator<Item = (u64, u64)>, bytes: 
 
 /// The fields of a command that tell. Every member looks at them when it appends an entry, and at the rest when it applies it.
 #[derive(Message)]
-pub(super) struct Outline {
+pub(super) struct CommandSummary {
     #[prost(string, optional, tag = "2")]
     pub trace_id: Option<String>,
     #[prost(int64, tag = "3")]
@@ -57,7 +57,7 @@ struct Chunk {
     len: u64,
 }
 
-impl Outline {
+impl CommandSummary {
     /// As [`is_small_block`] says of the whole command.
     pub fn is_small_block(&self, bytes: usize) -> bool {
         let put = &self.write_chunk.block;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_outline_of_a_command_tells_what_the_command_does() {
+    fn the_summary_of_a_command_shows_what_the_command_does() {
         let large = PACKED_BYTES_MAX + 1;
         for (request, bytes, is_small) in [
             (write(Some(true), &[(0, 5)]), 5, true),
@@ -92,9 +92,9 @@ mod tests {
             (write(Some(true), &[(0, large as u64)]), large, false),
             (Request { container_id: 7, ..Default::default() }, 5, false),
         ] {
-            let outline = Outline::decode(request.encode_to_vec().as_slice()).unwrap();
+            let summary = CommandSummary::decode(request.encode_to_vec().as_slice()).unwrap();
             assert_eq!(is_small_block(&request, bytes), is_small, "{request:?}");
-            assert_eq!((outline.is_small_block(bytes), outline.container_id), (is_small, 7));
+            assert_eq!((summary.is_small_block(bytes), summary.container_id), (is_small, 7));
         }
     }
 }

@@ -20,7 +20,7 @@ use ratis::Exception;
 use ratis::data_stream::{StreamHandler, StreamSink};
 use ratis_proto::common::RaftPeerProto;
 
-use super::{io, message, refused};
+use super::{io, message, to_ratis_error};
 use crate::dispatch::{self, Dispatcher};
 use crate::node::Services;
 
@@ -54,10 +54,12 @@ impl StreamHandler for Streams {
         if request.cmd_type() != Type::StreamInit {
             return Err(io("a stream must begin with StreamInit").into());
         }
-        dispatcher.check_token(&request).await.map_err(refusal)?;
+        dispatcher.check_token(&request).await.map_err(to_exception)?;
         message::address(&mut request, group).map_err(io)?;
-        let local_id =
-            dispatch::need(&request.write_chunk, "StreamInit").map_err(refusal)?.block_id.local_id;
+        let local_id = dispatch::need(&request.write_chunk, "StreamInit")
+            .map_err(to_exception)?
+            .block_id
+            .local_id;
         let stream = BlockStream { dispatcher, request, local_id, length: 0 };
         stream
             .on_disk(Type::StreamInit, 0, move |store, container| {
@@ -68,8 +70,8 @@ impl StreamHandler for Streams {
     }
 }
 
-fn refusal(error: StoreError) -> Exception {
-    refused(&error).into()
+fn to_exception(error: StoreError) -> Exception {
+    to_ratis_error(&error).into()
 }
 
 struct BlockStream {
@@ -87,7 +89,8 @@ impl BlockStream {
         bytes: u64,
         step: impl FnOnce(&ContainerStore, &Container) -> Result<(), StoreError> + Send + 'static,
     ) -> Result<(), Exception> {
-        let container = self.dispatcher.admit(Type::WriteChunk, &self.request).map_err(refusal)?;
+        let container =
+            self.dispatcher.admit(Type::WriteChunk, &self.request).map_err(to_exception)?;
         let (dispatcher, volume) = (self.dispatcher.clone(), container.volume().clone());
         let pending = volume.threads.write(self.local_id.cast_unsigned(), move || {
             let begun = Instant::now();
@@ -99,7 +102,7 @@ impl BlockStream {
                 }
             })
         });
-        pending.wait().await.map_err(refusal)
+        pending.wait().await.map_err(to_exception)
     }
 }
 
@@ -140,8 +143,8 @@ fn block_length(
         .filter(|_| (1..=PUT_BLOCK_BYTES_MAX).contains(&bytes))
         .ok_or_else(malformed)?;
     let put = message::decode(read(end, bytes)?).ok().and_then(|(request, _)| request.put_block);
-    let told = put.and_then(|put| {
+    let outcome = put.and_then(|put| {
         put.block_data.chunks.iter().try_fold(0_u64, |sum, chunk| sum.checked_add(chunk.len))
     });
-    told.filter(|told| *told == end).ok_or_else(malformed)
+    outcome.filter(|outcome| *outcome == end).ok_or_else(malformed)
 }

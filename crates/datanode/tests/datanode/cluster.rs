@@ -48,9 +48,9 @@ pub struct Heard {
     leads: HashMap<String, bool>,
     pub containers: HashMap<i64, State>,
     pub deletions: Vec<(i64, bool)>,
-    orders: Vec<ScmCommandProto>,
+    commands: Vec<ScmCommandProto>,
     /// Pipelines that it asked to close.
-    pub given_up: Vec<String>,
+    pub closed_pipelines: Vec<String>,
 }
 
 #[derive(Default)]
@@ -89,19 +89,21 @@ impl FakeScm {
             heard.containers.insert(replica.container_id, replica.state());
         }
         for action in beat.pipeline_actions.into_iter().flat_map(|a| a.pipeline_actions) {
-            heard.given_up.extend(action.close_pipeline.and_then(|close| close.pipeline_id.id));
+            heard
+                .closed_pipelines
+                .extend(action.close_pipeline.and_then(|close| close.pipeline_id.id));
         }
         for status in beat.command_status_reports.into_iter().flat_map(|r| r.cmd_status) {
             let acks = status.block_deletion_ack.unwrap().results;
             heard.deletions.extend(acks.into_iter().map(|ack| (ack.tx_id, ack.success)));
         }
-        let commands = std::mem::take(&mut heard.orders);
+        let commands = std::mem::take(&mut heard.commands);
         ScmHeartbeatResponseProto { datanode_uuid: uuid, commands, term: Some(1) }
     }
 
-    pub fn order(&self, command: &ScmCommandProto) {
+    pub fn send_command(&self, command: &ScmCommandProto) {
         for heard in self.nodes.lock().values_mut() {
-            heard.orders.push(ScmCommandProto { term: Some(1), ..command.clone() });
+            heard.commands.push(ScmCommandProto { term: Some(1), ..command.clone() });
         }
     }
 
@@ -223,7 +225,7 @@ impl Cluster {
             None => (0..datanode.len() as i32).rev().collect(),
             Some(_) => datanode.iter().map(|it| i32::from(it.uuid.as_deref() == leader)).collect(),
         };
-        self.scm.order(&ScmCommandProto {
+        self.scm.send_command(&ScmCommandProto {
             command_type: scm_command_proto::Type::CreatePipelineCommand.into(),
             create_pipeline_command_proto: Some(Box::new(CreatePipelineCommandProto {
                 pipeline_id: convert::pipeline_id_proto(id),
@@ -392,7 +394,7 @@ async fn a_pipeline_gets_another_leader_when_scm_wants_one() {
 
 /// A Java SCM forgets what a registration says of space where another version ran before, and makes no container there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_heartbeat_tells_what_space_there_is() {
+async fn the_first_heartbeat_reports_what_space_there_is() {
     let cluster = Cluster::start(1).await;
     let scm = cluster.scm.clone();
     eventually("a heartbeat came", || {
@@ -400,8 +402,8 @@ async fn the_first_heartbeat_tells_what_space_there_is() {
         nodes.values().any(|heard| heard.disks_at_first.is_some())
     })
     .await;
-    let told: Vec<_> = scm.nodes.lock().values().map(|heard| heard.disks_at_first).collect();
-    assert_eq!(told, [Some(1)]);
+    let reported: Vec<_> = scm.nodes.lock().values().map(|heard| heard.disks_at_first).collect();
+    assert_eq!(reported, [Some(1)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -427,7 +429,7 @@ async fn pipeline_is_given_back(cluster: Cluster) {
     std::fs::write(logs.join(pipeline.to_string()), b"in the way").unwrap();
     cluster.create_pipeline(pipeline);
     let (scm, id) = (cluster.scm.clone(), pipeline.to_string());
-    eventually("SCM is told", || scm.all(|heard| heard.given_up.contains(&id))).await;
+    eventually("SCM is told", || scm.all(|heard| heard.closed_pipelines.contains(&id))).await;
     for datanode in cluster.datanodes {
         datanode.shutdown().await.unwrap();
     }
@@ -436,7 +438,7 @@ async fn pipeline_is_given_back(cluster: Cluster) {
 /// SCM's orders for a container's end: closed through the pipeline, then its blocks removed.
 async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
     let scm = &cluster.scm;
-    scm.order(&ScmCommandProto {
+    scm.send_command(&ScmCommandProto {
         command_type: scm_command_proto::Type::CloseContainerCommand.into(),
         close_container_command_proto: Some(Box::new(CloseContainerCommandProto {
             container_id: CONTAINER,
@@ -450,7 +452,7 @@ async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
         scm.all(|heard| heard.containers.get(&CONTAINER) == Some(&State::Closed))
     })
     .await;
-    scm.order(&ScmCommandProto {
+    scm.send_command(&ScmCommandProto {
         command_type: scm_command_proto::Type::ClosePipelineCommand.into(),
         close_pipeline_command_proto: Some(Box::new(ClosePipelineCommandProto {
             pipeline_id: convert::pipeline_id_proto(pipeline),
@@ -459,7 +461,7 @@ async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
         ..ScmCommandProto::default()
     });
     eventually("the pipeline is gone", || scm.all(|heard| heard.leads.is_empty())).await;
-    scm.order(&ScmCommandProto {
+    scm.send_command(&ScmCommandProto {
         command_type: scm_command_proto::Type::DeleteBlocksCommand.into(),
         delete_blocks_command_proto: Some(Box::new(DeleteBlocksCommandProto {
             deleted_blocks_transactions: vec![

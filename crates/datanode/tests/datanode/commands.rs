@@ -146,8 +146,8 @@ async fn an_empty_small_file_leaves_its_container_healthy() {
 }
 
 #[tokio::test]
-async fn a_failed_read_makes_the_datanode_look_and_only_damage_makes_a_container_unhealthy() {
-    for damage in [false, true] {
+async fn a_failed_read_makes_the_datanode_look_and_only_corruption_makes_a_container_unhealthy() {
+    for corruption in [false, true] {
         let disks = Disks::new();
         let dn = disks.start();
         ok(&dn.serve(write_chunk(1, 0, b"hello")).await);
@@ -155,22 +155,22 @@ async fn a_failed_read_makes_the_datanode_look_and_only_damage_makes_a_container
         ok(&dn.serve(close()).await);
         let container = dn.store.get(ContainerId(CONTAINER.cast_unsigned())).unwrap();
         assert_eq!(container.state(), ReplicaState::Closed);
-        if damage {
+        if corruption {
             std::fs::write(container.block_path(1), b"hel").unwrap();
         }
         // What never was, or what is not there any more.
-        let asked = if damage { chunk(1, 0, b"hello") } else { chunk(1, 5, b"more") };
+        let asked = if corruption { chunk(1, 0, b"hello") } else { chunk(1, 5, b"more") };
         let response = dn.serve(read_chunk(1, asked, None)).await;
         assert_eq!(response.result(), Code::UnableToFindChunk);
         // Behind whatever the container has in its lane.
         container.volume().threads.write(container.id().0, || Ok(())).wait().await.unwrap();
-        let after = if damage { ReplicaState::Unhealthy } else { ReplicaState::Closed };
+        let after = if corruption { ReplicaState::Unhealthy } else { ReplicaState::Closed };
         assert_eq!(container.state(), after);
     }
 }
 
 #[tokio::test]
-async fn a_reader_is_sent_on_before_the_patience_with_a_lost_disk_ends() {
+async fn a_reader_is_sent_on_before_the_fault_timeout_of_a_lost_disk_ends() {
     let disks = Disks::new();
     let dn = disks.start();
     ok(&dn.serve(put_small_file(1, b"hello")).await);
@@ -184,7 +184,7 @@ async fn a_reader_is_sent_on_before_the_patience_with_a_lost_disk_ends() {
 }
 
 #[tokio::test]
-async fn refusals_carry_the_genuine_codes() {
+async fn rejections_carry_the_java_codes() {
     let disks = Disks::new();
     let dn = disks.start();
     let code = async |request: Request| dn.serve(request).await.result();
@@ -218,7 +218,7 @@ async fn refusals_carry_the_genuine_codes() {
 }
 
 #[tokio::test]
-async fn closed_containers_and_finalized_blocks_refuse_writes() {
+async fn closed_containers_and_finalized_blocks_reject_writes() {
     let disks = Disks::new();
     let dn = disks.start();
     ok(&dn.serve(put_small_file(1, b"one")).await);
@@ -267,7 +267,7 @@ async fn nearly_full_containers_are_brought_to_scms_notice_once() {
 }
 
 #[tokio::test]
-async fn full_disks_and_lost_containers_refuse_writes_with_their_codes() {
+async fn full_disks_and_lost_containers_reject_writes_with_their_codes() {
     let disks = Disks::new();
     {
         let dn = disks.start();

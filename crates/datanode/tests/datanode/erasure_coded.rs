@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use container_store::{Code, Container, NewContainer, PutBlock, ReplicaState};
-use datanode::copy::Reconstruction;
 use datanode::dispatch::Dispatcher;
+use datanode::replication::Reconstruction;
 use futures_util::future::BoxFuture;
 use hdds_client::command::BlockCommands;
 use hdds_client::{

@@ -101,15 +101,15 @@ async fn a_member_that_would_need_a_snapshot_closes_the_pipeline() {
 }
 
 #[tokio::test]
-async fn a_late_writer_does_not_make_a_deleted_replica_anew_on_the_leader() {
+async fn a_late_writer_does_not_recreate_a_deleted_replica_on_the_leader() {
     let (disks, mut log) = (Disks::new(), Vec::new());
     let dn = disks.start();
     let machine = open(&disks, &dn);
     run(&machine, &mut log, large_block(1)).await;
     run(&machine, &mut log, close()).await;
     delete(&dn).await;
-    let refused = machine.prepare(to_message(large_block(2)), None).err().expect("a refusal");
-    assert!(refused.class.ends_with("ContainerNotOpenException"), "{}", refused.class);
+    let rejected = machine.prepare(to_message(large_block(2)), None).err().expect("a refusal");
+    assert!(rejected.class.ends_with("ContainerNotOpenException"), "{}", rejected.class);
     assert_eq!(reach(&dn), None);
 }
 

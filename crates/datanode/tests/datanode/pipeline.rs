@@ -150,7 +150,7 @@ async fn applying_the_log_again_changes_nothing() {
 }
 
 #[tokio::test]
-async fn writes_to_a_closing_container_are_refused_before_the_log_and_answered_after_it() {
+async fn writes_to_a_closing_container_are_rejected_before_the_log_and_answered_after_it() {
     let disks = Disks::new();
     let dn = disks.start();
     let machine = open(&disks, &dn);
@@ -159,8 +159,8 @@ async fn writes_to_a_closing_container_are_refused_before_the_log_and_answered_a
     let late = machine.prepare(to_message(put_block(1, vec![chunk(1, 0, b"12345")])), None);
     let late = late.unwrap();
     run(&machine, &mut log, close()).await;
-    let refused = machine.prepare(to_message(write_chunk(2, 0, b"x")), None).err().unwrap();
-    assert!(refused.class.ends_with("ContainerNotOpenException"), "{}", refused.class);
+    let rejected = machine.prepare(to_message(write_chunk(2, 0, b"x")), None).err().unwrap();
+    assert!(rejected.class.ends_with("ContainerNotOpenException"), "{}", rejected.class);
     // It was in the log already when the container closed: an answer, not a failure.
     let entry = entry(&late.log);
     let committed = Committed { at: at(9), entry, context: None };
@@ -203,7 +203,7 @@ async fn bulk_is_read_back_for_a_slow_follower() {
 }
 
 #[tokio::test]
-async fn damaged_bulk_is_not_passed_on_to_a_slow_follower() {
+async fn corrupt_bulk_is_not_passed_on_to_a_slow_follower() {
     let disks = Disks::new();
     let dn = disks.start();
     let machine = open(&disks, &dn);

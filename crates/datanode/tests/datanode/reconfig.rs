@@ -84,7 +84,7 @@ async fn the_number_of_concurrent_replications_follows_the_streams_limit_up_and_
         ..DatanodeDetailsProto::default()
     };
     for id in 1..=6 {
-        fixture.cluster.scm.order(&ScmCommandProto {
+        fixture.cluster.scm.send_command(&ScmCommandProto {
             command_type: Command::ReplicateContainerCommand.into(),
             replicate_container_command_proto: Some(Box::new(ReplicateContainerCommandProto {
                 container_id: id,
@@ -95,11 +95,11 @@ async fn the_number_of_concurrent_replications_follows_the_streams_limit_up_and_
             ..ScmCommandProto::default()
         });
     }
-    let copies = &fixture.node().copies;
-    eventually("one of six runs", || copies.count() == 6 && copies.queued() == 5).await;
+    let supervisor = &fixture.node().replication;
+    eventually("one of six runs", || supervisor.count() == 6 && supervisor.queued() == 5).await;
 
     fixture.reconfigure(&[(STREAMS, "3")]).await;
-    eventually("three of six run", || copies.queued() == 3).await;
+    eventually("three of six run", || supervisor.queued() == 3).await;
 
     fixture.reconfigure(&[(STREAMS, "1")]).await;
     let mut connections = Vec::new();
@@ -107,7 +107,7 @@ async fn the_number_of_concurrent_replications_follows_the_streams_limit_up_and_
         connections.push(source.accept().await.unwrap());
     }
     drop(connections);
-    eventually("one of three runs", || copies.count() == 3 && copies.queued() == 2).await;
+    eventually("one of three runs", || supervisor.count() == 3 && supervisor.queued() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,7 +125,7 @@ async fn block_deletion_follows_a_new_interval_and_limit() {
         local_id: vec![id],
         ..DeletedBlocksTransaction::default()
     };
-    fixture.cluster.scm.order(&ScmCommandProto {
+    fixture.cluster.scm.send_command(&ScmCommandProto {
         command_type: Command::DeleteBlocksCommand.into(),
         delete_blocks_command_proto: Some(Box::new(DeleteBlocksCommandProto {
             deleted_blocks_transactions: (1..=3).map(transaction).collect(),

@@ -18,7 +18,7 @@ use ratis_proto::common::{
 use crate::cluster::{Cluster, eventually};
 use crate::support::*;
 
-struct Ring {
+struct RaftGroup {
     cluster: Cluster,
     pipeline: PipelineId,
     members: Vec<RaftPeerProto>,
@@ -29,7 +29,7 @@ struct Stream {
     header: DataStreamPacketHeaderProto,
 }
 
-impl Ring {
+impl RaftGroup {
     async fn start() -> Self {
         let mut cluster = Cluster::new().await;
         for n in 0..3 {
@@ -116,45 +116,45 @@ impl Stream {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_streamed_block_reaches_every_member_along_a_chain_or_from_the_first() {
-    let ring = Ring::start().await;
+    let group = RaftGroup::start().await;
     let data: Vec<u8> = (0..250_000_u32).map(|at| (at % 253) as u8).collect();
     for (local_id, hops) in [(1, &[(0, 2), (2, 1)][..]), (2, &[])] {
-        let mut stream = ring.open(local_id, hops).await.unwrap();
+        let mut stream = group.open(local_id, hops).await.unwrap();
         for piece in data.chunks(100_000) {
             stream.send(piece).await.unwrap();
         }
-        ring.assert_files(local_id, &data);
+        group.assert_files(local_id, &data);
         stream.close(local_id, &data).await.unwrap();
         let put = put_block(local_id, vec![chunk(local_id, 0, &data)]);
-        assert_eq!(ring.cluster.write(ring.pipeline, put).await.result(), Code::Success);
-        let again = ring.open(local_id, hops).await.err().unwrap();
+        assert_eq!(group.cluster.write(group.pipeline, put).await.result(), Code::Success);
+        let again = group.open(local_id, hops).await.err().unwrap();
         assert!(again.contains("already written"), "{again}");
-        ring.assert_files(local_id, &data);
+        group.assert_files(local_id, &data);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_wrong_stream_is_refused_and_harms_nothing() {
-    let mut ring = Ring::start().await;
-    let refused = |outcome: Result<(), String>, why: &str| {
-        assert!(outcome.as_ref().is_err_and(|told| told.contains(why)), "{outcome:?}");
+async fn a_wrong_stream_is_rejected_and_harms_nothing() {
+    let mut group = RaftGroup::start().await;
+    let rejected = |outcome: Result<(), String>, why: &str| {
+        assert!(outcome.as_ref().is_err_and(|reported| reported.contains(why)), "{outcome:?}");
     };
-    refused(ring.open(1, &[(0, 7)]).await.map(drop), "not a peer");
-    refused(ring.open(2, &[(0, 1), (1, 0)]).await.map(drop), "already open");
-    let mut gap = ring.open(3, &[]).await.unwrap();
+    rejected(group.open(1, &[(0, 7)]).await.map(drop), "not a peer");
+    rejected(group.open(2, &[(0, 1), (1, 0)]).await.map(drop), "already open");
+    let mut gap = group.open(3, &[]).await.unwrap();
     gap.header.stream_offset = 5;
-    refused(gap.send(b"late").await, "begins at 5");
-    refused(gap.send(b"more").await, "not open");
-    let mut lying = ring.open(4, &[]).await.unwrap();
+    rejected(gap.send(b"late").await, "begins at 5");
+    rejected(gap.send(b"more").await, "not open");
+    let mut lying = group.open(4, &[]).await.unwrap();
     lying.send(b"seven b").await.unwrap();
-    refused(lying.close(4, b"two").await, "does not end with the PutBlock");
+    rejected(lying.close(4, b"two").await, "does not end with the PutBlock");
 
-    let mut stream = ring.open(5, &[(0, 1), (1, 2)]).await.unwrap();
+    let mut stream = group.open(5, &[(0, 1), (1, 2)]).await.unwrap();
     stream.send(b"sound").await.unwrap();
-    ring.assert_files(5, b"sound");
+    group.assert_files(5, b"sound");
     let is_last =
-        |it: &datanode::Datanode| it.node().identity.lock().id.to_string() == ring.members[2].id;
-    let last = ring.cluster.datanodes.iter().position(is_last).unwrap();
-    ring.cluster.datanodes.remove(last).shutdown().await.unwrap();
-    refused(stream.send(b"two of three").await, &ring.members[2].data_stream_address);
+        |it: &datanode::Datanode| it.node().identity.lock().id.to_string() == group.members[2].id;
+    let last = group.cluster.datanodes.iter().position(is_last).unwrap();
+    group.cluster.datanodes.remove(last).shutdown().await.unwrap();
+    rejected(stream.send(b"two of three").await, &group.members[2].data_stream_address);
 }

@@ -6,7 +6,7 @@ use container_store::Code;
 use hdds_proto::hdds::container_replica_proto::State;
 use hdds_proto::hdds::{
     DeleteContainerCommandProto, FinalizeNewLayoutVersionCommandProto, ScmCommandProto,
-    scm_command_proto::Type as Order,
+    scm_command_proto::Type as CommandType,
 };
 use hdds_types::{ContainerId, PipelineId};
 
@@ -17,7 +17,7 @@ const ID: ContainerId = ContainerId(CONTAINER as u64);
 
 fn delete(deadline: Duration) -> ScmCommandProto {
     ScmCommandProto {
-        command_type: Order::DeleteContainerCommand.into(),
+        command_type: CommandType::DeleteContainerCommand.into(),
         deadline_ms_since_epoch: Some(deadline.as_millis() as i64),
         delete_container_command_proto: Some(Box::new(DeleteContainerCommandProto {
             container_id: CONTAINER,
@@ -30,18 +30,18 @@ fn delete(deadline: Duration) -> ScmCommandProto {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_is_not_deleted_after_the_orders_deadline() {
+async fn a_replica_is_not_deleted_after_the_deadline_of_the_command() {
     let mut cluster = Cluster::new().await;
     cluster.add(&cluster.conf(0)).await;
     let datanode = &cluster.datanodes[0];
     assert_eq!(send(datanode, put_small_file(1, b"kept")).await[0].result(), Code::Success);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    cluster.scm.order(&delete(now - Duration::from_secs(1)));
+    cluster.scm.send_command(&delete(now - Duration::from_secs(1)));
     let node = datanode.node().clone();
     eventually("the order is dropped", || node.commands.late.get() == 1).await;
     let store = node.services().unwrap().store.clone();
     assert!(store.get(ID).is_some());
-    cluster.scm.order(&delete(now + Duration::from_secs(3600)));
+    cluster.scm.send_command(&delete(now + Duration::from_secs(3600)));
     eventually("the replica is deleted", || store.get(ID).is_none()).await;
     assert_eq!(node.commands.late.get(), 1);
 }
@@ -60,8 +60,8 @@ async fn an_older_layout_stays_as_it_is_until_scm_finalizes_the_upgrade() {
     let database = store.volumes()[0].database_path().to_owned();
     assert!(!database.exists(), "{}", database.display());
 
-    scm.order(&ScmCommandProto {
-        command_type: Order::FinalizeNewLayoutVersionCommand.into(),
+    scm.send_command(&ScmCommandProto {
+        command_type: CommandType::FinalizeNewLayoutVersionCommand.into(),
         finalize_new_layout_version_command_proto: Some(Box::new(
             FinalizeNewLayoutVersionCommandProto {
                 finalize_new_layout_version: true,
@@ -79,7 +79,7 @@ async fn an_older_layout_stays_as_it_is_until_scm_finalizes_the_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_is_gone_is_given_up_once_and_the_others_go_on() {
+async fn a_volume_that_is_gone_fails_once_and_the_others_go_on() {
     let mut cluster = Cluster::new().await;
     let mut conf = cluster.conf(0);
     let disk = |n: u32| cluster.dir.path().join(format!("dn0/disk{n}"));
@@ -101,14 +101,14 @@ async fn a_disk_that_is_gone_is_given_up_once_and_the_others_go_on() {
     // Whatever becomes of the next write, the disk is not asked for ever.
     let mut late = put_small_file(2, b"never");
     late.pipeline_id = Some(pipeline.to_string());
-    let refused = send(&cluster.datanodes[0], late).await;
-    assert_ne!(refused[0].result(), Code::Success);
+    let rejected = send(&cluster.datanodes[0], late).await;
+    assert_ne!(rejected[0].result(), Code::Success);
     let scm = cluster.scm.clone();
     eventually("SCM hears of the disk, the container and the pipeline", || {
         scm.all(|heard| {
             heard.failed_disks == 1
                 && heard.containers.get(&CONTAINER) == Some(&State::Deleted)
-                && heard.given_up == [pipeline.to_string()]
+                && heard.closed_pipelines == [pipeline.to_string()]
         })
     })
     .await;
@@ -126,8 +126,8 @@ async fn a_disk_that_is_gone_is_given_up_once_and_the_others_go_on() {
 
     let last = services.store.get(ContainerId(ID.0 + 1)).unwrap().volume().root().to_owned();
     std::fs::remove_dir_all(last).unwrap();
-    let refused = send(&cluster.datanodes[0], elsewhere(2)).await;
-    assert_ne!(refused[0].result(), Code::Success);
+    let rejected = send(&cluster.datanodes[0], elsewhere(2)).await;
+    assert_ne!(rejected[0].result(), Code::Success);
     // Now the process ends, and says why.
     let asked = ozone_daemon::stop::Stop::listen().unwrap().requested().await;
     assert_eq!(asked.exit_code, 255);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chunk_checksum::Algorithm;
 use clap::Args;
 use hdds_client::Pipeline;
-use hdds_client::ring::Ring;
+use hdds_client::raft_group::RaftGroup;
 use hdds_proto::datanode::{ChecksumData, ChunkInfo};
 
 use crate::content::Content;
@@ -36,7 +36,7 @@ pub struct DbpArgs {
 
 struct Dbp {
     plan: Plan,
-    ring: Arc<dyn Ring>,
+    raft_group: Arc<dyn RaftGroup>,
     pipeline: Pipeline,
     chunk_bytes: u64,
     chunks: u64,
@@ -55,7 +55,7 @@ pub fn run(context: &Context<'_>, args: DbpArgs) -> Result<(), FreonError> {
         let data = Content::new(args.size, longest, longest).piece(0, longest).unwrap_or_default();
         let load = Dbp {
             plan: plan.clone(),
-            ring: super::datanodes(context)?.ring(&pipeline),
+            raft_group: super::datanodes(context)?.raft_group(&pipeline),
             pipeline,
             chunk_bytes: args.size,
             chunks: args.chunks_per_block,
@@ -81,6 +81,6 @@ impl Load for Dbp {
         });
         let commands = super::commands(&self.pipeline, step.counter, step.counter);
         let command = commands.put_block(chunks.collect(), false);
-        step.time(0, super::replicate(&self.ring, &command, &Bytes::new())).await.map(drop)
+        step.time(0, super::replicate(&self.raft_group, &command, &Bytes::new())).await.map(drop)
     }
 }

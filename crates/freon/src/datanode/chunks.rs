@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chunk_checksum::Algorithm;
 use clap::Args;
 use hdds_client::command::BlockCommands;
-use hdds_client::ring::Ring;
+use hdds_client::raft_group::RaftGroup;
 use hdds_client::scm::ScmClient;
 use hdds_client::{Datanodes, Node, Pipeline, WatchLevel};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
@@ -60,12 +60,12 @@ pub struct DcvArgs {
 }
 
 /// The chunk with this number: which block, and where in it.
-struct Place<'a> {
+struct ChunkLocator<'a> {
     plan: &'a Plan,
     size: u32,
 }
 
-impl Place<'_> {
+impl ChunkLocator<'_> {
     fn commands(&self, pipeline: &Pipeline, counter: u64) -> BlockCommands {
         super::commands(pipeline, counter % BLOCKS, 0)
     }
@@ -84,7 +84,7 @@ impl Place<'_> {
 
 struct Dcg {
     plan: Plan,
-    lines: Vec<(Pipeline, Arc<dyn Ring>)>,
+    lines: Vec<(Pipeline, Arc<dyn RaftGroup>)>,
     data: Bytes,
     checksum: ChecksumData,
     watch: bool,
@@ -100,8 +100,8 @@ pub fn generate(context: &Context<'_>, args: DcgArgs) -> Result<(), FreonError> 
         let datanodes = super::datanodes(context)?;
         let chosen = choose(&super::scm(context)?, &args).await?;
         let lines = chosen.into_iter().map(|pipeline| {
-            let ring = datanodes.ring(&pipeline);
-            (pipeline, ring)
+            let raft_group = datanodes.raft_group(&pipeline);
+            (pipeline, raft_group)
         });
         let size = args.size as usize;
         let data = Content::new(args.size.into(), size, size).piece(0, size).unwrap_or_default();
@@ -148,15 +148,15 @@ impl Load for Dcg {
     }
 
     async fn step(&self, step: Step<'_>) -> Result<(), FreonError> {
-        let (pipeline, ring) = &self.lines[step.counter as usize % self.lines.len()];
+        let (pipeline, raft_group) = &self.lines[step.counter as usize % self.lines.len()];
         // The length is that of --size, a u32.
-        let place = Place { plan: &self.plan, size: self.data.len() as u32 };
-        let chunk = place.chunk(step.counter, self.checksum.clone());
-        let command = place.commands(pipeline, step.counter).write_chunk(chunk, None);
+        let locator = ChunkLocator { plan: &self.plan, size: self.data.len() as u32 };
+        let chunk = locator.chunk(step.counter, self.checksum.clone());
+        let command = locator.commands(pipeline, step.counter).write_chunk(chunk, None);
         let write = async {
-            let index = super::replicate(ring, &command, &self.data).await?;
+            let index = super::replicate(raft_group, &command, &self.data).await?;
             if self.watch {
-                ring.watch(index, WatchLevel::All).await?;
+                raft_group.watch(index, WatchLevel::All).await?;
             }
             Ok::<_, FreonError>(())
         };
@@ -201,14 +201,14 @@ pub fn validate(context: &Context<'_>, args: DcvArgs) -> Result<(), FreonError> 
 impl Dcv {
     /// The checksum of the chunk with this number.
     async fn read(&self, counter: u64) -> Result<ChecksumData, FreonError> {
-        let place = Place { plan: &self.plan, size: self.size };
+        let locator = ChunkLocator { plan: &self.plan, size: self.size };
         let wanted = ChecksumData {
             r#type: ChecksumType::Crc32.into(),
             bytes_per_checksum: READ_BYTES_PER_CHECKSUM,
             checksums: Vec::new(),
         };
-        let chunk = place.chunk(counter, wanted);
-        let command = place.commands(&self.pipeline, counter).read_chunk(chunk);
+        let chunk = locator.chunk(counter, wanted);
+        let command = locator.commands(&self.pipeline, counter).read_chunk(chunk);
         let answer = self.datanodes.send(&self.node, command).await?.read_chunk;
         let data = data(*answer.unwrap_or_default());
         Ok(chunk_checksum::compute(Algorithm::Crc32, self.size.max(1), &data))

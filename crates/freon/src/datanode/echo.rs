@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clap::Args;
-use hdds_client::ring::Ring;
+use hdds_client::raft_group::RaftGroup;
 use hdds_client::{Datanodes, Node, Pipeline};
 use hdds_proto::datanode::{ContainerCommandRequestProto, EchoRequestProto, Type};
 use hdds_types::ContainerId;
@@ -54,7 +54,7 @@ struct Echo {
 enum Line {
     Command(Datanodes),
     /// The datanodes keep the connections.
-    Log(Arc<dyn Ring>, #[allow(dead_code)] Datanodes),
+    Log(Arc<dyn RaftGroup>, #[allow(dead_code)] Datanodes),
 }
 
 /// Runs `dn-echo`.
@@ -75,7 +75,7 @@ pub fn run(context: &Context<'_>, args: DnEchoArgs) -> Result<(), FreonError> {
         let lines = (0..args.clients.max(1)).map(|_| {
             let datanodes = super::datanodes(context)?;
             Ok(match through_log {
-                true => Line::Log(datanodes.ring(&pipeline), datanodes),
+                true => Line::Log(datanodes.raft_group(&pipeline), datanodes),
                 false => Line::Command(datanodes),
             })
         });
@@ -114,9 +114,9 @@ impl Load for Echo {
                 let call = datanodes.send(&self.node, self.request.clone());
                 step.time(0, call).await.map(drop)
             }
-            Line::Log(ring, _) => {
+            Line::Log(raft_group, _) => {
                 let none = Bytes::new();
-                let call = super::replicate(ring, &self.request, &none);
+                let call = super::replicate(raft_group, &self.request, &none);
                 step.time(0, call).await.map(drop)
             }
         }

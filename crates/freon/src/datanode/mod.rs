@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hdds_client::command::{BlockCommands, ratis_message};
-use hdds_client::ring::Ring;
+use hdds_client::raft_group::RaftGroup;
 use hdds_client::scm::ScmClient;
 use hdds_client::{BlockSettings, Datanodes, Pipeline};
 use hdds_proto::datanode::{
@@ -79,11 +79,11 @@ fn commands(pipeline: &Pipeline, local: u64, bcsid: u64) -> BlockCommands {
 
 /// Sends a command through a Raft group and wants SUCCESS; gives the index of its log entry.
 async fn replicate(
-    ring: &Arc<dyn Ring>,
+    raft_group: &Arc<dyn RaftGroup>,
     header: &ContainerCommandRequestProto,
     data: &Bytes,
 ) -> Result<u64, FreonError> {
-    let reply = ring.write(ratis_message(header, data)).await?;
+    let reply = raft_group.write(ratis_message(header, data)).await?;
     let answer = ContainerCommandResponseProto::decode(reply.message)
         .map_err(|error| FreonError::Wrong(format!("failed to decode the response: {error}")))?;
     let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);

@@ -27,7 +27,7 @@ fn meet(offered: &[Protection], wanted: &[Protection]) -> (Option<Seal>, Option<
 }
 
 #[test]
-fn who_knows_the_password_gets_in_and_nobody_else() {
+fn only_a_client_that_knows_the_password_is_authenticated() {
     let (client, server) = meet(&Protection::ALL, &[Protection::Authentication]);
     assert!(client.is_none() && server.is_none());
 

@@ -383,7 +383,7 @@ impl Driver<'_> {
                     return Ok(());
                 }
             }
-            match self.stream.try_read_buf(self.input.room()) {
+            match self.stream.try_read_buf(self.input.read_buffer()) {
                 Ok(0) => return Err(self.connection.broken("the server closed the connection")),
                 Ok(count) => {
                     self.input.arrived(count);
@@ -417,7 +417,7 @@ impl Driver<'_> {
             let frame = match frames.next() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return Ok(()),
-                Err(BadLength::TooLong { length, max }) => return self.refuse(length, max),
+                Err(BadLength::TooLong { length, max }) => return self.reject(length, max),
                 Err(error) => return Err(broken(error.to_string())),
             };
             self.fresh = false;
@@ -431,7 +431,7 @@ impl Driver<'_> {
 
     /// Fails the call whose answer is longer than this client takes, for good; the connection is of no use after
     /// it, and other calls on it can be tried again. Waits until enough has come to know which call it is.
-    fn refuse(&self, length: usize, max: usize) -> Result<(), CallError> {
+    fn reject(&self, length: usize, max: usize) -> Result<(), CallError> {
         let input = self.wrapped.as_ref().map_or(&self.input, |wrapped| &wrapped.input);
         let frame = input.bytes().get(4..).unwrap_or_default();
         if frame.len() < RESPONSE_HEADER_BYTES_MAX.min(length) {

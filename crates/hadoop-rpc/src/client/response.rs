@@ -22,11 +22,11 @@ pub enum Response {
 /// A frame after which the connection is of no use.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
-pub struct Garbage(String);
+pub struct MalformedFrame(String);
 
 /// Reads a frame that is meant for the client `id`.
-pub fn read(mut frame: Bytes, id: &[u8; 16]) -> Result<Response, Garbage> {
-    let garbage = |text: &str| Garbage(format!("malformed response: {text}"));
+pub fn read(mut frame: Bytes, id: &[u8; 16]) -> Result<Response, MalformedFrame> {
+    let garbage = |text: &str| MalformedFrame(format!("malformed response: {text}"));
     let header = wire::delimited(&mut frame).map_err(|error| garbage(&error.to_string()))?;
     let header =
         RpcResponseHeaderProto::decode(header).map_err(|error| garbage(&error.to_string()))?;

@@ -180,12 +180,12 @@ impl<'a> Negotiation<'a> {
                 return Ok(Agreed { seal: None, name: None, with_token: false });
             }
             Ok(SaslState::Success) => {
-                return Err(refusal(
+                return Err(sasl_error(
                     "Server asks us to fall back to SIMPLE auth, but this client is configured to only allow secure connections.",
                 ));
             }
             Ok(SaslState::Negotiate) => {}
-            _ => return Err(refusal("the server advertises no authentication methods")),
+            _ => return Err(sasl_error("the server advertises no authentication methods")),
         }
         let find = |(method, mechanism): (&str, &str)| {
             offer.auths.iter().find(|auth| auth.method == method && auth.mechanism == mechanism)
@@ -197,13 +197,14 @@ impl<'a> Negotiation<'a> {
         }
         if let Some((identifier, password)) = self.security.login.key().map_err(local)? {
             let key = Token { identifier, password, ..Token::default() };
-            let auth = find(TOKEN)
-                .ok_or_else(|| refusal("the server does not accept shared-key authentication"))?;
+            let auth = find(TOKEN).ok_or_else(|| {
+                sasl_error("the server does not accept shared-key authentication")
+            })?;
             return self.token(&key, auth).await;
         }
         match find(KERBEROS) {
             Some(auth) => self.kerberos(auth).await,
-            None => Err(refusal("the server does not accept Kerberos authentication")),
+            None => Err(sasl_error("the server does not accept Kerberos authentication")),
         }
     }
 
@@ -217,7 +218,7 @@ impl<'a> Negotiation<'a> {
         self.send(SaslState::Initiate, response, Some(auth)).await?;
         let answer = self.read().await?;
         if answer.state != i32::from(SaslState::Success) {
-            return Err(refusal("the server sent an unexpected DIGEST-MD5 challenge"));
+            return Err(sasl_error("the server sent an unexpected DIGEST-MD5 challenge"));
         }
         let seal = digest.finish(&answer.token.unwrap_or_default()).map_err(local)?;
         Ok(Agreed { seal, name: None, with_token: true })
@@ -239,7 +240,7 @@ impl<'a> Negotiation<'a> {
                     let seal = gssapi.finish().map_err(local)?;
                     return Ok(Agreed { seal, name: Some(login), with_token: false });
                 }
-                _ => return Err(refusal("the server sent an unexpected SASL message")),
+                _ => return Err(sasl_error("the server sent an unexpected SASL message")),
             }
         }
     }
@@ -271,7 +272,7 @@ impl<'a> Negotiation<'a> {
         };
         match tokio::task::spawn_blocking(work).await {
             Ok(found) => found.map_err(local),
-            Err(error) => Err(refusal(&error.to_string())),
+            Err(error) => Err(sasl_error(&error.to_string())),
         }
     }
 
@@ -301,7 +302,7 @@ impl<'a> Negotiation<'a> {
             if let Some(frame) = next {
                 return self.message(frame);
             }
-            match self.stream.read_buf(self.input.room()).await {
+            match self.stream.read_buf(self.input.read_buffer()).await {
                 Ok(0) => return Err(self.broken("the server closed the connection".to_owned())),
                 Ok(count) => self.input.arrived(count),
                 Err(error) => return Err(self.broken(error.to_string())),
@@ -328,10 +329,10 @@ impl<'a> Negotiation<'a> {
 
 /// What went wrong on this side, in the form in which servers refuse: to try elsewhere would not help.
 fn local(error: AuthError) -> CallError {
-    refusal(&error.to_string())
+    sasl_error(&error.to_string())
 }
 
-fn refusal(message: &str) -> CallError {
+fn sasl_error(message: &str) -> CallError {
     CallError::Remote {
         class: class::ACCESS_CONTROL.to_owned(),
         message: message.to_owned(),

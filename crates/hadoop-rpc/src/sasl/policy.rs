@@ -30,13 +30,13 @@ pub struct Rule {
 /// The lists of one server.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
-    protocols: HashMap<&'static str, Judged>,
+    protocols: HashMap<&'static str, ProtocolAcl>,
     /// Only where a list names a group.
     mapping: Option<Groups>,
 }
 
 #[derive(Clone, Debug)]
-struct Judged {
+struct ProtocolAcl {
     caller: Option<ServicePrincipal>,
     allowed: People,
     blocked: People,
@@ -48,8 +48,8 @@ struct Judged {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 enum People {
     #[default]
-    Nobody,
-    Everybody,
+    Empty,
+    Wildcard,
     Named {
         users: Vec<String>,
         groups: Vec<String>,
@@ -59,7 +59,7 @@ enum People {
 impl People {
     fn parse(text: &str) -> Self {
         if text.trim() == "*" {
-            return Self::Everybody;
+            return Self::Wildcard;
         }
         let split = |text: &str| -> Vec<String> {
             let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
@@ -69,7 +69,7 @@ impl People {
         let (users, groups) = text.split_once(' ').unwrap_or((text, ""));
         let (users, groups) = (split(users), split(groups));
         match users.is_empty() && groups.is_empty() {
-            true => Self::Nobody,
+            true => Self::Empty,
             false => Self::Named { users, groups },
         }
     }
@@ -85,8 +85,8 @@ impl People {
     /// `None` if that depends on groups that could not be looked up.
     fn has(&self, user: &str, mapping: Option<&Groups>) -> Option<bool> {
         match self {
-            Self::Nobody => Some(false),
-            Self::Everybody => Some(true),
+            Self::Empty => Some(false),
+            Self::Wildcard => Some(true),
             Self::Named { users, .. } if users.iter().any(|name| name == user) => Some(true),
             Self::Named { groups, .. } if groups.is_empty() => Some(false),
             Self::Named { groups, .. } => {
@@ -117,31 +117,31 @@ impl Policy {
             };
             Ok::<_, ConfigError>(found.unwrap_or_else(|| usual.to_owned()))
         };
-        let mut judged = HashMap::new();
+        let mut acls = HashMap::new();
         for rule in rules {
             let caller = match rule.caller {
                 Some(key) => ServicePrincipal::exact(conf, key)?,
                 None => None,
             };
-            let entry = Judged {
+            let entry = ProtocolAcl {
                 caller,
                 allowed: People::parse(&find(rule, "acl", "*")?),
                 blocked: People::parse(&find(rule, "acl.blocked", "")?),
                 hosts: Hosts::parse(&find(rule, "hosts", "*")?),
                 blocked_hosts: Hosts::parse(&find(rule, "hosts.blocked", "")?),
             };
-            judged.insert(rule.protocol, entry);
+            acls.insert(rule.protocol, entry);
         }
         let has_groups =
-            judged.values().any(|it| it.allowed.names_groups() || it.blocked.names_groups());
+            acls.values().any(|it| it.allowed.names_groups() || it.blocked.names_groups());
         let mapping = has_groups.then(|| Groups::read(conf)).transpose()?;
-        Ok(Self { protocols: judged, mapping })
+        Ok(Self { protocols: acls, mapping })
     }
 
     /// Whether a list keeps any user or host from a protocol.
     pub fn restricts(&self) -> bool {
         self.protocols.values().any(|it| {
-            (&it.allowed, &it.blocked) != (&People::Everybody, &People::Nobody)
+            (&it.allowed, &it.blocked) != (&People::Wildcard, &People::Empty)
                 || !it.hosts.has_all()
                 || !it.blocked_hosts.is_empty()
         })
@@ -149,9 +149,8 @@ impl Policy {
 
     /// The mapping that [`Self::check`] needs for the groups of this user, if it does.
     pub(crate) fn mapping_for(&self, protocol: &str, user: &str) -> Option<&Groups> {
-        let judged = self.protocols.get(protocol)?;
-        let is_needed =
-            judged.allowed.needs_groups_of(user) || judged.blocked.needs_groups_of(user);
+        let acl = self.protocols.get(protocol)?;
+        let is_needed = acl.allowed.needs_groups_of(user) || acl.blocked.needs_groups_of(user);
         self.mapping.as_ref().filter(|_| is_needed)
     }
 
@@ -167,30 +166,30 @@ impl Policy {
         proof: Proof,
         remote: IpAddr,
     ) -> Result<(), String> {
-        let refuse = |why: &str| {
+        let reject = |why: &str| {
             let how = if proof == Proof::Kerberos { "KERBEROS" } else { "TOKEN" };
             Err(format!(
                 "User {principal} (auth:{how}) is not authorized for protocol interface {protocol}: {why}"
             ))
         };
-        let Some(judged) = self.protocols.get(protocol) else {
+        let Some(acl) = self.protocols.get(protocol) else {
             // A server that has rules denies a protocol without one.
             return if self.protocols.is_empty() {
                 Ok(())
             } else {
-                refuse("no service ACL is defined for this protocol")
+                reject("no service ACL is defined for this protocol")
             };
         };
-        if let Some(caller) = &judged.caller
+        if let Some(caller) = &acl.caller
             && !caller.allows(principal, remote)
         {
-            return refuse(&format!("this service is only accessible by {caller}"));
+            return reject(&format!("this service is only accessible by {caller}"));
         }
         let has = |people: &People| people.has(user, self.mapping.as_ref());
-        if has(&judged.allowed) != Some(true) || has(&judged.blocked) != Some(false) {
-            return refuse("denied by configured ACL");
+        if has(&acl.allowed) != Some(true) || has(&acl.blocked) != Some(false) {
+            return reject("denied by configured ACL");
         }
-        if !judged.hosts.has(remote) || judged.blocked_hosts.has(remote) {
+        if !acl.hosts.has(remote) || acl.blocked_hosts.has(remote) {
             return Err(format!(
                 "Unauthorized connection to {protocol} from {remote}: denied by configured hosts"
             ));

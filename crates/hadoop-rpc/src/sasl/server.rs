@@ -64,7 +64,7 @@ impl fmt::Debug for ServerSecurity {
 
 impl ServerSecurity {
     /// What a client hears that did not ask for SASL.
-    pub(crate) fn simple_refusal(&self) -> String {
+    pub(crate) fn simple_rejection(&self) -> String {
         format!("SIMPLE authentication is not enabled.  Available:{}", self.available())
     }
 
@@ -91,7 +91,7 @@ pub(crate) struct Proven {
 }
 
 /// Why a negotiation ends: Java class and message.
-pub(crate) type Refused = (&'static str, String);
+pub(crate) type SaslFailure = (&'static str, String);
 
 /// One negotiation.
 pub(crate) struct Negotiation {
@@ -109,7 +109,7 @@ impl Negotiation {
     pub(crate) fn take(
         &mut self,
         message: RpcSaslProto,
-    ) -> Result<(RpcSaslProto, Option<Proven>), Refused> {
+    ) -> Result<(RpcSaslProto, Option<Proven>), SaslFailure> {
         let sasl = |text: &str| (class::SASL, text.to_owned());
         match SaslState::try_from(message.state) {
             Ok(SaslState::Negotiate) if self.digest.is_some() => {
@@ -173,16 +173,16 @@ impl Negotiation {
         offer
     }
 
-    fn ticket(&mut self, token: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), Refused> {
+    fn ticket(&mut self, token: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), SaslFailure> {
         // Strangers need not know more; whoever runs the server does.
-        let refused = |error: AuthError| {
+        let to_failure = |error: AuthError| {
             info!(%error, "Kerberos authentication of a client failed");
             (class::SASL, "GSS initiate failed".to_owned())
         };
         let Some(kerberos) = &mut self.kerberos else {
-            return Err(refused(AuthError::new("SASL negotiation has not started")));
+            return Err(to_failure(AuthError::new("SASL negotiation has not started")));
         };
-        match kerberos.step(token).map_err(refused)? {
+        match kerberos.step(token).map_err(to_failure)? {
             Step::Challenge(token) => {
                 Ok((frames::message(SaslState::Challenge, Some(token)), None))
             }
@@ -193,22 +193,22 @@ impl Negotiation {
         }
     }
 
-    fn token(&mut self, response: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), Refused> {
-        let refused = |error: AuthError| (class::SASL, error.to_string());
+    fn token(&mut self, response: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), SaslFailure> {
+        let to_failure = |error: AuthError| (class::SASL, error.to_string());
         let malformed =
-            || refused(AuthError::new("DIGEST-MD5: the identifier is not valid Base64"));
+            || to_failure(AuthError::new("DIGEST-MD5: the identifier is not valid Base64"));
         let digest = self.digest.take();
         let digest = digest.ok_or_else(|| {
-            refused(AuthError::new("DIGEST-MD5: received a response before a challenge"))
+            to_failure(AuthError::new("DIGEST-MD5: received a response before a challenge"))
         })?;
-        let user = DigestServer::user(response).map_err(refused)?;
+        let user = DigestServer::user(response).map_err(to_failure)?;
         let identifier = hadoop_auth::digest::decode(&user).ok_or_else(malformed)?;
         let keys = self.security.keys.as_ref();
         let (owner, proof) = match keys.and_then(|keys| keys.password(&identifier)) {
             Some((user, password)) => (TokenOwner { password, user, real_user: None }, Proof::Key),
             None => {
                 if let Some(id) = keys.and(hadoop_auth::keys::key_id(&identifier)) {
-                    return Err(refused(AuthError::new(format!("unknown shared key {id}"))));
+                    return Err(to_failure(AuthError::new(format!("unknown shared key {id}"))));
                 }
                 let tokens = self.security.tokens.as_ref().ok_or_else(malformed)?;
                 let owner = tokens.find(&identifier);
@@ -216,7 +216,7 @@ impl Negotiation {
             }
         };
         let password = hadoop_auth::digest::encode(&owner.password);
-        let Accepted { answer, seal } = digest.accept(response, &password).map_err(refused)?;
+        let Accepted { answer, seal } = digest.accept(response, &password).map_err(to_failure)?;
         let TokenOwner { user: name, real_user, .. } = owner;
         let proven = Proven { name, real_user, proof, seal };
         Ok((frames::message(SaslState::Success, Some(answer)), Some(proven)))

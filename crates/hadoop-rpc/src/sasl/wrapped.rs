@@ -45,7 +45,7 @@ impl Wrapped {
             let Some(frame) = raw.next().map_err(broken)? else { return Ok(()) };
             let token = self.token(frame)?;
             let plain = self.seal.unwrap(&token)?;
-            self.input.room().extend_from_slice(&plain);
+            self.input.read_buffer().extend_from_slice(&plain);
             self.input.arrived(plain.len());
         }
         Ok(())

@@ -19,8 +19,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::PollSemaphore;
 use tracing::{debug, error, info};
 
-use super::line::{BUSY, Line, Order, UNFINISHED, UNSENT};
-use super::session::{Call, Meaning, Preamble, Refusal, Session, Suspended};
+use super::line::{BUSY, Line, Signal, UNFINISHED, UNSENT};
+use super::session::{Inbound, IncomingCall, Preamble, Rejection, Session, Suspended};
 use super::{CallContext, Placement, RpcError, Shared};
 use crate::class;
 use crate::frame::FrameBuffer;
@@ -138,8 +138,8 @@ impl Connection<'_> {
         self.line.register(cx);
         let turn = Instant::now();
         for _ in 0..ROUNDS_MAX {
-            let order = self.line.order();
-            if order == Order::Kill {
+            let signal = self.line.signal();
+            if signal == Signal::Kill {
                 return Poll::Ready(End::Broken);
             }
             let mut progress = false;
@@ -147,7 +147,7 @@ impl Connection<'_> {
                 self.answer(&reply, answer);
                 progress = true;
             }
-            if order == Order::Serve {
+            if signal == Signal::Serve {
                 match self.poll_input(cx, turn) {
                     Ok(moved) => progress |= moved,
                     Err(()) => return Poll::Ready(End::Broken),
@@ -171,7 +171,7 @@ impl Connection<'_> {
                 }
             }
             let closing = matches!(self.phase, Phase::Closing);
-            let no_more = order == Order::Drain || (self.eof && !self.waiting);
+            let no_more = signal == Signal::Drain || (self.eof && !self.waiting);
             let last = no_more && self.in_service.is_empty();
             if (closing || last) && !self.has_unsent() {
                 return Poll::Ready(End::Flushed);
@@ -210,7 +210,7 @@ impl Connection<'_> {
     }
 
     /// Room for more calls and answers on this connection.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let settings = &self.shared.settings;
         self.in_service.len() < settings.calls_per_connection_max.max(1)
             && self.out.bytes() < settings.unsent_bytes_max
@@ -222,7 +222,7 @@ impl Connection<'_> {
         let mut progress = false;
         self.waiting = false;
         for _ in 0..ROUNDS_MAX {
-            while self.has_room() {
+            while self.has_capacity() {
                 match self.poll_front(cx, turn)? {
                     Poll::Ready(true) => progress = true,
                     Poll::Ready(false) => break,
@@ -232,12 +232,12 @@ impl Connection<'_> {
                     }
                 }
             }
-            if self.eof || !self.has_room() {
+            if self.eof || !self.has_capacity() {
                 return Ok(progress);
             }
             // A read that does not fill its room tells tokio that the socket is empty, which saves
             // the next one.
-            match pin!(self.stream.read_buf(self.input.room())).poll(cx) {
+            match pin!(self.stream.read_buf(self.input.read_buffer())).poll(cx) {
                 Poll::Ready(Ok(0)) => self.eof = true,
                 Poll::Ready(Ok(count)) => {
                     self.input.arrived(count);
@@ -268,8 +268,8 @@ impl Connection<'_> {
                 return Ok(Poll::Pending);
             };
             self.lookup = None;
-            let meaning = session.resume(frame);
-            self.act(cx, meaning, permits, turn);
+            let inbound = session.resume(frame);
+            self.act(cx, inbound, permits, turn);
             return Ok(Poll::Ready(true));
         }
         let is_ready = self.frames().is_ready();
@@ -295,18 +295,18 @@ impl Connection<'_> {
                     }
                 };
                 let Phase::Open(session) = &mut self.phase else { return Err(()) };
-                let meaning = session.frame(frame);
-                self.act(cx, meaning, permits, turn);
+                let inbound = session.frame(frame);
+                self.act(cx, inbound, permits, turn);
                 Ok(Poll::Ready(true))
             }
         }
     }
 
-    fn act(&mut self, cx: &mut Context<'_>, meaning: Meaning, permits: Permits, turn: Instant) {
-        match meaning {
-            Meaning::Nothing => {}
-            Meaning::Answer(bytes) => self.out.push(bytes),
-            Meaning::Protect(bytes, seal) => {
+    fn act(&mut self, cx: &mut Context<'_>, inbound: Inbound, permits: Permits, turn: Instant) {
+        match inbound {
+            Inbound::Nothing => {}
+            Inbound::Answer(bytes) => self.out.push(bytes),
+            Inbound::Protect(bytes, seal) => {
                 let input = FrameBuffer::new(self.shared.settings.frame_bytes_max, false);
                 let mut wrapped = Wrapped::new(seal, Direction::Server, input);
                 // The last that travels as it is.
@@ -314,17 +314,17 @@ impl Connection<'_> {
                 wrapped.out = std::mem::take(&mut self.out);
                 self.wrapped = Some(Box::new(wrapped));
             }
-            Meaning::Last(bytes) => {
+            Inbound::Last(bytes) => {
                 self.out.push(bytes);
                 self.phase = Phase::Closing;
             }
-            Meaning::Suspend(frame) => {
+            Inbound::Suspend(frame) => {
                 self.lookup = Some(Box::pin(async move {
                     frame.mapping.resolve(&frame.user).await;
                     (*frame, permits)
                 }));
             }
-            Meaning::Call(call) => self.start(cx, *call, permits, turn),
+            Inbound::Call(call) => self.start(cx, *call, permits, turn),
         }
     }
 
@@ -332,7 +332,7 @@ impl Connection<'_> {
         let security = &self.shared.settings.security;
         self.phase = match (Preamble::read(bytes), security) {
             (Preamble::Rpc { sasl: false }, Some(security)) => {
-                self.out.push(super::session::unproven(security.simple_refusal()));
+                self.out.push(super::session::unproven(security.simple_rejection()));
                 Phase::Closing
             }
             (Preamble::Rpc { sasl }, security) => {
@@ -341,7 +341,7 @@ impl Connection<'_> {
                 let security = security.clone();
                 Phase::Open(Session::new(registry, proxy_users, security, self.remote, sasl))
             }
-            (Preamble::Refuse(answer), _) => {
+            (Preamble::Reject(answer), _) => {
                 debug!(remote = %self.remote, ?bytes, "the peer is not a Hadoop RPC client");
                 self.out.push(answer);
                 Phase::Closing
@@ -360,8 +360,8 @@ impl Connection<'_> {
         Poll::Ready(Permits { _call: self.call_permit.take(), _request: request })
     }
 
-    fn start(&mut self, cx: &mut Context<'_>, call: Call, permits: Permits, turn: Instant) {
-        let Call { header, target, peer, request } = call;
+    fn start(&mut self, cx: &mut Context<'_>, call: IncomingCall, permits: Permits, turn: Instant) {
+        let IncomingCall { header, target, peer, request } = call;
         let begun = Instant::now();
         let waited = begun.saturating_duration_since(turn);
         self.shared.metrics.begun(waited);
@@ -417,9 +417,9 @@ impl Connection<'_> {
             }
             Ok(message) => {
                 let text = format!("response of {} bytes is too large", message.len());
-                let refusal = Refusal::call(Detail::ErrorSerializingResponse, class::IO, text);
+                let rejection = Rejection::call(Detail::ErrorSerializingResponse, class::IO, text);
                 let client = Bytes::copy_from_slice(client.bytes());
-                self.out.push(refusal.frame_for(*call_id, &client, *retry));
+                self.out.push(rejection.frame_for(*call_id, &client, *retry));
             }
             Err(RpcError { class, message }) => {
                 let client = Bytes::copy_from_slice(client.bytes());

@@ -14,7 +14,7 @@ use super::{SWEEP_PERIOD, ServerSettings};
 /// A word to a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
-pub enum Order {
+pub enum Signal {
     /// Go on.
     Serve = 0,
     /// Read no more, finish what was begun, close.
@@ -34,7 +34,7 @@ pub const BUSY: u8 = 4;
 #[derive(Debug, Default)]
 pub struct Line {
     waker: AtomicWaker,
-    order: AtomicU8,
+    signal: AtomicU8,
     state: AtomicU8,
     /// The sweeper's count at the last byte in or out.
     moved: AtomicU32,
@@ -48,11 +48,11 @@ impl Line {
     }
 
     /// What to do.
-    pub fn order(&self) -> Order {
-        match self.order.load(Relaxed) {
-            0 => Order::Serve,
-            1 => Order::Drain,
-            _ => Order::Kill,
+    pub fn signal(&self) -> Signal {
+        match self.signal.load(Relaxed) {
+            0 => Signal::Serve,
+            1 => Signal::Drain,
+            _ => Signal::Kill,
         }
     }
 
@@ -66,8 +66,8 @@ impl Line {
         self.state.store(state, Relaxed);
     }
 
-    fn give(&self, order: Order) {
-        self.order.fetch_max(order as u8, Relaxed);
+    fn give(&self, signal: Signal) {
+        self.signal.fetch_max(signal as u8, Relaxed);
         self.waker.wake();
     }
 }
@@ -101,9 +101,9 @@ impl Lines {
     }
 
     /// Orders all of them.
-    pub fn order_all(&self, order: Order) {
+    pub fn signal_all(&self, signal: Signal) {
         for line in self.open.lock().values() {
-            line.give(order);
+            line.give(signal);
         }
     }
 
@@ -126,7 +126,7 @@ impl Lines {
                 many && past(settings.idle_timeout)
             };
             if end {
-                line.give(Order::Kill);
+                line.give(Signal::Kill);
             }
         }
     }
@@ -153,7 +153,7 @@ mod tests {
         };
         let [idle, busy, stalled, unread] = [0, BUSY, UNFINISHED, UNSENT | BUSY].map(open);
         let sweep = |count| (0..count).for_each(|_| lines.sweep(&settings));
-        let killed = |line: &Line| line.order() == Order::Kill;
+        let killed = |line: &Line| line.signal() == Signal::Kill;
         sweep(120);
         assert!(!killed(&idle) && !killed(&stalled));
         sweep(1);

@@ -21,7 +21,7 @@ pub struct RpcMetrics {
     /// Bytes of answers.
     pub(super) sent_bytes: Counter,
     /// Connections turned away.
-    pub(super) refused_connections: Counter,
+    pub(super) dropped_connections: Counter,
 }
 
 impl RpcMetrics {
@@ -54,7 +54,7 @@ impl RpcMetrics {
         rpc.percentiles_ms("RpcProcessingTime", &self.processing);
         rpc.counter("RpcSlowCalls", self.slow.get());
         rpc.counter("RpcCallFailures", self.failed.get());
-        rpc.counter("NumDroppedConnections", self.refused_connections.get());
+        rpc.counter("NumDroppedConnections", self.dropped_connections.get());
         rpc.gauge("NumOpenConnections", load.connections);
         rpc.gauge("CallQueueLength", load.calls);
         rpc.summary("processingTime", &self.processing);

@@ -38,7 +38,7 @@ use tracing::{debug, warn};
 
 use crate::class;
 use crate::sasl::Proof;
-use line::{Lines, Order};
+use line::{Lines, Signal};
 pub use metrics::RpcMetrics;
 use reactor::Reactors;
 use registry::Registry;
@@ -274,12 +274,12 @@ impl RpcServer {
             task.abort();
             let _ = task.await;
         }
-        self.shared.lines.order_all(Order::Drain);
+        self.shared.lines.signal_all(Signal::Drain);
         self.shared.tasks.close();
         let drain = self.shared.settings.drain_timeout;
         if tokio::time::timeout(drain, self.shared.tasks.wait()).await.is_err() {
             warn!(address = %self.address, ?drain, "timed out waiting for RPC calls to finish; shutting down anyway");
-            self.shared.lines.order_all(Order::Kill);
+            self.shared.lines.signal_all(Signal::Kill);
             let _ = tokio::time::timeout(KILL_WAIT, self.shared.tasks.wait()).await;
         }
     }
@@ -290,7 +290,7 @@ impl Drop for RpcServer {
         for task in self.background.get_mut() {
             task.abort();
         }
-        self.shared.lines.order_all(Order::Kill);
+        self.shared.lines.signal_all(Signal::Kill);
     }
 }
 
@@ -309,7 +309,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, reactors: Arc<Reacto
 fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: SocketAddr) {
     let max = shared.settings.connections_max;
     if shared.lines.count() >= max {
-        shared.metrics.refused_connections.inc();
+        shared.metrics.dropped_connections.inc();
         debug!(%remote, max, "rejected an RPC connection: too many connections");
         return;
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Protocol;
-use super::session::Refusal;
+use super::session::Rejection;
 use crate::class;
 use crate::proto::rpc_response_header_proto::RpcErrorCodeProto as Detail;
 use crate::wire::Target;
@@ -37,11 +37,11 @@ impl Registry {
     }
 
     /// Finds protocol and method. `connection` is the protocol that the connection context named.
-    pub fn resolve(&self, target: &Target<'_>, connection: &str) -> Result<Resolved, Refusal> {
+    pub fn resolve(&self, target: &Target<'_>, connection: &str) -> Result<Resolved, Rejection> {
         let name = String::from_utf8_lossy(target.protocol);
         let protocol = self.protocols.get(&*name).ok_or_else(|| {
             let message = format!("Unknown protocol: {name}");
-            Refusal::call(Detail::ErrorNoSuchProtocol, class::NO_SUCH_PROTOCOL, message)
+            Rejection::call(Detail::ErrorNoSuchProtocol, class::NO_SUCH_PROTOCOL, message)
         })?;
         let ours = protocol.version();
         if target.version != ours {
@@ -49,7 +49,7 @@ impl Registry {
                 "Protocol {name} version mismatch. (client = {}, server = {ours})",
                 target.version
             );
-            return Err(Refusal::call(
+            return Err(Rejection::call(
                 Detail::ErrorRpcVersionMismatch,
                 class::VERSION_MISMATCH,
                 message,
@@ -59,7 +59,7 @@ impl Registry {
         let method = method.copied().ok_or_else(|| {
             let method = String::from_utf8_lossy(target.method);
             let message = format!("Unknown method {method} called on {connection} protocol.");
-            Refusal::call(Detail::ErrorNoSuchMethod, protocol.no_such_method(), message)
+            Rejection::call(Detail::ErrorNoSuchMethod, protocol.no_such_method(), message)
         })?;
         Ok(Resolved { protocol: protocol.clone(), method })
     }

@@ -31,7 +31,7 @@ pub enum Preamble {
         sasl: bool,
     },
     /// Answer this (maybe nothing) and close.
-    Refuse(Bytes),
+    Reject(Bytes),
 }
 
 /// Answer to somebody who found the port with a browser.
@@ -44,18 +44,18 @@ impl Preamble {
         let [m0, m1, m2, m3, version, _service_class, auth] = bytes;
         let magic = [m0, m1, m2, m3];
         if magic == *b"GET " {
-            return Self::Refuse(Bytes::from_static(HTTP_ANSWER.as_bytes()));
+            return Self::Reject(Bytes::from_static(HTTP_ANSWER.as_bytes()));
         }
         if magic != wire::MAGIC || version != wire::VERSION {
-            return Self::Refuse(bad_version(version.cast_signed()));
+            return Self::Reject(bad_version(version.cast_signed()));
         }
         match auth {
             wire::AUTH_NONE => Self::Rpc { sasl: false },
             wire::AUTH_SASL => Self::Rpc { sasl: true },
             other => {
                 let message = format!("Unknown auth protocol:{}", other.cast_signed());
-                let refusal = Refusal::fatal(Detail::FatalUnauthorized, class::IPC, message);
-                Self::Refuse(refusal.frame(wire::NO_CALL, wire::NO_RETRY))
+                let rejection = Rejection::fatal(Detail::FatalUnauthorized, class::IPC, message);
+                Self::Reject(rejection.frame(wire::NO_CALL, wire::NO_RETRY))
             }
         }
     }
@@ -63,7 +63,7 @@ impl Preamble {
 
 /// What a client hears that has to prove who it is, and did not offer to.
 pub fn unproven(message: String) -> Bytes {
-    Refusal::fatal(Detail::FatalUnauthorized, class::ACCESS_CONTROL, message)
+    Rejection::fatal(Detail::FatalUnauthorized, class::ACCESS_CONTROL, message)
         .frame(wire::NO_CALL, wire::NO_RETRY)
 }
 
@@ -77,9 +77,9 @@ fn bad_version(version: i8) -> Bytes {
     let mut out = BytesMut::new();
     match version {
         9.. => {
-            let refusal =
-                Refusal::fatal(Detail::FatalVersionMismatch, class::VERSION_MISMATCH, message);
-            return refusal.frame(wire::NO_CALL, wire::NO_RETRY);
+            let rejection =
+                Rejection::fatal(Detail::FatalVersionMismatch, class::VERSION_MISMATCH, message);
+            return rejection.frame(wire::NO_CALL, wire::NO_RETRY);
         }
         3..=8 => {
             out.put_i32(-1); // call id
@@ -98,7 +98,7 @@ fn bad_version(version: i8) -> Bytes {
 
 /// An answer made by the RPC layer itself.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     /// The connection ends after it.
     pub fatal: bool,
     detail: Detail,
@@ -106,7 +106,7 @@ pub struct Refusal {
     message: String,
 }
 
-impl Refusal {
+impl Rejection {
     fn fatal(detail: Detail, class: &'static str, message: impl Into<String>) -> Self {
         Self { fatal: true, detail, class, message: message.into() }
     }
@@ -155,7 +155,7 @@ pub struct Peer {
 
 /// A call to serve.
 #[derive(Debug)]
-pub struct Call {
+pub struct IncomingCall {
     /// Its header.
     pub header: RequestHeader,
     /// Whom to ask.
@@ -168,7 +168,7 @@ pub struct Call {
 
 /// What a frame means.
 #[derive(Debug)]
-pub enum Meaning {
+pub enum Inbound {
     /// Nothing to answer.
     Nothing,
     /// Answer this.
@@ -178,7 +178,7 @@ pub enum Meaning {
     /// Answer this and close.
     Last(Bytes),
     /// Serve this.
-    Call(Box<Call>),
+    Call(Box<IncomingCall>),
     /// Resolve the groups of a user, then pass this to [`Session::resume`] before any other frame.
     Suspend(Box<Suspended>),
 }
@@ -241,25 +241,25 @@ impl Session {
     }
 
     /// Reads one frame.
-    pub fn frame(&mut self, mut frame: Bytes) -> Meaning {
+    pub fn frame(&mut self, mut frame: Bytes) -> Inbound {
         let header = wire::delimited(&mut frame).and_then(|bytes| RequestHeader::decode(&bytes));
         let header = match header {
             Ok(header) => header,
             Err(error) => {
-                let refusal = Refusal::undecodable("RpcRequestHeaderProto", error);
-                return Meaning::Last(refusal.frame(wire::NO_CALL, wire::NO_RETRY));
+                let rejection = Rejection::undecodable("RpcRequestHeaderProto", error);
+                return Inbound::Last(rejection.frame(wire::NO_CALL, wire::NO_RETRY));
             }
         };
         match self.groups_needed(&header, &frame) {
             Some((mapping, user)) => {
-                Meaning::Suspend(Box::new(Suspended { mapping, user, header, payload: frame }))
+                Inbound::Suspend(Box::new(Suspended { mapping, user, header, payload: frame }))
             }
             None => self.interpret(header, frame),
         }
     }
 
     /// Reads a suspended frame, whose user's groups have been resolved.
-    pub fn resume(&mut self, frame: Suspended) -> Meaning {
+    pub fn resume(&mut self, frame: Suspended) -> Inbound {
         self.interpret(frame.header, frame.payload)
     }
 
@@ -289,39 +289,39 @@ impl Session {
         Some((security.policy.mapping_for(&protocol, &peer.user)?.clone(), peer.user.to_string()))
     }
 
-    fn interpret(&mut self, header: RequestHeader, frame: Bytes) -> Meaning {
+    fn interpret(&mut self, header: RequestHeader, frame: Bytes) -> Inbound {
         let (call_id, retry) = (header.call_id, header.retry);
         let client_id = header.client_id.clone();
         match self.with_header(header, frame) {
-            Ok(meaning) => meaning,
-            Err(refusal) if refusal.fatal => Meaning::Last(refusal.frame(call_id, retry)),
-            Err(refusal) => Meaning::Answer(refusal.frame_for(call_id, &client_id, retry)),
+            Ok(inbound) => inbound,
+            Err(rejection) if rejection.fatal => Inbound::Last(rejection.frame(call_id, retry)),
+            Err(rejection) => Inbound::Answer(rejection.frame_for(call_id, &client_id, retry)),
         }
     }
 
-    fn with_header(&mut self, header: RequestHeader, payload: Bytes) -> Result<Meaning, Refusal> {
+    fn with_header(&mut self, header: RequestHeader, payload: Bytes) -> Result<Inbound, Rejection> {
         match header.op {
             Some(0) => {}
             Some(op) => {
                 let message = format!("RPC operation {op} is not implemented");
-                return Err(Refusal::invalid_header(message));
+                return Err(Rejection::invalid_header(message));
             }
-            None => return Err(Refusal::invalid_header("RPC header without an operation")),
+            None => return Err(Rejection::invalid_header("RPC header without an operation")),
         }
         let kind =
-            header.kind.ok_or_else(|| Refusal::invalid_header("RPC header without a kind"))?;
+            header.kind.ok_or_else(|| Rejection::invalid_header("RPC header without a kind"))?;
         match (header.call_id, &self.peer) {
             (wire::CONTEXT_CALL, _) => self.context(payload),
             (wire::SASL_CALL, _) => self.sasl(payload),
-            (wire::PING_CALL, _) => Ok(Meaning::Nothing),
+            (wire::PING_CALL, _) => Ok(Inbound::Nothing),
             (id @ ..0, _) => {
-                Err(Refusal::invalid_header(format!("Unknown out of band call #{id}")))
+                Err(Rejection::invalid_header(format!("Unknown out of band call #{id}")))
             }
-            (_, None) => Err(Refusal::invalid_header("Connection context not established")),
+            (_, None) => Err(Rejection::invalid_header("Connection context not established")),
             (_, Some(_)) if kind != 2 => {
                 let message =
                     format!("RPC kind {kind} is not supported; use RPC_PROTOCOL_BUFFER (2)");
-                Err(Refusal::invalid_header(message))
+                Err(Rejection::invalid_header(message))
             }
             (_, Some(peer)) => {
                 let peer = peer.clone();
@@ -330,14 +330,17 @@ impl Session {
         }
     }
 
-    fn context(&mut self, mut payload: Bytes) -> Result<Meaning, Refusal> {
+    fn context(&mut self, mut payload: Bytes) -> Result<Inbound, Rejection> {
         if matches!(self.sasl, Sasl::Asked | Sasl::Negotiating(_)) {
-            return Err(Refusal::invalid_header("Connection header sent during SASL negotiation"));
+            return Err(Rejection::invalid_header(
+                "Connection header sent during SASL negotiation",
+            ));
         }
         if self.peer.is_some() {
-            return Err(Refusal::invalid_header("Connection context already processed"));
+            return Err(Rejection::invalid_header("Connection context already processed"));
         }
-        let undecodable = |error: String| Refusal::undecodable("IpcConnectionContextProto", error);
+        let undecodable =
+            |error: String| Rejection::undecodable("IpcConnectionContextProto", error);
         let message = wire::delimited(&mut payload).map_err(|e| undecodable(e.to_string()))?;
         let context =
             IpcConnectionContextProto::decode(message).map_err(|e| undecodable(e.to_string()))?;
@@ -357,29 +360,29 @@ impl Session {
             }
         };
         self.peer = Some(Arc::new(peer));
-        Ok(Meaning::Nothing)
+        Ok(Inbound::Nothing)
     }
 
     /// Of each user, the short name is the one in the rules, and the full name the one in messages.
-    fn check_proxy(&self, real: (&str, &str), user: (&str, &str)) -> Result<(), Refusal> {
+    fn check_proxy(&self, real: (&str, &str), user: (&str, &str)) -> Result<(), Rejection> {
         let denied = || Err(format!("User: {} is not allowed to impersonate {}", real.1, user.1));
         let verdict = self
             .proxy_users
             .as_ref()
             .map_or_else(denied, |policy| policy.check_named(real, user, self.remote.ip()));
         verdict.map_err(|message| {
-            Refusal::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
+            Rejection::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
         })
     }
 
     /// Who has proven a name may act for others with a ticket or a key, if the rules allow it, and for nobody else with a token.
-    fn proven(&self, proven: Proven, claimed: String, protocol: String) -> Result<Peer, Refusal> {
+    fn proven(&self, proven: Proven, claimed: String, protocol: String) -> Result<Peer, Rejection> {
         let Proven { name, real_user, proof, .. } = proven;
         let default = NameRules::default();
         let names = self.security.as_ref().map_or(&default, |security| &security.names);
         let short = |name: &str| {
             names.short(name).map_err(|error| {
-                Refusal::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, error.to_string())
+                Rejection::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, error.to_string())
             })
         };
         let (principal, real_user) = if claimed.is_empty() || claimed == name {
@@ -389,7 +392,11 @@ impl Session {
                 "Authenticated user ({name} (auth:TOKEN)) doesn't match what the client claims to be \
                  ({claimed} (auth:SIMPLE))"
             );
-            return Err(Refusal::fatal(Detail::FatalUnauthorized, class::ACCESS_CONTROL, message));
+            return Err(Rejection::fatal(
+                Detail::FatalUnauthorized,
+                class::ACCESS_CONTROL,
+                message,
+            ));
         } else {
             self.check_proxy((&short(&name)?, &name), (&short(&claimed)?, &claimed))?;
             (claimed, Some(name))
@@ -404,28 +411,29 @@ impl Session {
     }
 
     /// A server without Kerberos answers every opening with SUCCESS: go on without SASL.
-    fn sasl(&mut self, mut payload: Bytes) -> Result<Meaning, Refusal> {
+    fn sasl(&mut self, mut payload: Bytes) -> Result<Inbound, Rejection> {
         if matches!(self.sasl, Sasl::Over | Sasl::Proven(_)) {
-            return Err(Refusal::invalid_header("SASL protocol not requested by client"));
+            return Err(Rejection::invalid_header("SASL protocol not requested by client"));
         }
-        let undecodable = |error: String| Refusal::undecodable("RpcSaslProto", error);
+        let undecodable = |error: String| Rejection::undecodable("RpcSaslProto", error);
         let message = wire::delimited(&mut payload).map_err(|e| undecodable(e.to_string()))?;
         let message = RpcSaslProto::decode(message).map_err(|e| undecodable(e.to_string()))?;
         if let Sasl::Negotiating(negotiation) = &mut self.sasl {
             let (answer, proven) = negotiation.take(message).map_err(|(class, message)| {
-                Refusal::fatal(Detail::FatalUnauthorized, class, message)
+                Rejection::fatal(Detail::FatalUnauthorized, class, message)
             })?;
             let answer = response(&answer);
-            let Some(mut proven) = proven else { return Ok(Meaning::Answer(answer)) };
+            let Some(mut proven) = proven else { return Ok(Inbound::Answer(answer)) };
             let seal = proven.seal.take();
             self.sasl = Sasl::Proven(proven);
             return Ok(match seal {
-                Some(seal) => Meaning::Protect(answer, seal),
-                None => Meaning::Answer(answer),
+                Some(seal) => Inbound::Protect(answer, seal),
+                None => Inbound::Answer(answer),
             });
         }
-        let unauthorized =
-            |message: String| Err(Refusal::fatal(Detail::FatalUnauthorized, class::SASL, message));
+        let unauthorized = |message: String| {
+            Err(Rejection::fatal(Detail::FatalUnauthorized, class::SASL, message))
+        };
         match SaslState::try_from(message.state) {
             Ok(SaslState::Negotiate) => {}
             Ok(SaslState::Initiate) if message.auths.len() == 1 => {}
@@ -440,7 +448,7 @@ impl Session {
         }
         self.sasl = Sasl::Over;
         let answer = RpcSaslProto { state: SaslState::Success.into(), ..Default::default() };
-        Ok(Meaning::Answer(response(&answer)))
+        Ok(Inbound::Answer(response(&answer)))
     }
 
     fn call(
@@ -448,9 +456,9 @@ impl Session {
         header: RequestHeader,
         peer: Arc<Peer>,
         mut payload: Bytes,
-    ) -> Result<Meaning, Refusal> {
+    ) -> Result<Inbound, Rejection> {
         let malformed = |error: Malformed| {
-            Refusal::call(Detail::ErrorApplication, class::INVALID_PROTOBUF, error.to_string())
+            Rejection::call(Detail::ErrorApplication, class::INVALID_PROTOBUF, error.to_string())
         };
         let named = wire::delimited(&mut payload).map_err(malformed)?;
         let target = match &self.last_target {
@@ -463,7 +471,7 @@ impl Session {
                     let remote = self.remote.ip();
                     let allowed = security.policy.check(&protocol, user, principal, *proof, remote);
                     allowed.map_err(|message| {
-                        Refusal::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
+                        Rejection::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
                     })?;
                 }
                 let target = self.registry.resolve(&target, &peer.protocol)?;
@@ -473,7 +481,7 @@ impl Session {
             }
         };
         let request = wire::delimited(&mut payload).map_err(malformed)?;
-        Ok(Meaning::Call(Box::new(Call { header, target, peer, request })))
+        Ok(Inbound::Call(Box::new(IncomingCall { header, target, peer, request })))
     }
 }
 

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_read_from_the_keys_of_the_genuine_server() {
+    fn limits_are_read_from_the_keys_of_java_ozone() {
         let mut conf = Configuration::default();
         let same = ServerSettings::read(&conf).unwrap();
         assert_eq!((same.frame_bytes_max, same.idle_threshold), (128 << 20, 4_000));

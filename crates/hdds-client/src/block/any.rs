@@ -133,7 +133,7 @@ impl Writer {
 /// What further blocks of a key must avoid after this one has failed.
 pub fn exclusions(datanodes: &Datanodes, block: &BlockWriter, error: &BlockError) -> Vec<Exclude> {
     let absent = block.absent_nodes().into_iter().map(Exclude::Node);
-    datanodes.forget_ring(block.pipeline());
+    datanodes.forget_raft_group(block.pipeline());
     [block.exclusion(error)].into_iter().chain(absent).collect()
 }
 

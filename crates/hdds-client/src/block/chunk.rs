@@ -15,7 +15,7 @@ pub(super) const BULK_BYTES_MIN: usize = 256 << 10;
 /// Bulk buffers are made in multiples of this.
 const BULK_STEP_BYTES: u64 = 1 << 20;
 /// Room for the command, in bytes.
-const ROOM_BYTES: usize = 32 << 10;
+const HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// The memory that `bytes` of data take.
 pub(super) fn capacity_for(bytes: u64) -> u64 {
@@ -34,12 +34,13 @@ impl Chunk {
     /// Adds data to a chunk that is going to have `expected` bytes in all.
     pub fn extend(&mut self, more: &[u8], expected: usize) {
         let (before, after) = (self.len(), self.len() + more.len());
-        let fits = self.bulk.as_ref().is_some_and(|(buffer, _)| ROOM_BYTES + after <= buffer.len());
+        let fits =
+            self.bulk.as_ref().is_some_and(|(buffer, _)| HEADER_BYTES_MAX + after <= buffer.len());
         if !fits && after >= BULK_BYTES_MIN {
             let capacity = if after <= expected { expected } else { 2 * after };
-            *self = match Buffers::shared().take(ROOM_BYTES + capacity) {
+            *self = match Buffers::shared().take(HEADER_BYTES_MAX + capacity) {
                 Ok(mut buffer) => {
-                    buffer[ROOM_BYTES..][..before].copy_from_slice(self);
+                    buffer[HEADER_BYTES_MAX..][..before].copy_from_slice(self);
                     Self { few: Vec::new(), bulk: Some((buffer, before)) }
                 }
                 // No memory of that kind; an ordinary allocation may still succeed.
@@ -48,7 +49,7 @@ impl Chunk {
         }
         match &mut self.bulk {
             Some((buffer, length)) => {
-                buffer[ROOM_BYTES..][before..after].copy_from_slice(more);
+                buffer[HEADER_BYTES_MAX..][before..after].copy_from_slice(more);
                 *length = after;
             }
             None => self.few.extend_from_slice(more),
@@ -58,7 +59,9 @@ impl Chunk {
     /// The data alone.
     pub(super) fn into_bytes(self) -> Bytes {
         match self.bulk {
-            Some((buffer, length)) => buffer.freeze().slice(ROOM_BYTES..ROOM_BYTES + length),
+            Some((buffer, length)) => {
+                buffer.freeze().slice(HEADER_BYTES_MAX..HEADER_BYTES_MAX + length)
+            }
             None => self.few.into(),
         }
     }
@@ -67,10 +70,12 @@ impl Chunk {
     pub(super) fn into_message(mut self, command: &ContainerCommandRequestProto) -> Bytes {
         if self.bulk.is_some() {
             let head = ratis_message(command, &[]);
-            if let Some((mut buffer, length)) = self.bulk.take_if(|_| head.len() <= ROOM_BYTES) {
-                let begin = ROOM_BYTES - head.len();
-                buffer[begin..ROOM_BYTES].copy_from_slice(&head);
-                return buffer.freeze().slice(begin..ROOM_BYTES + length);
+            if let Some((mut buffer, length)) =
+                self.bulk.take_if(|_| head.len() <= HEADER_BYTES_MAX)
+            {
+                let begin = HEADER_BYTES_MAX - head.len();
+                buffer[begin..HEADER_BYTES_MAX].copy_from_slice(&head);
+                return buffer.freeze().slice(begin..HEADER_BYTES_MAX + length);
             }
         }
         ratis_message(command, &self)
@@ -81,7 +86,9 @@ impl std::ops::Deref for Chunk {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        self.bulk.as_ref().map_or(&self.few, |(buffer, length)| &buffer[ROOM_BYTES..][..*length])
+        self.bulk
+            .as_ref()
+            .map_or(&self.few, |(buffer, length)| &buffer[HEADER_BYTES_MAX..][..*length])
     }
 }
 
@@ -103,7 +110,7 @@ mod tests {
         for (length, piece, expected) in
             [(9, 4, 9), (data.len(), 70_001, 4 << 20), (data.len(), 999, 1)]
         {
-            for command_bytes in [36, ROOM_BYTES] {
+            for command_bytes in [36, HEADER_BYTES_MAX] {
                 let datanode_uuid = "d".repeat(command_bytes);
                 let command = ContainerCommandRequestProto { datanode_uuid, ..Default::default() };
                 let mut chunk = Chunk::default();

@@ -48,7 +48,7 @@ pub async fn finalize_in_pipeline(
         token: location.token.clone(),
     };
     let request = ratis_message(&commands.finalize_block(), &[]);
-    let writing = datanodes.ring(pipeline).write(request);
+    let writing = datanodes.raft_group(pipeline).write(request);
     let limit = datanodes.settings().stall_timeout;
     let reply = tokio::time::timeout(limit, writing)
         .await

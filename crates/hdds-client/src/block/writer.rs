@@ -29,7 +29,7 @@ use prost::Message;
 
 use super::{BlockLocation, Chunk, Exclude, Pipeline};
 use crate::datanode::command::{BlockCommands, ratis_message};
-use crate::ring::{Ring, RingError, RingReply};
+use crate::raft_group::{RaftGroup, RaftGroupError, RaftGroupReply};
 use crate::{BlockError, BlockSettings, Datanodes, WatchLevel};
 
 /// `DatanodeVersion.COMBINED_PUTBLOCK_WRITECHUNK_RPC`.
@@ -39,7 +39,7 @@ const VERSION_PIGGYBACK: i32 = 2;
 pub struct BlockWriter {
     commands: BlockCommands,
     pipeline: Arc<Pipeline>,
-    ring: Arc<dyn Ring>,
+    raft_group: Arc<dyn RaftGroup>,
     settings: BlockSettings,
     capacity: u64,
     chunks: Vec<ChunkInfo>,
@@ -54,13 +54,13 @@ pub struct BlockWriter {
     /// Those behind them that were not sent: there was no room, and the wait failed or was given up.
     unsent: Vec<Chunk>,
     in_flight: VecDeque<InFlight>,
-    last_reply: Option<RingReply>,
+    last_reply: Option<RaftGroupReply>,
     failed: Vec<String>,
     error: Option<BlockError>,
 }
 
 struct InFlight {
-    answer: BoxFuture<'static, Result<RingReply, RingError>>,
+    answer: BoxFuture<'static, Result<RaftGroupReply, RaftGroupError>>,
     kind: Type,
     /// Length of the block that this request commits.
     commits: Option<u64>,
@@ -96,7 +96,7 @@ impl BlockWriter {
                 node: first.uuid.clone(),
                 token: location.token.clone(),
             },
-            ring: datanodes.ring(&pipeline),
+            raft_group: datanodes.raft_group(&pipeline),
             settings: datanodes.settings().clone(),
             capacity: location.length,
             pipeline,
@@ -140,7 +140,7 @@ impl BlockWriter {
     pub async fn write_chunk(&mut self, data: Chunk, last: bool) -> Result<(), BlockError> {
         let more = data.len() as u64;
         self.unsent.push(data);
-        self.make_room(more).await?;
+        self.wait_for_capacity(more).await?;
         let data = self.unsent.pop().unwrap_or_default();
         let info = self.describe(&data);
         self.length += data.len() as u64;
@@ -212,7 +212,7 @@ impl BlockWriter {
 
     /// UUIDs of the members that are not there, if the block has failed for that.
     pub fn absent_nodes(&self) -> Vec<String> {
-        self.ring.absent()
+        self.raft_group.absent()
     }
 
     /// The pipeline written to.
@@ -246,7 +246,7 @@ impl BlockWriter {
     }
 
     fn queue(&mut self, message: Bytes, kind: Type, commits: bool) {
-        let answer = self.ring.write(message);
+        let answer = self.raft_group.write(message);
         if commits {
             self.flushed = self.length;
         }
@@ -258,7 +258,7 @@ impl BlockWriter {
     }
 
     /// Waits until `more` bytes may be written.
-    async fn make_room(&mut self, more: u64) -> Result<(), BlockError> {
+    async fn wait_for_capacity(&mut self, more: u64) -> Result<(), BlockError> {
         self.check()?;
         // What is acknowledged by now frees its memory for the next chunks.
         while self.take_answer().now_or_never().transpose()? == Some(true) {}
@@ -279,14 +279,14 @@ impl BlockWriter {
         let Some(oldest) = self.in_flight.front_mut() else { return Ok(false) };
         let limit = self.settings.stall_timeout;
         let reply = tokio::time::timeout(limit, &mut oldest.answer).await.unwrap_or_else(|_| {
-            Err(RingError::Unusable(format!(
+            Err(RaftGroupError::Unusable(format!(
                 "write timed out: no acknowledgement within {limit:?}"
             )))
         });
         let Some(request) = self.in_flight.pop_front() else { return Ok(false) };
         let outcome = match reply {
             Ok(reply) => self.accept(&request, reply),
-            Err(error) => Err(self.ring_failed(&error)),
+            Err(error) => Err(self.raft_group_failed(&error)),
         };
         if let Err(error) = outcome {
             self.error = Some(error.clone());
@@ -295,12 +295,12 @@ impl BlockWriter {
         Ok(true)
     }
 
-    fn accept(&mut self, request: &InFlight, reply: RingReply) -> Result<(), BlockError> {
+    fn accept(&mut self, request: &InFlight, reply: RaftGroupReply) -> Result<(), BlockError> {
         let answer = ContainerCommandResponseProto::decode(reply.message.clone())
             .map_err(|error| self.malformed(format!("failed to decode the response: {error}")))?;
         let code = Code::try_from(answer.result).unwrap_or(Code::ContainerInternalError);
         if code != Code::Success {
-            return Err(self.refused(code, answer.message.unwrap_or_default()));
+            return Err(self.container_error(code, answer.message.unwrap_or_default()));
         }
         if let Some(length) = request.commits {
             let committed = committed(answer, request.kind)
@@ -336,35 +336,35 @@ impl BlockWriter {
         if has_all(&reply.commits, self.pipeline.nodes.len(), index) {
             return Ok(());
         }
-        let watch = self.ring.watch(index, level);
+        let watch = self.raft_group.watch(index, level);
         let first = match level {
             WatchLevel::All => tokio::time::timeout(self.settings.watch_all_wait, watch).await,
             WatchLevel::Majority => Ok(watch.await),
         };
         let error = match first {
             Ok(Ok(_)) => return Ok(()),
-            Ok(Err(RingError::NotReplicated { commits })) if level == WatchLevel::All => {
+            Ok(Err(RaftGroupError::NotReplicated { commits })) if level == WatchLevel::All => {
                 self.failed = behind(&self.pipeline, &commits, index);
                 return Ok(());
             }
             Ok(Err(error)) => error,
-            Err(_) => RingError::Unusable("a replica is slow".to_owned()),
+            Err(_) => RaftGroupError::Unusable("a replica is slow".to_owned()),
         };
         if level == WatchLevel::All {
             tracing::debug!(pipeline = %self.pipeline.id, %error, "watch for ALL_COMMITTED failed; falling back to MAJORITY_COMMITTED");
-            if let Ok(commits) = self.ring.watch(index, WatchLevel::Majority).await {
+            if let Ok(commits) = self.raft_group.watch(index, WatchLevel::Majority).await {
                 self.failed = behind(&self.pipeline, &commits, index);
                 return Ok(());
             }
         }
-        let error = self.ring_failed(&error);
+        let error = self.raft_group_failed(&error);
         self.error = Some(error.clone());
         Err(error)
     }
 
-    fn ring_failed(&self, error: &RingError) -> BlockError {
+    fn raft_group_failed(&self, error: &RaftGroupError) -> BlockError {
         match error {
-            RingError::StateMachine { class, message }
+            RaftGroupError::StateMachine { class, message }
                 if class.ends_with("ContainerNotOpenException") =>
             {
                 BlockError::ContainerClosed {
@@ -379,7 +379,7 @@ impl BlockWriter {
         }
     }
 
-    fn refused(&self, code: Code, message: String) -> BlockError {
+    fn container_error(&self, code: Code, message: String) -> BlockError {
         match code {
             _ if is_closed(code) => {
                 BlockError::ContainerClosed { container: self.commands.block.container, message }

@@ -23,14 +23,14 @@ const BULK_PATH: BulkPath = &[16, 4, 1];
 /// A call waits no longer for its next read: a Java datanode that stops waits for all calls.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
-pub(super) type Call = ratis::call::Call<Request, Response>;
+pub(super) type CommandCall = ratis::call::StreamingCall<Request, Response>;
 
 /// A connection to one datanode, and the bound on what is in flight there.
 pub(super) struct Line {
     channel: Channel,
     pub slots: Semaphore,
     /// Calls without a request under way; `None` while no task is about to end them.
-    idle: Mutex<Option<Vec<Call>>>,
+    idle: Mutex<Option<Vec<CommandCall>>>,
 }
 
 impl Line {
@@ -60,12 +60,12 @@ impl Line {
     }
 
     /// Opens a call with its first command.
-    pub async fn open(&self, first: Request) -> Result<Call, Status> {
+    pub async fn open(&self, first: Request) -> Result<CommandCall, Status> {
         let channel = self.channel.clone();
-        Box::pin(Call::open(channel, SEND_PATH, first, MESSAGE_BYTES_MAX, BULK_PATH)).await
+        Box::pin(CommandCall::open(channel, SEND_PATH, first, MESSAGE_BYTES_MAX, BULK_PATH)).await
     }
 
-    fn keep(self: &Arc<Self>, call: Call) {
+    fn keep(self: &Arc<Self>, call: CommandCall) {
         let first = || {
             tokio::spawn(end_idle(Arc::downgrade(self)));
             Vec::new()

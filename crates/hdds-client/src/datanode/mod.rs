@@ -20,7 +20,7 @@ use self::line::Line;
 pub use self::stream::CommandStream;
 pub use self::transport::Transport;
 use crate::block::ChunkLists;
-use crate::ring::Ring;
+use crate::raft_group::RaftGroup;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
 
 /// Window of one stream: a whole default chunk without waiting for the reader.
@@ -38,9 +38,9 @@ pub struct Datanodes {
 struct Inner {
     /// By UUID and address.
     channels: Mutex<HashMap<(String, String), Arc<Line>>>,
-    rings: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
+    raft_groups: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn RaftGroup>>>,
     /// Rings that are no connections of ours, and are never forgotten.
-    installed: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn Ring>>>,
+    installed: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn RaftGroup>>>,
     ratis: ratis::Channels,
     dialer: Dialer,
     chunk_lists: ChunkLists,
@@ -60,7 +60,7 @@ impl Datanodes {
             settings: Arc::new(settings),
             inner: Arc::new(Inner {
                 channels: Mutex::default(),
-                rings: Mutex::default(),
+                raft_groups: Mutex::default(),
                 installed: Mutex::default(),
                 ratis: ratis::Channels::new(dialer.clone()),
                 dialer,
@@ -166,25 +166,29 @@ impl Datanodes {
     }
 
     /// The Raft group of a pipeline.
-    pub fn ring(&self, pipeline: &Pipeline) -> Arc<dyn Ring> {
-        if let Some(ring) = self.inner.installed.lock().get(&pipeline.id) {
-            return Arc::clone(ring);
+    pub fn raft_group(&self, pipeline: &Pipeline) -> Arc<dyn RaftGroup> {
+        if let Some(raft_group) = self.inner.installed.lock().get(&pipeline.id) {
+            return Arc::clone(raft_group);
         }
-        let mut rings = self.inner.rings.lock();
-        let ring = rings
+        let mut raft_groups = self.inner.raft_groups.lock();
+        let raft_group = raft_groups
             .entry(pipeline.id)
-            .or_insert_with(|| crate::ring::connect(self, pipeline, &self.inner.ratis));
-        Arc::clone(ring)
+            .or_insert_with(|| crate::raft_group::connect(self, pipeline, &self.inner.ratis));
+        Arc::clone(raft_group)
     }
 
     /// Forgets the Raft group of a pipeline, after a failure.
-    pub fn forget_ring(&self, pipeline: &Pipeline) {
-        self.inner.rings.lock().remove(&pipeline.id);
+    pub fn forget_raft_group(&self, pipeline: &Pipeline) {
+        self.inner.raft_groups.lock().remove(&pipeline.id);
     }
 
     /// Puts another implementation in the place of a pipeline's Raft group, for good.
-    pub fn install_ring(&self, pipeline: hdds_types::PipelineId, ring: Arc<dyn Ring>) {
-        self.inner.installed.lock().insert(pipeline, ring);
+    pub fn install_raft_group(
+        &self,
+        pipeline: hdds_types::PipelineId,
+        raft_group: Arc<dyn RaftGroup>,
+    ) {
+        self.inner.installed.lock().insert(pipeline, raft_group);
     }
 
     fn line(&self, node: &Node, address: &str) -> Result<Arc<Line>, BlockError> {

@@ -107,11 +107,11 @@ mod tests {
     }
 
     #[test]
-    fn refusals_and_torn_replies_are_errors() {
-        let mut refusal = reply(Vec::new());
-        refusal.status = Status::SafeModeException.into();
-        refusal.message = Some("still".into());
-        let error = blocks(refusal.encode_to_vec().into()).unwrap_err();
+    fn rejections_and_torn_replies_are_errors() {
+        let mut rejection = reply(Vec::new());
+        rejection.status = Status::SafeModeException.into();
+        rejection.message = Some("still".into());
+        let error = blocks(rejection.encode_to_vec().into()).unwrap_err();
         assert!(error.is_safe_mode(), "{error}");
         let mut empty = reply(Vec::new());
         empty.allocate_scm_block_response = None;

@@ -22,7 +22,7 @@ const PAUSE_SOON: Duration = Duration::from_millis(200);
 /// How long that is; after it, the pauses are those of the configuration.
 const SOON: Duration = Duration::from_secs(5);
 /// Shorter waits are not worth a word.
-const WAIT_TOLD: Duration = Duration::from_millis(500);
+const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// How long a request to all SCMs waits for each of them, once one has served it.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -219,7 +219,7 @@ impl Channel {
             if ends_round {
                 round = 0;
                 let waited = began.elapsed();
-                if waited >= WAIT_TOLD.min(shared.settings.retry_interval) {
+                if waited >= REPORTED_WAIT_MIN.min(shared.settings.retry_interval) {
                     shared.is_away(at, &error);
                 }
                 let soon = (PAUSE_MIN * 2_u32.saturating_pow(pauses.min(16))).min(PAUSE_SOON);

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_final_and_everything_unknown_goes_to_the_next_scm() {
+    fn rejections_are_final_and_everything_unknown_goes_to_the_next_scm() {
         let advice = |class| Advice::after(&remote(class, "no"));
         assert_eq!(advice("org.apache.hadoop.hdds.scm.exceptions.SCMException"), Advice::Fail);
         assert_eq!(advice("org.apache.hadoop.security.AccessControlException"), Advice::Fail);

@@ -117,7 +117,7 @@ commands! {
     metrics_raw(GetMetrics, get_metrics_request: GetMetricsRequestProto)
         -> get_metrics_response: GetMetricsResponseProto;
     /// Containers that keep a datanode from leaving, by what they lack.
-    containers_on_leaving_node(GetContainersOnDecomNode, get_containers_on_decom_node_request: GetContainersOnDecomNodeRequestProto)
+    containers_on_decommissioning_node(GetContainersOnDecomNode, get_containers_on_decom_node_request: GetContainersOnDecomNodeRequestProto)
         -> get_containers_on_decom_node_response: GetContainersOnDecomNodeResponseProto;
     /// Replaces lost copies from now on.
     start_replication_manager_raw(StartReplicationManager, start_replication_manager_request: StartReplicationManagerRequestProto)

@@ -118,19 +118,19 @@ async fn without_a_hint_every_scm_is_asked_in_turn_also_one_that_is_down() {
 }
 
 #[tokio::test]
-async fn who_waits_for_an_scm_is_told_once_which_and_why() {
+async fn a_wait_for_an_scm_is_reported_once_with_its_address_and_reason() {
     let (_server, address, _) = scm(|_, _, _| Err(not_leader(None))).await;
     let client = ScmClient::new(vec![address.clone()], settings(), "operator");
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let notes = told.clone();
+    let reported = Arc::new(Mutex::new(Vec::new()));
+    let notes = reported.clone();
     client.observe(Arc::new(move |reason| notes.lock().push(reason.to_owned())));
     client.get_scm_info().await.unwrap_err();
     client.get_scm_info().await.unwrap_err();
-    let told = told.lock();
-    assert_eq!(told.len(), 1, "{told:?}");
+    let reported = reported.lock();
+    assert_eq!(reported.len(), 1, "{reported:?}");
     assert!(
-        told[0].contains(&address.to_string()) && told[0].contains("not the leader"),
-        "{told:?}"
+        reported[0].contains(&address.to_string()) && reported[0].contains("not the leader"),
+        "{reported:?}"
     );
 }
 
@@ -222,7 +222,7 @@ async fn an_answer_beyond_the_limit_is_asked_for_once_and_the_limit_is_a_setting
 }
 
 #[tokio::test]
-async fn refusals_reach_the_caller_with_their_code() {
+async fn rejections_reach_the_caller_with_their_code() {
     let (_server, address, fake) = scm(|count, _, _| match count {
         0 => Ok(ScmBlockLocationResponse {
             cmd_type: Type::GetScmInfo.into(),

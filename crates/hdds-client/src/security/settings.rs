@@ -207,7 +207,7 @@ impl SecuritySettings {
     ///
     /// # Errors
     /// The keytab is missing or lacks the daemon's key, or a rule is malformed.
-    pub fn door(
+    pub fn server_security(
         conf: &Configuration,
         service: Service,
         host: &str,

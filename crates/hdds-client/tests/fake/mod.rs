@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
-use hdds_client::ring::{Ring, RingError, RingReply};
+use hdds_client::raft_group::{RaftGroup, RaftGroupError, RaftGroupReply};
 use hdds_client::{BlockLocation, BlockSettings, Datanodes, Node, Pipeline, WatchLevel};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
 use hdds_proto::datanode::xceiver_client_protocol_service_server::{
@@ -78,7 +78,7 @@ struct Mood {
     knows_ranges: bool,
     sends_range_data: bool,
     corrupt: bool,
-    refuse: Option<Code>,
+    fail_with: Option<Code>,
 }
 
 impl FakeNode {
@@ -120,8 +120,8 @@ impl FakeNode {
         self.shared.mood.lock().corrupt = true;
     }
 
-    pub fn refuse(&self, code: Code) {
-        self.shared.mood.lock().refuse = Some(code);
+    pub fn fail_with(&self, code: Code) {
+        self.shared.mood.lock().fail_with = Some(code);
     }
 
     /// From now on commands of this type take so long.
@@ -176,11 +176,11 @@ impl NodeState {
         let mood = *self.mood.lock();
         let mut answer = ContainerCommandResponseProto {
             cmd_type: request.cmd_type,
-            result: mood.refuse.unwrap_or(Code::Success).into(),
+            result: mood.fail_with.unwrap_or(Code::Success).into(),
             message: Some("scripted".to_owned()),
             ..Default::default()
         };
-        if mood.refuse.is_some() {
+        if mood.fail_with.is_some() {
             return answer;
         }
         if let Some(get) = &request.get_block {
@@ -248,7 +248,7 @@ pub enum Failure {
 }
 
 /// A Raft group that commits at once, unless told otherwise.
-pub struct FakeRing {
+pub struct FakeRaftGroup {
     disk: Arc<Disk>,
     peers: Vec<String>,
     index: AtomicU64,
@@ -258,7 +258,7 @@ pub struct FakeRing {
     gate: Arc<Semaphore>,
 }
 
-impl FakeRing {
+impl FakeRaftGroup {
     /// The `nth` write, from 1, and all after it fail.
     pub fn fail_at(&self, nth: usize, failure: Failure) {
         *self.failure.lock() = Some((nth, failure));
@@ -323,15 +323,15 @@ impl FakeRing {
     }
 }
 
-impl Ring for FakeRing {
-    fn write(&self, message: Bytes) -> BoxFuture<'static, Result<RingReply, RingError>> {
+impl RaftGroup for FakeRaftGroup {
+    fn write(&self, message: Bytes) -> BoxFuture<'static, Result<RaftGroupReply, RaftGroupError>> {
         let nth = self.received.fetch_add(1, Ordering::SeqCst) + 1;
         let failing = self.failure.lock().filter(|(from, _)| nth >= *from).map(|(_, how)| how);
         let index = self.index.fetch_add(1, Ordering::SeqCst);
         let outcome = match failing {
-            Some(Failure::NoMajority) => Err(RingError::Unusable("no majority".to_owned())),
-            Some(Failure::GroupGone) => Err(RingError::Unusable("group gone".to_owned())),
-            Some(Failure::ContainerClosed) => Err(RingError::StateMachine {
+            Some(Failure::NoMajority) => Err(RaftGroupError::Unusable("no majority".to_owned())),
+            Some(Failure::GroupGone) => Err(RaftGroupError::Unusable("group gone".to_owned())),
+            Some(Failure::ContainerClosed) => Err(RaftGroupError::StateMachine {
                 class: "org.apache.hadoop.hdds.scm.container.common.helpers.\
                         ContainerNotOpenException"
                     .to_owned(),
@@ -340,7 +340,7 @@ impl Ring for FakeRing {
             Some(Failure::Result(code)) => Ok(self.apply(message, code, index)),
             None => Ok(self.apply(message, Code::Success, index)),
         };
-        let outcome = outcome.map(|answer| RingReply {
+        let outcome = outcome.map(|answer| RaftGroupReply {
             log_index: index,
             message: answer.encode_to_vec().into(),
             commits: self.commits(index - 1),
@@ -356,13 +356,13 @@ impl Ring for FakeRing {
         &self,
         index: u64,
         level: WatchLevel,
-    ) -> BoxFuture<'static, Result<Vec<(String, u64)>, RingError>> {
+    ) -> BoxFuture<'static, Result<Vec<(String, u64)>, RaftGroupError>> {
         let commits = self.commits(index);
         let all = commits.iter().all(|(_, commit)| *commit >= index);
         let outcome = if all || level == WatchLevel::Majority {
             Ok(commits)
         } else {
-            Err(RingError::NotReplicated { commits })
+            Err(RaftGroupError::NotReplicated { commits })
         };
         Box::pin(std::future::ready(outcome))
     }
@@ -380,7 +380,7 @@ pub struct FakeCluster {
     pub nodes: Vec<FakeNode>,
     pub pipeline: Arc<Pipeline>,
     pub block: BlockId,
-    pub ring: Arc<FakeRing>,
+    pub raft_group: Arc<FakeRaftGroup>,
     pub datanodes: Datanodes,
     settings: BlockSettings,
 }
@@ -413,7 +413,7 @@ impl FakeCluster {
             ..BlockSettings::default()
         };
         adjust(&mut settings);
-        let ring = Arc::new(FakeRing {
+        let raft_group = Arc::new(FakeRaftGroup {
             disk,
             peers: members.into_iter().map(|node| node.uuid).collect(),
             index: AtomicU64::new(1),
@@ -423,9 +423,9 @@ impl FakeCluster {
             gate: Arc::new(Semaphore::new(1)),
         });
         let datanodes = Datanodes::new(settings.clone());
-        datanodes.install_ring(pipeline.id, Arc::clone(&ring) as Arc<dyn Ring>);
+        datanodes.install_raft_group(pipeline.id, Arc::clone(&raft_group) as Arc<dyn RaftGroup>);
         let block = BlockId { container: ContainerId(7), local: LocalId(42), bcsid: 0 };
-        Self { nodes, pipeline, block, ring, datanodes, settings }
+        Self { nodes, pipeline, block, raft_group, datanodes, settings }
     }
 
     /// The block, to be written.

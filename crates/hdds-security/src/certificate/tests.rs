@@ -20,7 +20,7 @@ fn root() -> Authority {
 }
 
 #[test]
-fn the_root_signs_for_scms_and_they_for_everybody() {
+fn the_root_signs_for_scms_and_they_for_all_daemons() {
     let root = root();
     let signer = key();
     let mut wanted = subject("scm-sub@host2");
@@ -49,7 +49,7 @@ fn the_root_signs_for_scms_and_they_for_everybody() {
 }
 
 #[test]
-fn what_a_request_may_not_have_is_refused() {
+fn what_a_request_may_not_have_is_rejected() {
     let root = root();
     let key = key();
     let mut other = subject("om@host");
@@ -59,8 +59,8 @@ fn what_a_request_may_not_have_is_refused() {
         root.sign(&asked, 9, Role::Daemon, bits, DAY).map(drop).map_err(|error| error.to_string())
     };
     assert_eq!(sign(&subject("om@host"), false, BITS), Ok(()));
-    let refused = sign(&other, false, BITS).unwrap_err();
-    assert_eq!(refused, "ScmId and ClusterId in CSR subject are incorrect.");
+    let rejected = sign(&other, false, BITS).unwrap_err();
+    assert_eq!(rejected, "ScmId and ClusterId in CSR subject are incorrect.");
     assert!(sign(&subject("om@host"), true, BITS).unwrap_err().contains("only an SCM"));
     assert!(sign(&subject("om@host"), false, 4096).unwrap_err().contains("4096 bits"));
     let mut asked = request(&key, &subject("om@host"), &[], false).unwrap();

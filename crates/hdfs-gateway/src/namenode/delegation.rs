@@ -2,12 +2,12 @@
 
 use std::future::{Ready, ready};
 
-use super::Call;
+use super::NamenodeCall;
 use crate::exception::{Class, Result};
 use crate::proto::{Empty, Number, Text, TokenMessage};
 use crate::tokens::Tokens;
 
-impl Call<'_> {
+impl NamenodeCall<'_> {
     fn tokens(&self) -> Result<&Tokens> {
         let tokens = self.shared.users.tokens.as_deref().filter(|_| self.context.proof.is_own());
         tokens.ok_or_else(|| Class::Io.with("Delegation tokens can be issued, renewed and cancelled only with Kerberos authentication"))

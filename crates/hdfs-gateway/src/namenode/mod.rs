@@ -40,7 +40,7 @@ pub struct NameNode {
 }
 
 /// One call in progress.
-struct Call<'a> {
+struct NamenodeCall<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
     namespace: Arc<Namespace>,
@@ -50,7 +50,7 @@ macro_rules! calls {
     ($($($method:literal)|+ => $handler:ident,)* unsupported: $($unsupported:literal)*) => {
         const METHODS: &[&str] = &[$($($method,)+)* $($unsupported,)*];
 
-        impl Call<'_> {
+        impl NamenodeCall<'_> {
             fn dispatch(&self, method: &str, request: Bytes) -> Result<BoxFuture<'_, Result<Bytes>>> {
                 let malformed = |error| Class::IllegalArgument.with(format!("Malformed {method} request: {error}"));
                 match method {
@@ -139,7 +139,7 @@ impl Protocol for NameNode {
         method: &str,
         request: Bytes,
     ) -> std::result::Result<Bytes, RpcError> {
-        let call = Call {
+        let call = NamenodeCall {
             shared: &self.shared,
             context: &context,
             namespace: self.shared.users.namespace(&context.user),

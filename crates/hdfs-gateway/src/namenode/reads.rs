@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use ozone_client::fs::FileStatus;
 
-use super::Call;
+use super::NamenodeCall;
 use crate::checksum;
 use crate::exception::{Class, Result};
 use crate::namespace::{Usage, normalize, split};
@@ -18,7 +18,7 @@ use crate::proto::{
 const SAFE_MODE_GET: u64 = 3;
 const HA_ACTIVE: u64 = 1;
 
-impl Call<'_> {
+impl NamenodeCall<'_> {
     fn caller(&self) -> (&str, SocketAddr) {
         (&self.context.user, self.context.remote)
     }

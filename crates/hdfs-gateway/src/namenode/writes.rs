@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ozone_client::fs::{CreateOptions, FileStatus};
 use ozone_client::key::KeyWriter;
 
-use super::Call;
+use super::NamenodeCall;
 use crate::exception::{Class, Exception, Result};
 use crate::leases::{Holder, SOFT_LIMIT};
 use crate::namespace::{being_written, normalize};
@@ -19,7 +19,7 @@ use crate::tokens::now_ms;
 
 const OVERWRITE: u32 = 2;
 
-impl Call<'_> {
+impl NamenodeCall<'_> {
     fn holder(&self, client: &str) -> Holder {
         Holder { user: Arc::clone(&self.context.user), client: client.to_owned() }
     }
@@ -51,7 +51,7 @@ impl Call<'_> {
     /// The client's replication, block size and mode are ignored: the bucket decides.
     pub(super) async fn create(&self, request: CreateRequest) -> Result<StatusReply> {
         let path = normalize(&request.path)?;
-        self.shared.leases.check_room()?;
+        self.shared.leases.check_capacity()?;
         let options = CreateOptions::new(request.flags & OVERWRITE != 0, request.creates_parents);
         let writer = self.namespace.create(&path, options).await?;
         Ok(StatusReply { status: Some(self.lease(&request.client, &path, writer, 0).await?) })
@@ -60,7 +60,7 @@ impl Call<'_> {
     /// The reply has no last block, so the client begins a new one.
     pub(super) async fn append(&self, request: AppendRequest) -> Result<AppendReply> {
         let (path, leases) = (normalize(&request.path)?, &self.shared.leases);
-        leases.check_room()?;
+        leases.check_capacity()?;
         // The Ozone Manager does not see renewals, and would hand over the file of a writer that is alive.
         if !leases.matching(|file, age| file.path == path && age < SOFT_LIMIT).is_empty()
             && self.namespace.open(&path).await?.key().is_hsynced()

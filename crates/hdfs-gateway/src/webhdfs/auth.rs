@@ -8,7 +8,7 @@ use ozone_http::axum::http::request::Parts;
 use ozone_http::{OverTls, Remote, Visitor};
 use serde_json::{Value, json};
 
-use super::{Call, Server};
+use super::{Server, WebHdfsRequest};
 use crate::exception::{Class, Result};
 use crate::proto::Token;
 
@@ -45,7 +45,7 @@ impl Server {
     /// `visitor` is who has passed SPNEGO. Without security, the name in the request is not verified.
     pub(super) fn caller(
         &self,
-        call: &Call,
+        call: &WebHdfsRequest,
         head: &Parts,
         visitor: Option<Visitor>,
     ) -> Result<Caller> {
@@ -77,7 +77,7 @@ impl Server {
     pub(super) fn delegate(
         &self,
         caller: &Caller,
-        call: &Call,
+        call: &WebHdfsRequest,
         head: &Parts,
     ) -> Result<Option<Value>> {
         let tokens = self.users.tokens.as_ref();

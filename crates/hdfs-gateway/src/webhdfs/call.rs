@@ -7,7 +7,7 @@ use crate::namespace::normalize;
 
 pub const PREFIX: &str = "/webhdfs/v1";
 
-pub struct Call {
+pub struct WebHdfsRequest {
     pub path: String,
     /// In capitals.
     pub operation: String,
@@ -21,7 +21,7 @@ fn invalid(name: &str, value: &str, expected: &str) -> Exception {
     ))
 }
 
-impl Call {
+impl WebHdfsRequest {
     /// From the parts of a URI, both still percent-encoded.
     pub fn parse(path: &str, query: &str) -> Result<Self> {
         let path = percent_encoding::percent_decode_str(path.strip_prefix(PREFIX).unwrap_or(path))
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn requests_are_read_as_real_clients_write_them() {
-        let call = Call::parse(
+        let call = WebHdfsRequest::parse(
             "/webhdfs/v1//v/b/a+b%20c%25/",
             "op=create&Overwrite=True&user.name=a&user.name=b&offset=",
         )
@@ -89,14 +89,14 @@ mod tests {
             (Some(true), Some("a"))
         );
         assert_eq!(call.number("offset").unwrap(), None);
-        assert_eq!(Call::parse("/webhdfs/v1", "op=LISTSTATUS").unwrap().path, "/");
+        assert_eq!(WebHdfsRequest::parse("/webhdfs/v1", "op=LISTSTATUS").unwrap().path, "/");
     }
 
     #[test]
     fn a_path_cannot_leave_the_root() {
         for path in ["/webhdfs/v1/a/../b", "/webhdfs/v1/a/%2e%2e/b", "/webhdfs/v1/%ff"] {
             assert_eq!(
-                Call::parse(path, "op=OPEN").err().unwrap().class,
+                WebHdfsRequest::parse(path, "op=OPEN").err().unwrap().class,
                 Class::InvalidPath,
                 "{path}"
             );

@@ -14,7 +14,7 @@ use ozone_http::axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::call::PREFIX;
-use super::{Call, json_response};
+use super::{WebHdfsRequest, json_response};
 use crate::exception::{Class, Result};
 use crate::namespace::Namespace;
 
@@ -38,7 +38,7 @@ fn data_url(head: &Parts) -> Result<String> {
     Ok(format!("{scheme}://{}{}?{}&data=true", authority(head)?, head.uri.path(), query.join("&")))
 }
 
-fn redirect(call: &Call, head: &Parts) -> Result<Response> {
+fn redirect(call: &WebHdfsRequest, head: &Parts) -> Result<Response> {
     let url = data_url(head)?;
     Ok(match call.flag("noredirect")? {
         Some(true) => json_response(StatusCode::OK, &json!({ "Location": url })),
@@ -46,7 +46,7 @@ fn redirect(call: &Call, head: &Parts) -> Result<Response> {
     })
 }
 
-pub async fn open(namespace: &Namespace, call: &Call, head: &Parts) -> Result<Response> {
+pub async fn open(namespace: &Namespace, call: &WebHdfsRequest, head: &Parts) -> Result<Response> {
     let (offset, length) =
         (call.number("offset")?.unwrap_or(0), call.number("length")?.unwrap_or(u64::MAX));
     let file = namespace.open(&call.path).await?;
@@ -90,7 +90,7 @@ async fn copy(body: Body, writer: &mut KeyWriter) -> Result<()> {
 /// `CREATE` and `APPEND`. A new file appears whole or not at all.
 pub async fn write(
     namespace: &Namespace,
-    call: &Call,
+    call: &WebHdfsRequest,
     head: &Parts,
     body: Body,
 ) -> Result<Response> {

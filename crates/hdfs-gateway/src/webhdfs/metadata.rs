@@ -10,7 +10,7 @@ use ozone_http::axum::http::request::Parts;
 use ozone_http::axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use super::Call;
+use super::WebHdfsRequest;
 use crate::checksum;
 use crate::exception::{Class, Exception, Result};
 use crate::namespace::{Listing, Namespace, Usage, normalize, split};
@@ -49,7 +49,7 @@ fn status_json(namespace: &Namespace, status: &FileStatus, listed: &str) -> Valu
 }
 
 /// `LISTSTATUS` has no pages, so it is streamed.
-pub async fn list(namespace: Arc<Namespace>, call: Call) -> Result<Response> {
+pub async fn list(namespace: Arc<Namespace>, call: WebHdfsRequest) -> Result<Response> {
     let filter = call.text("filter").map(glob::Pattern::new).transpose();
     let filter =
         filter.map_err(|error| Class::IllegalArgument.with(format!("Invalid filter: {error}")))?;
@@ -86,7 +86,11 @@ pub async fn list(namespace: Arc<Namespace>, call: Call) -> Result<Response> {
     Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(body)).into_response())
 }
 
-async fn block_locations(namespace: &Namespace, call: &Call, head: &Parts) -> Result<Value> {
+async fn block_locations(
+    namespace: &Namespace,
+    call: &WebHdfsRequest,
+    head: &Parts,
+) -> Result<Value> {
     let (file, size) = (namespace.open(&call.path).await?, namespace.block_bytes);
     let offset = call.number("offset")?.unwrap_or(0);
     let end =
@@ -103,7 +107,7 @@ async fn block_locations(namespace: &Namespace, call: &Call, head: &Parts) -> Re
     Ok(json!({"BlockLocations": {"BlockLocation": blocks.collect::<Vec<_>>()}}))
 }
 
-async fn usage(namespace: &Namespace, call: &Call) -> Result<Value> {
+async fn usage(namespace: &Namespace, call: &WebHdfsRequest) -> Result<Value> {
     let Usage { summary, name_quota, space_quota } = namespace.usage(&call.path).await?;
     let mut body = json!({"quota": name_quota, "spaceConsumed": summary.disk_consumed, "spaceQuota": space_quota, "typeQuota": {}});
     if call.operation == "GETQUOTAUSAGE" {
@@ -118,7 +122,11 @@ async fn usage(namespace: &Namespace, call: &Call) -> Result<Value> {
 }
 
 /// A `GET`. `None` is a response without a body.
-pub async fn read(namespace: &Namespace, call: &Call, head: &Parts) -> Result<Option<Value>> {
+pub async fn read(
+    namespace: &Namespace,
+    call: &WebHdfsRequest,
+    head: &Parts,
+) -> Result<Option<Value>> {
     let path = &call.path;
     Ok(Some(match call.operation.as_str() {
         "GETFILESTATUS" | "GETFILELINKSTATUS" => {
@@ -168,7 +176,11 @@ pub async fn read(namespace: &Namespace, call: &Call, head: &Parts) -> Result<Op
 }
 
 /// A `PUT`, `POST` or `DELETE`.
-pub async fn change(namespace: &Namespace, method: &str, call: &Call) -> Result<Option<Value>> {
+pub async fn change(
+    namespace: &Namespace,
+    method: &str,
+    call: &WebHdfsRequest,
+) -> Result<Option<Value>> {
     let path = &call.path;
     let boolean = |value: bool| Some(json!({ "boolean": value }));
     match (method, call.operation.as_str()) {

@@ -16,8 +16,8 @@ use ozone_http::axum::routing::any;
 use ozone_http::{Guard, Visitor};
 use serde_json::{Value, json};
 
-pub use self::call::Call;
 use self::call::PREFIX;
+pub use self::call::WebHdfsRequest;
 use crate::exception::{Class, Exception, Result};
 use crate::settings::AccessMode;
 use crate::users::Users;
@@ -108,7 +108,7 @@ impl Server {
         if head.method == Method::OPTIONS {
             return Ok(StatusCode::OK.into_response());
         }
-        let call = Call::parse(head.uri.path(), head.uri.query().unwrap_or_default())?;
+        let call = WebHdfsRequest::parse(head.uri.path(), head.uri.query().unwrap_or_default())?;
         let caller = self.caller(&call, &head, visitor)?;
         let namespace = self.users.namespace(&caller.user);
         let (method, operation) = (head.method.as_str(), call.operation.as_str());

@@ -72,7 +72,7 @@ pub struct Machine {
     snapshot: PathBuf,
 }
 
-fn refusal(message: &str) -> StateMachineError {
+fn rejection(message: &str) -> StateMachineError {
     StateMachineError { class: "java.io.IOException".to_owned(), message: message.to_owned() }
 }
 
@@ -97,7 +97,7 @@ impl StateMachine for Machine {
         _: Option<Context>,
     ) -> Result<Transaction, StateMachineError> {
         if message.starts_with(b"refuse") {
-            return Err(refusal("refused before the log"));
+            return Err(rejection("refused before the log"));
         }
         if message.starts_with(b"big") {
             // As a datanode cuts a chunk off its header.
@@ -127,7 +127,7 @@ impl StateMachine for Machine {
                 gate.notified().await;
             }
             if broken {
-                return Err(refusal("the disk is full"));
+                return Err(rejection("the disk is full"));
             }
             seen.lock().bulk.insert(at.index, bulk);
             Ok(())
@@ -140,7 +140,7 @@ impl StateMachine for Machine {
         _: &StateMachineLogEntryProto,
     ) -> BoxFuture<'static, Result<Bytes, StateMachineError>> {
         let bulk = self.seen.lock().bulk.get(&at.index).cloned();
-        Box::pin(async move { bulk.ok_or_else(|| refusal("no bulk bytes")) })
+        Box::pin(async move { bulk.ok_or_else(|| rejection("no bulk bytes")) })
     }
 
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>> {
@@ -159,7 +159,7 @@ impl StateMachine for Machine {
                 seen.contexts += usize::from(c.context.is_some());
                 assert!(message != "panic", "as the test wishes");
                 if message.starts_with("fail") {
-                    return Err(refusal("failed when applied"));
+                    return Err(rejection("failed when applied"));
                 }
                 seen.applied.push((c.at.index, message.clone()));
                 Ok(Bytes::from(format!("{message}!")))

@@ -86,11 +86,11 @@ async fn a_repeated_request_is_applied_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_reach_the_client_and_leave_no_entry() {
+async fn rejections_reach_the_client_and_leave_no_entry() {
     let root = tempfile::tempdir().unwrap();
     let node = single(root.path()).await;
-    let refused = node.write(GROUP, 1, "refuse").await;
-    assert!(matches!(refused, Err(RaftError::StateMachine(e)) if e.message.contains("before")));
+    let rejected = node.write(GROUP, 1, "refuse").await;
+    assert!(matches!(rejected, Err(RaftError::StateMachine(e)) if e.message.contains("before")));
     let failed = node.write(GROUP, 2, "fail").await;
     assert!(matches!(failed, Err(RaftError::StateMachine(e)) if e.message.contains("applied")));
     assert_eq!(&node.write(GROUP, 1, "now").await.unwrap().message[..], b"now!");
@@ -234,7 +234,7 @@ async fn a_torn_tail_of_the_log_is_cut_and_the_group_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_many_pending_writes_are_refused() {
+async fn too_many_pending_writes_are_rejected() {
     let root = tempfile::tempdir().unwrap();
     let node = Node::start("one", root.path(), |s| s.pending_requests_max = 4).await;
     node.raft.add_group(GROUP, vec![node.peer(0)]).await.unwrap();
@@ -255,12 +255,12 @@ async fn too_many_pending_writes_are_refused() {
         std::thread::yield_now();
     }
     drop(held);
-    let mut refused = 0;
+    let mut rejected = 0;
     for write in writes {
-        refused +=
+        rejected +=
             usize::from(matches!(write.await.unwrap(), Err(RaftError::ResourceUnavailable(_))));
     }
-    assert_eq!(refused, 4);
+    assert_eq!(rejected, 4);
     node.raft.shutdown().await;
 }
 

@@ -51,7 +51,7 @@ async fn writes_that_gather_are_all_answered_and_survive_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ring_of_such_members_replicates_and_survives_its_leader() {
+async fn a_raft_group_of_such_members_replicates_and_survives_its_leader() {
     let root = tempfile::tempdir().unwrap();
     let mut nodes = Vec::new();
     for name in ["a", "b", "c"] {

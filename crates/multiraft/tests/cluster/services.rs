@@ -23,7 +23,7 @@ use crate::node::{Node, until};
 
 const GROUP: Uuid = Uuid::from_u128(5);
 
-async fn ring(root: &Path, names: &[&str]) -> (Vec<Node>, Vec<RaftPeerProto>) {
+async fn start_group(root: &Path, names: &[&str]) -> (Vec<Node>, Vec<RaftPeerProto>) {
     let tune = |s: &mut RaftSettings| {
         s.client_address = Some("127.0.0.1:0".parse().unwrap());
         s.admin_address = Some("127.0.0.1:0".parse().unwrap());
@@ -85,7 +85,7 @@ fn call_of(reply: &RaftClientReplyProto) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ordered_stream_as_java_sends_it_is_answered_in_order() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["one"]).await;
+    let (nodes, peers) = start_group(root.path(), &["one"]).await;
     until("it leads", || nodes[0].leads(GROUP)).await;
     let address = format!("http://{}", peers[0].client_address);
     let mut client = RaftClientProtocolServiceClient::connect(address).await.unwrap();
@@ -128,7 +128,7 @@ async fn an_ordered_stream_as_java_sends_it_is_answered_in_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_may_ask_for_every_member_and_a_stale_read_any_of_them() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["one", "two", "three"]).await;
+    let (nodes, peers) = start_group(root.path(), &["one", "two", "three"]).await;
     let client = async |at: usize| {
         let address = format!("http://{}", peers[at].client_address);
         RaftClientProtocolServiceClient::connect(address).await.unwrap()
@@ -163,15 +163,15 @@ async fn a_write_may_ask_for_every_member_and_a_stale_read_any_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_travel_as_java_expects_them() {
+async fn rejections_travel_as_java_expects_them() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["one"]).await;
+    let (nodes, peers) = start_group(root.path(), &["one"]).await;
     until("it leads", || nodes[0].leads(GROUP)).await;
     let address = format!("http://{}", peers[0].client_address);
     let mut client = RaftClientProtocolServiceClient::connect(address).await.unwrap();
-    let mut refused = write(2, 2);
-    refused.message = Some(ClientMessageEntryProto { content: Bytes::from_static(b"refuse") });
-    let requests = tokio_stream::iter([dummy(1, 1), refused]);
+    let mut rejected = write(2, 2);
+    rejected.message = Some(ClientMessageEntryProto { content: Bytes::from_static(b"refuse") });
+    let requests = tokio_stream::iter([dummy(1, 1), rejected]);
     let replies = client.ordered(requests).await.unwrap().into_inner();
     let replies: Vec<_> = replies.map(Result::unwrap).collect().await;
     assert!(!replies[1].rpc_reply.as_ref().unwrap().success);
@@ -200,7 +200,7 @@ async fn refusals_travel_as_java_expects_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_admin_service_lists_and_describes_groups() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["one"]).await;
+    let (nodes, peers) = start_group(root.path(), &["one"]).await;
     until("it leads", || nodes[0].leads(GROUP)).await;
     let address = format!("http://{}", peers[0].admin_address);
     let mut admin = AdminProtocolServiceClient::connect(address).await.unwrap();
@@ -219,7 +219,7 @@ async fn the_admin_service_lists_and_describes_groups() {
 #[tokio::test(flavor = "multi_thread")]
 async fn our_client_gives_up_when_every_member_is_dead() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["one"]).await;
+    let (nodes, peers) = start_group(root.path(), &["one"]).await;
     let settings = ClientSettings {
         unreachable_timeout: Duration::from_millis(300),
         ..ClientSettings::default()
@@ -240,7 +240,7 @@ fn client(peers: &[RaftPeerProto], leader: Option<&str>) -> RaftClient {
 #[tokio::test(flavor = "multi_thread")]
 async fn our_client_finds_the_leader_and_keeps_the_order_of_its_writes() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["a", "b", "c"]).await;
+    let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
     let leader = nodes.iter().position(|n| n.leads(GROUP)).unwrap();
     let wrong = (leader + 1) % 3;
     let client = client(&peers, Some(&nodes[wrong].name));
@@ -258,8 +258,8 @@ async fn our_client_finds_the_leader_and_keeps_the_order_of_its_writes() {
     assert!(reply.log_index >= last && reply.commits.iter().all(|c| c.commit_index >= last));
     assert_eq!(client.commits().len(), 3);
     assert_eq!(client.read(Bytes::from_static(b"q")).await.unwrap().message, "q");
-    let refused = client.write(Bytes::from_static(b"refuse")).await;
-    assert!(matches!(refused, Err(ClientError::StateMachine { .. })), "{refused:?}");
+    let rejected = client.write(Bytes::from_static(b"refuse")).await;
+    assert!(matches!(rejected, Err(ClientError::StateMachine { .. })), "{rejected:?}");
     client.write(Bytes::from_static(b"more")).await.unwrap();
     for node in nodes {
         node.raft.shutdown().await;
@@ -269,7 +269,7 @@ async fn our_client_finds_the_leader_and_keeps_the_order_of_its_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn our_client_survives_the_death_of_the_leader() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["a", "b", "c"]).await;
+    let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
     let leader = nodes.iter().position(|n| n.leads(GROUP)).unwrap();
     let client = client(&peers, None);
     client.write(Bytes::from_static(b"first")).await.unwrap();
@@ -290,7 +290,7 @@ async fn our_client_survives_the_death_of_the_leader() {
 async fn our_client_names_the_dead_when_no_majority_is_left() {
     for leader_survives in [true, false] {
         let root = tempfile::tempdir().unwrap();
-        let (nodes, peers) = ring(root.path(), &["a", "b", "c"]).await;
+        let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
         let client = client(&peers, None);
         client.write(Bytes::from_static(b"first")).await.unwrap();
         let survivor = nodes.iter().find(|n| n.leads(GROUP) == leader_survives).unwrap();
@@ -311,7 +311,7 @@ async fn our_client_names_the_dead_when_no_majority_is_left() {
 #[tokio::test(flavor = "multi_thread")]
 async fn our_client_fails_at_once_when_the_group_is_gone() {
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["one"]).await;
+    let (nodes, peers) = start_group(root.path(), &["one"]).await;
     let client = client(&peers, None);
     client.write(Bytes::from_static(b"first")).await.unwrap();
     nodes[0].raft.remove_group(GROUP).await.unwrap();
@@ -324,7 +324,7 @@ async fn our_client_fails_at_once_when_the_group_is_gone() {
 async fn large_chunks_reach_every_member_through_our_client() {
     const CHUNK_BYTES: usize = 8 << 20;
     let root = tempfile::tempdir().unwrap();
-    let (nodes, peers) = ring(root.path(), &["a", "b", "c"]).await;
+    let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
     let client = client(&peers, None);
     let chunk = |i: usize| {
         let mut chunk = format!("big{i:05}").into_bytes();
@@ -355,7 +355,7 @@ async fn measure_large_chunks() {
     const CHUNK_BYTES: usize = 4 << 20;
     const CHUNKS: usize = 96;
     let root = tempfile::tempdir_in("/var/tmp").unwrap();
-    let (nodes, peers) = ring(root.path(), &["a", "b", "c"]).await;
+    let (nodes, peers) = start_group(root.path(), &["a", "b", "c"]).await;
     let client = client(&peers, None);
     let mut chunk = b"big00000".to_vec();
     chunk.resize(CHUNK_BYTES, b'x');
@@ -386,7 +386,7 @@ async fn measure_small_writes_to_three() {
     const WRITERS: u64 = 256;
     const WRITES: u64 = 200;
     let root = tempfile::tempdir_in("/var/tmp").unwrap();
-    let (nodes, _) = ring(root.path(), &["a", "b", "c"]).await;
+    let (nodes, _) = start_group(root.path(), &["a", "b", "c"]).await;
     let leader = nodes.iter().position(|n| n.leads(GROUP)).unwrap();
     let start = std::time::Instant::now();
     let writers: Vec<_> = (0..WRITERS)

@@ -12,23 +12,23 @@ use crate::node::{Node, until};
 const GROUP: Uuid = Uuid::from_u128(3);
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-struct Ring {
+struct Cluster {
     nodes: Vec<Node>,
     calls: u64,
 }
 
-impl Ring {
+impl Cluster {
     async fn start(root: &Path, tune: fn(&mut RaftSettings)) -> Self {
         let mut nodes = Vec::new();
         for name in NAMES {
             nodes.push(Node::start(name, root, tune).await);
         }
-        let ring = Self { nodes, calls: 0 };
-        let peers = ring.peers();
-        for node in &ring.nodes {
+        let cluster = Self { nodes, calls: 0 };
+        let peers = cluster.peers();
+        for node in &cluster.nodes {
             node.raft.add_group(GROUP, peers.clone()).await.unwrap();
         }
-        ring
+        cluster
     }
 
     fn peers(&self) -> Vec<RaftPeerProto> {
@@ -81,16 +81,16 @@ impl Ring {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_learns_at_rest_how_far_the_others_are() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
-    let last = ring.write("m").await.index;
-    for node in &ring.nodes {
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
+    let last = cluster.write("m").await.index;
+    for node in &cluster.nodes {
         until(&format!("{} knows that all have committed", node.name), || {
             let commits = node.raft.info(GROUP).unwrap().commits;
             commits.len() == 3 && commits.iter().all(|commit| commit.commit_index >= last)
         })
         .await;
     }
-    ring.stop().await;
+    cluster.stop().await;
 }
 
 fn messages(prefix: &str, range: std::ops::Range<usize>) -> Vec<String> {
@@ -100,56 +100,56 @@ fn messages(prefix: &str, range: std::ops::Range<usize>) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_reach_every_member_in_the_same_order() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
     let expected = messages("m", 0..100);
     let mut last = 0;
     for message in &expected {
-        last = ring.write(message).await.index;
+        last = cluster.write(message).await.index;
     }
-    ring.agree(&expected).await;
-    let leader = ring.leader().await;
+    cluster.agree(&expected).await;
+    let leader = cluster.leader().await;
     for level in [
         ReplicationLevel::Majority,
         ReplicationLevel::All,
         ReplicationLevel::MajorityCommitted,
         ReplicationLevel::AllCommitted,
     ] {
-        let reply = ring.nodes[leader].raft.watch(GROUP, last, level).await.unwrap();
+        let reply = cluster.nodes[leader].raft.watch(GROUP, last, level).await.unwrap();
         assert!(reply.index >= last, "{level:?}");
         if level == ReplicationLevel::AllCommitted {
             assert_eq!(reply.commits.len(), 3);
             assert!(reply.commits.iter().all(|c| c.commit_index >= last));
-            assert_eq!(reply.commits[0].server.as_ref().unwrap().id, ring.nodes[leader].name);
+            assert_eq!(reply.commits[0].server.as_ref().unwrap().id, cluster.nodes[leader].name);
         }
     }
     let follower = (leader + 1) % 3;
-    match ring.nodes[follower].write(GROUP, 999, "x").await {
+    match cluster.nodes[follower].write(GROUP, 999, "x").await {
         Err(RaftError::NotLeader { leader: Some(suggested), peers, .. }) => {
-            assert_eq!(suggested.id, ring.nodes[leader].name);
+            assert_eq!(suggested.id, cluster.nodes[leader].name);
             assert_eq!(peers.len(), 3);
         }
         other => panic!("{other:?}"),
     }
-    ring.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bulk_bytes_are_written_on_every_member_but_not_into_the_log() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
     let expected = messages("bulk", 0..20);
     for message in &expected {
-        ring.write(message).await;
+        cluster.write(message).await;
     }
-    ring.agree(&expected).await;
-    for node in &ring.nodes {
+    cluster.agree(&expected).await;
+    for node in &cluster.nodes {
         let seen = node.machines.seen(GROUP);
         assert_eq!(seen.lock().bulk.len(), 20);
         assert!(seen.lock().bulk.values().all(|b| b.len() == 10_000));
     }
     let directories: Vec<_> =
-        ring.nodes.iter().map(|n| n.raft.info(GROUP).unwrap().directory).collect();
-    ring.stop().await;
+        cluster.nodes.iter().map(|n| n.raft.info(GROUP).unwrap().directory).collect();
+    cluster.stop().await;
     for directory in directories {
         let log = std::fs::metadata(directory.join("current/log_inprogress_0")).unwrap();
         assert!(log.len() < 10_000, "{}", log.len());
@@ -159,49 +159,49 @@ async fn bulk_bytes_are_written_on_every_member_but_not_into_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn when_the_leader_dies_another_takes_over_and_nothing_is_lost_or_doubled() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
     let mut expected = Vec::new();
     for round in 0..3 {
         let before = messages(&format!("r{round}-"), 0..20);
         for message in &before {
-            ring.write(message).await;
+            cluster.write(message).await;
         }
         expected.extend(before);
-        let dead = ring.leader().await;
-        ring.nodes[dead].raft.shutdown().await;
+        let dead = cluster.leader().await;
+        cluster.nodes[dead].raft.shutdown().await;
         // The same request again, at the new leader: answered, not applied again.
         let message = expected.last().unwrap().clone();
-        ring.calls -= 1;
-        ring.write(&message).await;
+        cluster.calls -= 1;
+        cluster.write(&message).await;
         let without = messages(&format!("w{round}-"), 0..20);
         for message in &without {
-            ring.write(message).await;
+            cluster.write(message).await;
         }
         expected.extend(without);
-        ring.nodes[dead].start_again().await;
-        ring.agree(&expected).await;
+        cluster.nodes[dead].start_again().await;
+        cluster.agree(&expected).await;
     }
-    ring.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_members_restart_and_go_on() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
     let mut expected = messages("m", 0..30);
     for message in &expected {
-        ring.write(message).await;
+        cluster.write(message).await;
     }
-    for node in &ring.nodes {
+    for node in &cluster.nodes {
         node.raft.shutdown().await;
     }
-    for node in &mut ring.nodes {
+    for node in &mut cluster.nodes {
         node.start_again().await;
     }
-    ring.write("after").await;
+    cluster.write("after").await;
     expected.push("after".to_owned());
-    ring.agree(&expected).await;
-    ring.stop().await;
+    cluster.agree(&expected).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,19 +212,19 @@ async fn a_member_that_was_away_catches_up_from_the_log_on_disk() {
         s.cache_bytes_max = 1;
         s.segment_bytes_max = 3_000;
     };
-    let mut ring = Ring::start(root.path(), tune).await;
-    let leader = ring.leader().await;
+    let mut cluster = Cluster::start(root.path(), tune).await;
+    let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
-    ring.nodes[away].raft.shutdown().await;
+    cluster.nodes[away].raft.shutdown().await;
     let mut expected = messages("m", 0..100);
     expected.extend(messages("bulk", 0..30));
     for message in &expected {
-        ring.write(message).await;
+        cluster.write(message).await;
     }
-    ring.nodes[away].start_again().await;
-    ring.agree(&expected).await;
-    assert_eq!(ring.nodes[away].machines.seen(GROUP).lock().bulk.len(), 30);
-    ring.stop().await;
+    cluster.nodes[away].start_again().await;
+    cluster.agree(&expected).await;
+    assert_eq!(cluster.nodes[away].machines.seen(GROUP).lock().bulk.len(), 30);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,17 +236,17 @@ async fn old_entries_never_come_in_larger_messages_than_a_member_takes() {
         s.append_bytes_max = 25_000;
         s.message_bytes_max = 26_000;
     };
-    let mut ring = Ring::start(root.path(), tune).await;
-    let leader = ring.leader().await;
+    let mut cluster = Cluster::start(root.path(), tune).await;
+    let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
-    ring.nodes[away].raft.shutdown().await;
+    cluster.nodes[away].raft.shutdown().await;
     let expected = messages("bulk", 0..20);
     for message in &expected {
-        ring.write(message).await;
+        cluster.write(message).await;
     }
-    ring.nodes[away].start_again().await;
-    ring.agree(&expected).await;
-    ring.stop().await;
+    cluster.nodes[away].start_again().await;
+    cluster.agree(&expected).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,25 +258,25 @@ async fn a_member_behind_the_purged_log_installs_a_snapshot() {
         s.purge_gap = Some(1);
         s.purge_up_to_snapshot = true;
     };
-    let mut ring = Ring::start(root.path(), tune).await;
-    let leader = ring.leader().await;
+    let mut cluster = Cluster::start(root.path(), tune).await;
+    let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
-    ring.nodes[away].raft.shutdown().await;
+    cluster.nodes[away].raft.shutdown().await;
     for message in messages("m", 0..100) {
-        ring.write(&message).await;
+        cluster.write(&message).await;
     }
-    for node in ring.nodes.iter().enumerate().filter(|(i, _)| *i != away) {
+    for node in cluster.nodes.iter().enumerate().filter(|(i, _)| *i != away) {
         node.1.raft.snapshot(GROUP).await.unwrap();
     }
-    ring.nodes[away].start_again().await;
-    ring.write("after").await;
-    let seen = ring.nodes[away].machines.seen(GROUP);
+    cluster.nodes[away].start_again().await;
+    cluster.write("after").await;
+    let seen = cluster.nodes[away].machines.seen(GROUP);
     until("the snapshot is installed", || !seen.lock().installed.is_empty()).await;
     until("it follows again", || {
-        ring.nodes[away].applied(GROUP).last().is_some_and(|m| m == "after")
+        cluster.nodes[away].applied(GROUP).last().is_some_and(|m| m == "after")
     })
     .await;
-    ring.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -286,13 +286,13 @@ async fn a_watch_for_all_times_out_while_a_member_is_away() {
         s.watch_timeout = Duration::from_millis(300);
         s.watch_silence_timeout = None;
     };
-    let mut ring = Ring::start(root.path(), tune).await;
-    ring.write("a").await;
-    let leader = ring.leader().await;
-    ring.nodes[(leader + 1) % 3].raft.shutdown().await;
-    let index = ring.write("b").await.index;
-    let leader = ring.leader().await;
-    let raft = &ring.nodes[leader].raft;
+    let mut cluster = Cluster::start(root.path(), tune).await;
+    cluster.write("a").await;
+    let leader = cluster.leader().await;
+    cluster.nodes[(leader + 1) % 3].raft.shutdown().await;
+    let index = cluster.write("b").await.index;
+    let leader = cluster.leader().await;
+    let raft = &cluster.nodes[leader].raft;
     raft.watch(GROUP, index, ReplicationLevel::MajorityCommitted).await.unwrap();
     match raft.watch(GROUP, index, ReplicationLevel::AllCommitted).await {
         Err(RaftError::NotReplicated { index: asked, commits, .. }) => {
@@ -300,7 +300,7 @@ async fn a_watch_for_all_times_out_while_a_member_is_away() {
         }
         other => panic!("{other:?}"),
     }
-    ring.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -310,13 +310,13 @@ async fn a_watch_for_all_does_not_wait_for_a_member_whose_port_refuses_connectio
         s.watch_timeout = Duration::from_secs(3_600);
         s.watch_silence_timeout = Some(Duration::from_secs(3_600));
     };
-    let mut ring = Ring::start(root.path(), tune).await;
-    ring.write("a").await;
-    let leader = ring.leader().await;
-    ring.nodes[(leader + 1) % 3].raft.shutdown().await;
-    let index = ring.write("b").await.index;
-    let leader = ring.leader().await;
-    let raft = &ring.nodes[leader].raft;
+    let mut cluster = Cluster::start(root.path(), tune).await;
+    cluster.write("a").await;
+    let leader = cluster.leader().await;
+    cluster.nodes[(leader + 1) % 3].raft.shutdown().await;
+    let index = cluster.write("b").await.index;
+    let leader = cluster.leader().await;
+    let raft = &cluster.nodes[leader].raft;
     match raft.watch(GROUP, index, ReplicationLevel::AllCommitted).await {
         Err(RaftError::NotReplicated { index: asked, commits, .. }) => {
             let have = commits.iter().filter(|info| info.commit_index >= index).count();
@@ -324,7 +324,7 @@ async fn a_watch_for_all_does_not_wait_for_a_member_whose_port_refuses_connectio
         }
         other => panic!("{other:?}"),
     }
-    ring.stop().await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -334,58 +334,58 @@ async fn a_leader_whose_port_refuses_connections_is_replaced_at_once() {
         s.election_timeout_min = Duration::from_secs(3_600);
         s.election_timeout_max = Duration::from_secs(3_601);
     };
-    let mut ring = Ring::start(root.path(), tune).await;
-    ring.write("a").await;
-    let leader = ring.leader().await;
-    ring.nodes[leader].raft.shutdown().await;
+    let mut cluster = Cluster::start(root.path(), tune).await;
+    cluster.write("a").await;
+    let leader = cluster.leader().await;
+    cluster.nodes[leader].raft.shutdown().await;
     // Nobody waits for an hour.
-    ring.write("b").await;
-    ring.stop().await;
+    cluster.write("b").await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_are_told_to_add_and_remove_a_group() {
+async fn peers_are_asked_to_add_and_remove_a_group() {
     let root = tempfile::tempdir().unwrap();
-    let ring = Ring::start(root.path(), |_| {}).await;
+    let cluster = Cluster::start(root.path(), |_| {}).await;
     let other = Uuid::from_u128(33);
-    let peers = ring.peers();
-    let first = &ring.nodes[0];
+    let peers = cluster.peers();
+    let first = &cluster.nodes[0];
     first.raft.add_group(other, peers.clone()).await.unwrap();
     for peer in &peers[1..] {
-        first.raft.tell_peer_to_add(peer, other, &peers).await.unwrap();
-        let again = first.raft.tell_peer_to_add(peer, other, &peers).await;
+        first.raft.add_group_on_peer(peer, other, &peers).await.unwrap();
+        let again = first.raft.add_group_on_peer(peer, other, &peers).await;
         assert!(matches!(again, Err(RaftError::AlreadyExists(_))));
     }
-    until("the new group has a leader", || ring.nodes.iter().any(|n| n.leads(other))).await;
+    until("the new group has a leader", || cluster.nodes.iter().any(|n| n.leads(other))).await;
     for peer in &peers[1..] {
-        first.raft.tell_peer_to_remove(peer, other).await.unwrap();
-        let again = first.raft.tell_peer_to_remove(peer, other).await;
+        first.raft.remove_group_on_peer(peer, other).await.unwrap();
+        let again = first.raft.remove_group_on_peer(peer, other).await;
         assert!(matches!(again, Err(RaftError::GroupMismatch(_))));
     }
-    assert_eq!(ring.nodes[1].raft.groups(), [GROUP]);
-    ring.stop().await;
+    assert_eq!(cluster.nodes[1].raft.groups(), [GROUP]);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_handed_to_the_member_of_highest_priority() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
-    ring.write("a").await;
-    let leader = ring.leader().await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
+    cluster.write("a").await;
+    let leader = cluster.leader().await;
     let next = (leader + 1) % 3;
     // As `ozone admin om transfer` does: raise the priority, then transfer.
-    let mut peers = ring.peers();
+    let mut peers = cluster.peers();
     peers[next].priority = 1;
-    let raft = ring.nodes[leader].raft.clone();
+    let raft = cluster.nodes[leader].raft.clone();
     raft.set_configuration(GROUP, peers, Vec::new()).await.unwrap();
     let to = multiraft::PeerId::from(NAMES[next]);
     // The leader may have yielded to the higher priority by itself.
     let done = raft.transfer_leadership(GROUP, Some(to), Duration::from_secs(10)).await;
     assert!(matches!(done, Ok(()) | Err(RaftError::NotLeader { .. })), "{done:?}");
-    ring.nodes[next].lead(GROUP).await;
-    ring.write("b").await;
-    ring.agree(&["a".to_owned(), "b".to_owned()]).await;
-    ring.stop().await;
+    cluster.nodes[next].lead(GROUP).await;
+    cluster.write("b").await;
+    cluster.agree(&["a".to_owned(), "b".to_owned()]).await;
+    cluster.stop().await;
 }
 
 /// That member cannot do a leader's work from now on.
@@ -398,59 +398,59 @@ fn make_unfit(node: &Node) {
 async fn leadership_goes_to_the_only_member_that_can_do_the_work() {
     for distance in [1, 2] {
         let root = tempfile::tempdir().unwrap();
-        let mut ring = Ring::start(root.path(), |_| {}).await;
-        ring.write("a").await;
-        let fit = (ring.leader().await + distance) % 3;
-        (0..3).filter(|at| *at != fit).for_each(|at| make_unfit(&ring.nodes[at]));
-        ring.nodes[fit].lead(GROUP).await;
-        ring.write("b").await;
-        ring.agree(&["a".to_owned(), "b".to_owned()]).await;
-        ring.stop().await;
+        let mut cluster = Cluster::start(root.path(), |_| {}).await;
+        cluster.write("a").await;
+        let fit = (cluster.leader().await + distance) % 3;
+        (0..3).filter(|at| *at != fit).for_each(|at| make_unfit(&cluster.nodes[at]));
+        cluster.nodes[fit].lead(GROUP).await;
+        cluster.write("b").await;
+        cluster.agree(&["a".to_owned(), "b".to_owned()]).await;
+        cluster.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_cannot_do_the_work_passes_over_a_member_that_is_down() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
-    ring.write("a").await;
-    let leader = ring.leader().await;
-    ring.nodes[(leader + 1) % 3].raft.shutdown().await;
-    make_unfit(&ring.nodes[leader]);
-    ring.nodes[(leader + 2) % 3].lead(GROUP).await;
-    ring.stop().await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
+    cluster.write("a").await;
+    let leader = cluster.leader().await;
+    cluster.nodes[(leader + 1) % 3].raft.shutdown().await;
+    make_unfit(&cluster.nodes[leader]);
+    cluster.nodes[(leader + 2) % 3].lead(GROUP).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fourth_member_joins_and_an_old_one_leaves() {
     let root = tempfile::tempdir().unwrap();
-    let mut ring = Ring::start(root.path(), |_| {}).await;
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
     let mut expected = messages("m", 0..50);
     for message in &expected {
-        ring.write(message).await;
+        cluster.write(message).await;
     }
     let fourth = Node::start("d", root.path(), |_| {}).await;
-    let mut peers = ring.peers();
+    let mut peers = cluster.peers();
     peers.push(fourth.peer(0));
     fourth.raft.add_group(GROUP, peers.clone()).await.unwrap();
-    let leader = ring.leader().await;
-    ring.nodes[leader].raft.set_configuration(GROUP, peers.clone(), Vec::new()).await.unwrap();
-    ring.write("four").await;
+    let leader = cluster.leader().await;
+    cluster.nodes[leader].raft.set_configuration(GROUP, peers.clone(), Vec::new()).await.unwrap();
+    cluster.write("four").await;
     expected.push("four".to_owned());
     until("the new member has everything", || fourth.applied(GROUP) == expected).await;
     // The old leader leaves; somebody among the others takes over.
-    let leader = ring.leader().await;
-    let gone = ring.nodes.remove(leader);
+    let leader = cluster.leader().await;
+    let gone = cluster.nodes.remove(leader);
     peers.retain(|p| *p.id != *gone.name.as_bytes());
     gone.raft.set_configuration(GROUP, peers, Vec::new()).await.unwrap();
     gone.raft.shutdown().await;
-    ring.nodes.push(fourth);
-    ring.write("three").await;
+    cluster.nodes.push(fourth);
+    cluster.write("three").await;
     expected.push("three".to_owned());
-    ring.agree(&expected).await;
-    let at = ring.leader().await;
-    assert_eq!(ring.nodes[at].raft.info(GROUP).unwrap().peers.len(), 3);
-    ring.stop().await;
+    cluster.agree(&expected).await;
+    let at = cluster.leader().await;
+    assert_eq!(cluster.nodes[at].raft.info(GROUP).unwrap().peers.len(), 3);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -461,10 +461,10 @@ async fn hundreds_of_groups_share_connections_and_disks() {
         s.election_timeout_min = Duration::from_secs(5);
         s.election_timeout_max = Duration::from_millis(5_200);
     };
-    let ring = Ring::start(root.path(), tune).await;
-    let peers = ring.peers();
+    let cluster = Cluster::start(root.path(), tune).await;
+    let peers = cluster.peers();
     let groups: Vec<_> = (1_000..1_205).map(Uuid::from_u128).collect();
-    let adding = ring.nodes.iter().map(|node| {
+    let adding = cluster.nodes.iter().map(|node| {
         let (raft, groups, peers) = (node.raft.clone(), groups.clone(), peers.clone());
         tokio::spawn(async move {
             for group in groups {
@@ -478,7 +478,7 @@ async fn hundreds_of_groups_share_connections_and_disks() {
     let writes: Vec<_> = groups
         .iter()
         .map(|group| {
-            let rafts: Vec<_> = ring.nodes.iter().map(|n| n.raft.clone()).collect();
+            let rafts: Vec<_> = cluster.nodes.iter().map(|n| n.raft.clone()).collect();
             let group = *group;
             tokio::spawn(async move {
                 // A busy disk makes hundreds of elections take several rounds.
@@ -497,11 +497,11 @@ async fn hundreds_of_groups_share_connections_and_disks() {
     for write in writes {
         write.await.unwrap();
     }
-    for node in &ring.nodes {
+    for node in &cluster.nodes {
         until("every group has it everywhere", || {
             groups.iter().all(|g| node.applied(*g) == ["one"])
         })
         .await;
     }
-    ring.stop().await;
+    cluster.stop().await;
 }

@@ -9,7 +9,7 @@ use crate::{acl, key};
 /// and folders the rights of their maker and his primary group, as this host knows it. Every Java member does both.
 pub fn adopt(request: &mut OmRequest, groups: &dyn Groups) {
     if let Some(commit) = &mut request.commit_key_request {
-        key::forget_places(&mut commit.key_args);
+        key::strip_pipelines_and_tokens(&mut commit.key_args);
     }
     let user = request.user_info.as_ref().and_then(|info| info.user_name.clone());
     let Some(user) = user else { return };

@@ -22,7 +22,7 @@ fn enriched(ns: &Namespace<'_>, link: BucketInfo) -> Result<BucketInfo, Failure>
     };
     let real = match ns.resolve(volume, bucket) {
         Ok(real) => Arc::unwrap_or_clone(real.info),
-        Err(Failure::Refused(error))
+        Err(Failure::Rejected(error))
             if matches!(error.status, Status::BucketNotFound | Status::VolumeNotFound) =>
         {
             return Ok(link);

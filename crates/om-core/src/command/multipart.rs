@@ -29,7 +29,7 @@ use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::parts;
 use crate::quota;
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::tables;
 
 /// Follows links, normalises the name and stamps the time.
@@ -128,7 +128,7 @@ fn give_up(
     let id = part.object_id.unwrap_or(0);
     let part = KeyInfo { object_id: Some(key::RECLAIM_BLOCKS), ..part };
     let row = DeletedRow::new(bucket, &format!("{name}/{upload_id}"), id);
-    reclaim::retire(ns, &row, vec![part], Unwanted::PartDiscarded, at)
+    reclaim::retire(ns, &row, vec![part], ReclaimReason::PartDiscarded, at)
 }
 
 /// Removes an upload; its parts go to the deleted table. The caller writes the bucket back.

@@ -36,7 +36,7 @@ pub(crate) fn check_write(request: &mut OmRequest, ns: &Namespace<'_>) -> Result
     let layout = match ns.resolve(volume, bucket) {
         Ok(bucket) => bucket.layout,
         // The request itself says better what is missing.
-        Err(Failure::Refused(_)) => return Ok(()),
+        Err(Failure::Rejected(_)) => return Ok(()),
         Err(failure) => return Err(failure),
     };
     if matches!(layout, Layout::Legacy { .. }) {

@@ -101,7 +101,7 @@ impl Om {
         let unique_id = 77_000 + self.index;
         Caller {
             user: USER,
-            is_judged: false,
+            policies_evaluated: false,
             principal: USER,
             rules: &self.rules,
             groups: &OnlyRoot,
@@ -124,7 +124,7 @@ impl Om {
         let wanted = match prepare(&mut request, &self.ns(), &caller) {
             Ok(wanted) => wanted,
             Err(failure) => {
-                refuse(&mut reply, failure.into_error());
+                set_error(&mut reply, failure.into_error());
                 return *reply;
             }
         };
@@ -177,7 +177,7 @@ impl Om {
         reply
     }
 
-    fn refused(&mut self, request: OmRequest) -> (Status, String) {
+    fn rejected(&mut self, request: OmRequest) -> (Status, String) {
         let reply = self.write(request);
         assert_eq!(reply.success, Some(false));
         (reply.status(), reply.message.unwrap_or_default())

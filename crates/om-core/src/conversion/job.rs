@@ -12,7 +12,7 @@ use s3_lifecycle::{DAY, Rules};
 
 use super::Selection;
 use crate::error::{Failure, OmError};
-use crate::lifecycle::{self, Governed};
+use crate::lifecycle::{self, LifecycleBucket};
 use crate::namespace::Namespace;
 use crate::{replication, tables};
 
@@ -22,7 +22,7 @@ pub enum Work {
     /// A job that is not finished, with its bandwidth.
     Job(Selection, u64),
     /// Lifecycle rules with transitions.
-    Transitions(Governed),
+    Transitions(LifecycleBucket),
 }
 
 /// The latest job of a bucket.
@@ -103,7 +103,7 @@ pub fn work(ns: &Namespace<'_>) -> Result<Vec<Work>, Failure> {
         }
         ControlFlow::Continue(())
     })?;
-    let has_transitions = |governed: &Governed| {
+    let has_transitions = |governed: &LifecycleBucket| {
         Rules::read(&governed.rules, DAY).is_ok_and(|rules| rules.has_transitions())
     };
     found

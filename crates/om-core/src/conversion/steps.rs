@@ -16,7 +16,7 @@ use crate::extension::Extension;
 use crate::key::{self, RECLAIM_BLOCKS, block_of, location_list};
 use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::{replication, tables, versions};
 
 /// One log entry.
@@ -201,7 +201,7 @@ impl Step {
         tx.ns.remove(&tables::OPEN_KEY, row_of(self.slot));
         let name = tables::flat_key(&open.volume_name, &open.bucket_name, &open.key_name);
         let row = DeletedRow { name, bucket_id: 0, id: tx.at.object_id(0) };
-        reclaim::retire(tx.ns, &row, vec![open], Unwanted::Uncommitted { visible: &[] }, tx.at)
+        reclaim::retire(tx.ns, &row, vec![open], ReclaimReason::Uncommitted { visible: &[] }, tx.at)
     }
 
     fn apply_swap(
@@ -250,7 +250,7 @@ impl Step {
         }
         let unwanted = [old].into_iter().chain((!unused.is_empty()).then_some(open)).collect();
         let row = DeletedRow::new(&bucket, &swap.name, tx.at.object_id(0));
-        reclaim::retire(tx.ns, &row, unwanted, Unwanted::SupersededBy(&key), tx.at)?;
+        reclaim::retire(tx.ns, &row, unwanted, ReclaimReason::SupersededBy(&key), tx.at)?;
         tx.ns.remove(&tables::OPEN_KEY, row_of(self.slot));
         versions::put_back(tx.ns, &bucket, key)
     }

@@ -14,7 +14,7 @@ use crate::namespace::Namespace;
 fn is_denied(gate: &Gate<'_>, need: &Need<'_>) -> Result<bool, Failure> {
     match gate.pass(need) {
         Ok(()) => Ok(false),
-        Err(Failure::Refused(_)) => Ok(true),
+        Err(Failure::Rejected(_)) => Ok(true),
         Err(failure) => Err(failure),
     }
 }

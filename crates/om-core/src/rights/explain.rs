@@ -122,7 +122,7 @@ fn verdicts(
     let mut found = Vec::new();
     for right in RIGHTS {
         let Some(need) = on_object(object, right) else { continue };
-        let (allowed, reason) = judge(ns, caller, &need)?;
+        let (allowed, reason) = evaluate(ns, caller, &need)?;
         found.push(AclVerdict {
             who: who.to_owned(),
             right: right.name().to_owned(),
@@ -133,7 +133,7 @@ fn verdicts(
     Ok(found)
 }
 
-fn judge(
+fn evaluate(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
     need: &Need<'_>,
@@ -164,7 +164,7 @@ fn judge(
     }
     let allowed = match gate.pass(need) {
         Ok(()) => true,
-        Err(Failure::Refused(error)) if error.status == Status::PermissionDenied => false,
+        Err(Failure::Rejected(error)) if error.status == Status::PermissionDenied => false,
         Err(failure) => return Err(failure),
     };
     if gate.verdict(need)? == if allowed { Verdict::Allow } else { Verdict::Deny } {

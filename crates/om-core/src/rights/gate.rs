@@ -132,7 +132,7 @@ impl<'a> Gate<'a> {
         }
         match self.check_not_denied(need) {
             // A link that leads nowhere is for the handler to report.
-            Err(Failure::Refused(error)) if error.status != Status::PermissionDenied => Ok(()),
+            Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
             checked => checked,
         }
     }
@@ -157,7 +157,7 @@ impl<'a> Gate<'a> {
         let Some(args) = key.or(file) else { return Ok(()) };
         match self.pass(&on_bucket(&args.volume_name, &args.bucket_name, Right::Read)) {
             // What is missing is for others to report.
-            Err(Failure::Refused(error)) if error.status != Status::PermissionDenied => Ok(()),
+            Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
             passed => passed,
         }
     }
@@ -182,7 +182,7 @@ impl<'a> Gate<'a> {
         loop {
             let info = match self.ns.bucket_row(&at.0, &at.1) {
                 Ok(info) => info,
-                Err(Failure::Refused(_)) => return Ok(seen),
+                Err(Failure::Rejected(_)) => return Ok(seen),
                 Err(failure) => return Err(failure),
             };
             let (Some(volume), Some(bucket)) = (&info.source_volume, &info.source_bucket) else {
@@ -238,7 +238,7 @@ impl<'a> Gate<'a> {
     }
 
     fn grant(&self, need: &Need<'_>, is_owner: bool) -> Result<(), Failure> {
-        if self.allows(need, is_owner)? { Ok(()) } else { Err(self.refusal(need)) }
+        if self.allows(need, is_owner)? { Ok(()) } else { Err(self.permission_denied(need)) }
     }
 
     /// What does not grant it, of all that has to.
@@ -284,7 +284,7 @@ impl<'a> Gate<'a> {
         Ok(lacking)
     }
 
-    pub(super) fn refusal(&self, need: &Need<'_>) -> Failure {
+    pub(super) fn permission_denied(&self, need: &Need<'_>) -> Failure {
         Failure::new(Status::PermissionDenied, self.denial(need))
     }
 

@@ -53,8 +53,8 @@ impl<'a> Policies<'a> {
         volumes.insert(real_volume);
         // Our gateway has evaluated the bucket policy and the policies of the volume that it names. It does not know those of another
         // volume behind a link.
-        let is_judged = self.caller.is_judged;
-        volumes.retain(|other| !is_judged || *other != volume);
+        let policies_evaluated = self.caller.policies_evaluated;
+        volumes.retain(|other| !policies_evaluated || *other != volume);
         let Some(of_bucket) = self.of_bucket(need, real.as_ref())? else {
             return Ok(Verdict::Deny);
         };
@@ -80,7 +80,7 @@ impl<'a> Policies<'a> {
             let inquiry = Inquiry { principal, bucket, context };
             verdict = verdict.and(inquiry.verdict(self.ns, need, real.as_ref())?);
         }
-        Ok(if is_judged && verdict == Verdict::Allow { Verdict::Silent } else { verdict })
+        Ok(if policies_evaluated && verdict == Verdict::Allow { Verdict::Silent } else { verdict })
     }
 
     fn of_user(&self, gate: &Gate<'_>, volume: &str) -> Result<Parsed, Failure> {
@@ -106,13 +106,14 @@ impl<'a> Policies<'a> {
 
     /// The bucket policy, or none. Only the owner gets to change it here, and it never keeps them from that.
     fn of_bucket(&self, need: &Need<'_>, real: Option<&Bucket>) -> Result<Parsed, Failure> {
-        let is_asked = !self.caller.is_judged && !need.action.is_some_and(Action::manages_policy);
+        let is_asked =
+            !self.caller.policies_evaluated && !need.action.is_some_and(Action::manages_policy);
         let info = match (real, need.object.bucket) {
             _ if !is_asked => None,
             (Some(real), _) => Some(real.info.clone()),
             (None, Some(name)) => match self.ns.bucket_row(need.object.volume, name) {
                 Ok(info) => Some(info),
-                Err(Failure::Refused(_)) => None,
+                Err(Failure::Rejected(_)) => None,
                 Err(failure) => return Err(failure),
             },
             (None, None) => None,

@@ -269,7 +269,7 @@ fn withhold(
                 quota::purge(bucket.info_mut(), refund, names);
                 ns.keep_bucket(&bucket.info);
             }
-            Ok(_) | Err(Failure::Refused(_)) => {}
+            Ok(_) | Err(Failure::Rejected(_)) => {}
             Err(Failure::Store(error)) => return Err(error),
         }
     }

@@ -137,7 +137,7 @@ impl Needed {
 fn newest_checkpoint(ns: &Namespace<'_>, volume: &str, name: &str) -> Result<Option<u64>, DbError> {
     let state = match ns.bucket(volume, name) {
         Ok(bucket) => state_of(ns, &bucket)?,
-        Err(Failure::Refused(_)) => None,
+        Err(Failure::Rejected(_)) => None,
         Err(Failure::Store(error)) => return Err(error),
     };
     if let Some(state) = state {

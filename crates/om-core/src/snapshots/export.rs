@@ -40,7 +40,7 @@ impl<'a> Export<'a> {
     /// Background work on its snapshots is pending, one is corrupt, or the store failed.
     pub fn new(ns: &'a Namespace<'a>, state: &BucketState) -> Result<Option<Self>, Failure> {
         let bucket = match ns.bucket(&state.volume, &state.bucket) {
-            Err(Failure::Refused(_)) => return Ok(None),
+            Err(Failure::Rejected(_)) => return Ok(None),
             bucket => bucket?,
         };
         if super::state_of(ns, &bucket)?.as_ref() != Some(state) {

@@ -18,7 +18,7 @@ use crate::error::Failure;
 use crate::key::{self, RECLAIM_BLOCKS, block_of, location_list};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::{replication, tables};
 
 /// Some changes of a deleted snapshot's epoch.
@@ -127,7 +127,7 @@ impl Purge {
         if !freed.is_empty() {
             tx.ns.keep_bucket(&bucket.info);
             let row = DeletedRow::new(&bucket, om_proto::snapshot::DIRECTORY, tx.at.object_id(0));
-            reclaim::retire(tx.ns, &row, freed, Unwanted::Unreferenced, tx.at)?;
+            reclaim::retire(tx.ns, &row, freed, ReclaimReason::Unreferenced, tx.at)?;
         }
         if self.is_last {
             unlink(tx.ns, snapshot.as_slice())?;

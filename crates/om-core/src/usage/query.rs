@@ -117,7 +117,7 @@ struct Reader<'a> {
 fn passes<T>(checked: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match checked {
         Ok(value) => Ok(Some(value)),
-        Err(Failure::Refused(_)) => Ok(None),
+        Err(Failure::Rejected(_)) => Ok(None),
         Err(failure) => Err(failure),
     }
 }

@@ -35,15 +35,16 @@ impl AccessControl {
         user: &'a str,
         principal: &'a str,
     ) -> Caller<'a> {
-        let is_judged = request.s3_authentication.as_ref().is_some_and(|signed| signed.proven());
-        Caller { principal, is_judged, ..self.caller(user) }
+        let policies_evaluated =
+            request.s3_authentication.as_ref().is_some_and(|signed| signed.proven());
+        Caller { principal, policies_evaluated, ..self.caller(user) }
     }
 
     pub fn caller<'a>(&'a self, user: &'a str) -> Caller<'a> {
         Caller {
             user,
             principal: user,
-            is_judged: false,
+            policies_evaluated: false,
             rules: self.settings.current_rules(),
             groups: &*self.groups,
             now: crate::ids::now_ms(),

@@ -172,7 +172,7 @@ impl Security {
                 let asked = asked.ok_or_else(|| invalid("RenewDelegationToken"))?;
                 let new_expiry_time = self
                     .renewed(tokens, context, &asked.token)
-                    .map_err(|why| refused(&asked.token, &why))?;
+                    .map_err(|why| token_error(&asked.token, &why))?;
                 let response = Some(Renewed { new_expiry_time });
                 request.updated_renew_delegation_token_request =
                     Some(Box::new(UpdateRenewDelegationTokenRequest {
@@ -185,7 +185,7 @@ impl Security {
             _ => {
                 let asked = request.cancel_delegation_token_request.as_ref();
                 let token = &asked.ok_or_else(|| invalid("CancelDelegationToken"))?.token;
-                may_cancel(tokens, context, token).map_err(|why| refused(token, &why))?;
+                may_cancel(tokens, context, token).map_err(|why| token_error(token, &why))?;
             }
         }
         Ok(())
@@ -270,7 +270,7 @@ fn may_cancel(tokens: &Tokens, context: &CallContext, token: &TokenProto) -> Res
 }
 
 /// Java says the same of both.
-fn refused(token: &TokenProto, why: &str) -> OmError {
+fn token_error(token: &TokenProto, why: &str) -> OmError {
     let known = read(&token.identifier).unwrap_or_default();
     OmError::new(
         Status::TokenErrorOther,

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, stream};
 use hdds_types::{Ec, EcCodec, ReplicationConfig};
 use om_core::conversion::{self, Candidate, Selection, Step, Work};
-use om_core::lifecycle::{self, Governed};
+use om_core::lifecycle::{self, LifecycleBucket};
 use om_proto::conversion::Count;
 use parking_lot::Mutex;
 use s3_lifecycle::Rules;
@@ -26,7 +26,7 @@ use super::Stopped;
 use super::lifecycle::look_interval;
 use crate::ids::now_ms;
 pub(crate) use converter::Converter;
-use converter::{Failed, KEYS_MAX, Order};
+use converter::{Conversion, Failed, KEYS_MAX};
 pub(crate) use metrics::ConversionMetrics;
 use turn::JobPace;
 
@@ -89,13 +89,13 @@ async fn perform(converter: Arc<Converter>, work: Work) {
         Work::Transitions(rules) => (&rules.volume, &rules.bucket, STANDARD_IA, None, 0),
     };
     let started = job.map_or(0, |job| job.started);
-    let order = Order {
+    let conversion = Conversion {
         bucket: (volume, bucket),
         target,
         job: started,
         pace: JobPace::new(bandwidth, target),
     };
-    let task = Task { converter: &converter, order, job, error: Mutex::default() };
+    let task = Task { converter: &converter, conversion, job, error: Mutex::default() };
     let outcome = match &work {
         Work::Job(job, _) => task.run_job(job).await,
         Work::Transitions(rules) => task.run_transitions(rules).await,
@@ -107,7 +107,7 @@ async fn perform(converter: Arc<Converter>, work: Work) {
 
 struct Task<'a> {
     converter: &'a Converter,
-    order: Order<'a>,
+    conversion: Conversion<'a>,
     job: Option<&'a Selection>,
     /// Why the latest key that failed in this pass did.
     error: Mutex<Option<String>>,
@@ -161,11 +161,11 @@ impl Task<'_> {
     }
 
     /// One pass now, and one whenever a day has begun.
-    async fn run_transitions(&self, governed: &Governed) -> Result<(), Stopped> {
+    async fn run_transitions(&self, governed: &LifecycleBucket) -> Result<(), Stopped> {
         let day = self.converter.context.settings.lifecycle_day;
         let day_ms = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);
         let rules = Rules::read(&governed.rules, day_ms);
-        let rules = Arc::new(rules.map_err(|error| Stopped::Refused(error.to_string()))?);
+        let rules = Arc::new(rules.map_err(|error| Stopped::Rejected(error.to_string()))?);
         loop {
             let (today, mut next) = (now_ms() / day_ms, None);
             loop {
@@ -192,9 +192,9 @@ impl Task<'_> {
 
     /// Waits for as long as the cluster takes no blocks: the next key would fail in the same way.
     async fn convert(&self, key: Candidate) {
-        let (volume, bucket) = self.order.bucket;
+        let (volume, bucket) = self.conversion.bucket;
         let (metrics, mut reported) = (&self.converter.context.metrics.conversions, None);
-        while let Err(failed) = self.converter.convert(&self.order, &key).await {
+        while let Err(failed) = self.converter.convert(&self.conversion, &key).await {
             let error: String = failed.to_string().chars().take(ERROR_CHARS_MAX).collect();
             if let Failed::Key(_) = failed {
                 tracing::warn!(volume, bucket, key = key.name, error, "failed to convert a key");

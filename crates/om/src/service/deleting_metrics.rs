@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interval_sums_up_its_rounds_and_then_begins_anew() {
+    fn an_interval_sums_up_its_rounds_and_then_begins_again() {
         let mut rounds = Rounds::default();
         let round = KeyRound { iterated: 3, reclaimed: 2, reclaimed_bytes: 100 };
         rounds.add(round, 1_000);

@@ -157,7 +157,7 @@ async fn reclaim(
     let keys: Vec<KeyBlocks> = rows.iter().map(key_blocks).collect();
     let with_blocks: Vec<KeyBlocks> =
         keys.into_iter().filter(|key| !key.blocks.is_empty()).collect();
-    let rejected = delete_blocks(context, scm, with_blocks, Unwanted::InDeletedTable).await?;
+    let rejected = delete_blocks(context, scm, with_blocks, ReclaimReason::InDeletedTable).await?;
     rows.retain(|deleted| !rejected.keys.contains(&deleted.row));
     let mut bytes = 0;
     if !rows.is_empty() {
@@ -178,7 +178,7 @@ async fn reclaim(
 
 /// Why blocks may be deleted.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Unwanted {
+pub(super) enum ReclaimReason {
     /// `om_core` has put them into the deleted table, and no snapshot needs them.
     InDeletedTable,
     /// They were reserved for small keys, and no request can commit them any more.
@@ -197,7 +197,7 @@ pub(super) async fn delete_blocks(
     context: &Context,
     scm: &ScmBlockClient,
     blocks: Vec<KeyBlocks>,
-    why: Unwanted,
+    why: ReclaimReason,
 ) -> Result<Rejected, Stopped> {
     if blocks.is_empty() {
         return Ok(Rejected::default());
@@ -206,13 +206,16 @@ pub(super) async fn delete_blocks(
     let mut keys: HashSet<String> = blocks.iter().map(|key| key.key.clone()).collect();
     let sender = Sender { epoch: Some(context.history.epoch()?) }.encode_to_vec();
     let results = scm.delete_key_blocks_with(blocks, &sender).await?;
-    let error = refused(&mut keys, &results);
+    let error = retain_rejected(&mut keys, &results);
     Ok(Rejected { keys, error })
 }
 
 /// Leaves in `asked` the keys that SCM did not take with all their blocks: nobody would ever free them if
 /// they were forgotten.
-fn refused(asked: &mut HashSet<String>, results: &[DeleteKeyBlocksResultProto]) -> Option<Stopped> {
+fn retain_rejected(
+    asked: &mut HashSet<String>,
+    results: &[DeleteKeyBlocksResultProto],
+) -> Option<Stopped> {
     let mut reason = "no response";
     for key in results {
         let failed = key.block_results.iter().find(|block| block.result() != BlockResult::Success);
@@ -352,9 +355,9 @@ mod tests {
         };
         let mut asked: HashSet<String> = ["a", "b", "c"].map(str::to_owned).into();
         let half = [BlockResult::Success, BlockResult::SafeMode];
-        let stopped = refused(&mut asked, &[result("a", &half[..1]), result("b", &half)]);
+        let stopped = retain_rejected(&mut asked, &[result("a", &half[..1]), result("b", &half)]);
         assert_eq!(asked, HashSet::from(["b".to_owned(), "c".to_owned()]));
         assert!(stopped.unwrap().to_string().contains("2 keys: safeMode"));
-        assert!(refused(&mut HashSet::new(), &[]).is_none());
+        assert!(retain_rejected(&mut HashSet::new(), &[]).is_none());
     }
 }

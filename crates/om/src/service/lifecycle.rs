@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use om_core::lifecycle::{self, Governed};
+use om_core::lifecycle::{self, LifecycleBucket};
 use om_proto::{DeleteVersionsRequest, ExpiredVersion, OmRequest, Type};
 use s3_lifecycle::Rules;
 use tokio_util::sync::CancellationToken;
@@ -49,7 +49,7 @@ pub async fn run(context: Context, stop: CancellationToken) {
         }
         let day = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);
         let today = now_ms() / day;
-        let names = |governed: &Governed| (governed.volume.clone(), governed.bucket.clone());
+        let names = |governed: &LifecycleBucket| (governed.volume.clone(), governed.bucket.clone());
         let governed: Vec<_> = buckets.iter().map(names).collect();
         done.retain(|name, _| governed.contains(name));
         for bucket in buckets {
@@ -72,9 +72,9 @@ pub async fn run(context: Context, stop: CancellationToken) {
     }
 }
 
-async fn round(context: &Context, governed: &Governed, day: u64) -> Result<usize, Stopped> {
+async fn round(context: &Context, governed: &LifecycleBucket, day: u64) -> Result<usize, Stopped> {
     let rules = Rules::read(&governed.rules, day).map_err(|error| {
-        Stopped::Refused(format!("failed to parse the lifecycle configuration: {error}"))
+        Stopped::Rejected(format!("failed to parse the lifecycle configuration: {error}"))
     })?;
     let rules = Arc::new(rules);
     let condition = governed.condition();
@@ -85,7 +85,7 @@ async fn round(context: &Context, governed: &Governed, day: u64) -> Result<usize
             Ok(lifecycle::page(ns, &governed, &rules, now_ms(), next))
         };
         let page = context.tables.plan(look).await?;
-        let page = page.map_err(|failure| Stopped::Refused(failure.into_error().to_string()))?;
+        let page = page.map_err(|failure| Stopped::Rejected(failure.into_error().to_string()))?;
         if let Some(deletes) = page.deletes {
             count += deletes.expired.len();
             for expired in deletes.expired.chunks(BATCH) {

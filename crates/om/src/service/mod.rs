@@ -39,7 +39,7 @@ pub(crate) enum Stopped {
     #[error(transparent)]
     Raft(#[from] RpcError),
     #[error("the request was rejected: {0}")]
-    Refused(String),
+    Rejected(String),
     #[error("SCM failed to delete the blocks of {keys} keys: {reason}")]
     NotTaken { keys: usize, reason: &'static str },
     #[error("a background task failed: {0}")]
@@ -50,7 +50,7 @@ impl From<om_core::Failure> for Stopped {
     fn from(failure: om_core::Failure) -> Self {
         match failure {
             om_core::Failure::Store(error) => Self::Store(error),
-            om_core::Failure::Refused(error) => Self::Refused(error.to_string()),
+            om_core::Failure::Rejected(error) => Self::Rejected(error.to_string()),
         }
     }
 }
@@ -81,7 +81,7 @@ impl Context {
             Some(Box::new(UserInfo { user_name: Some(user.clone()), ..UserInfo::default() }));
         request.version = Some(CLIENT_VERSION);
         if let Err(error) = preparer.prepare(&user, &user, &mut request).await {
-            return Err(Stopped::Refused(error.to_string()));
+            return Err(Stopped::Rejected(error.to_string()));
         }
         Ok(self.raft.write_own(request).await?)
     }

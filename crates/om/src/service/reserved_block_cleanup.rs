@@ -11,7 +11,7 @@ use hdds_proto::hdds::BlockId;
 use om_core::reserved::{self, Reservation};
 use tokio_util::sync::CancellationToken;
 
-use super::key_deleting::{self, Unwanted};
+use super::key_deleting::{self, ReclaimReason};
 use super::{Context, Stopped};
 use crate::abort::releasing;
 use crate::reserved_blocks::ReservedBlocks;
@@ -68,7 +68,8 @@ async fn delete_some(
     let unused: Vec<Reservation> = unused.await?;
     if !unused.is_empty() {
         let blocks = vec![key_blocks(&unused)];
-        let rejected = key_deleting::delete_blocks(context, scm, blocks, Unwanted::Unused).await?;
+        let rejected =
+            key_deleting::delete_blocks(context, scm, blocks, ReclaimReason::Unused).await?;
         rejected.error.map_or(Ok(()), Err)?;
         tracing::info!(blocks = unused.len(), "sent unused reserved blocks to SCM for deletion");
     }

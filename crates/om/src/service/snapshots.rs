@@ -79,7 +79,7 @@ fn buckets(context: &Context) -> Result<Vec<BucketState>, Stopped> {
 /// `None` if the bucket is deleted, and only the rows of its deleted directories are left.
 fn bucket_of(ns: &Namespace<'_>, state: &BucketState) -> Result<Option<Bucket>, Failure> {
     match ns.bucket(&state.volume, &state.bucket) {
-        Err(Failure::Refused(_)) => Ok(None),
+        Err(Failure::Rejected(_)) => Ok(None),
         found => found.map(Some),
     }
 }
@@ -212,7 +212,7 @@ async fn follow(
         if reply.status() == Status::Ok {
             Ok(())
         } else {
-            Err(Stopped::Refused(reply.message.unwrap_or_default()))
+            Err(Stopped::Rejected(reply.message.unwrap_or_default()))
         }
     };
     let created = match context.tables.look(|ns| bucket.creation(ns, now_ms()))? {

@@ -178,7 +178,7 @@ async fn carry_out(
         // Without progress the same request would come again.
         if reply.status != i32::from(Status::Ok) {
             let message = reply.message.clone().unwrap_or_default();
-            return Err(Stopped::Refused(format!("{:?} {message}", reply.status())));
+            return Err(Stopped::Rejected(format!("{:?} {message}", reply.status())));
         }
     }
 }
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_tells_the_second_it_was_made_in() {
+    fn a_checkpoint_reports_the_second_it_was_made_in() {
         let now = 1_795_000_000_123;
         let name = name_of(now);
         assert_eq!(name.len(), 12);

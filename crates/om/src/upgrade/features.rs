@@ -19,24 +19,24 @@ pub(super) fn check(request: &mut OmRequest, layout: u32) -> Result<(), OmError>
         return Err(too_new(request.cmd_type(), since, layout));
     }
     if lacks(LayoutFeature::ErasureCoding) && is_erasure_coded(request) {
-        return Err(refusal("Erasure Coded Storage", "an Erasure Coded replication type"));
+        return Err(not_finalized("Erasure Coded Storage", "an Erasure Coded replication type"));
     }
     if lacks(LayoutFeature::BucketLayouts)
         && let Some(create) = &mut request.create_bucket_request
     {
         let legacy = i32::from(BucketLayoutProto::Legacy);
         if *create.bucket_info.bucket_layout.get_or_insert(legacy) != legacy {
-            return Err(refusal("Bucket Layout", "a non LEGACY bucket type"));
+            return Err(not_finalized("Bucket Layout", "a non LEGACY bucket type"));
         }
     }
     if lacks(LayoutFeature::HBase)
         && let Some(commit) = &request.commit_key_request
     {
         if commit.hsync() {
-            return Err(refusal("hsync", "an hsync field"));
+            return Err(not_finalized("hsync", "an hsync field"));
         }
         if commit.recovery() {
-            return Err(refusal("HBase", "an recovery field"));
+            return Err(not_finalized("HBase", "an recovery field"));
         }
     }
     Ok(())
@@ -45,7 +45,7 @@ pub(super) fn check(request: &mut OmRequest, layout: u32) -> Result<(), OmError>
 /// Rejects a type of request that `feature` introduced, in the words of Java Ozone.
 fn too_new(kind: Type, feature: LayoutFeature, layout: u32) -> OmError {
     if feature == LayoutFeature::MultiTenancy {
-        return refusal("Multi-Tenancy", "a tenant");
+        return not_finalized("Multi-Tenancy", "a tenant");
     }
     let (version, kind) = (feature as usize, kind.as_str_name());
     let message = format!(
@@ -56,7 +56,7 @@ fn too_new(kind: Type, feature: LayoutFeature, layout: u32) -> OmError {
     OmError::new(Status::NotSupportedOperationPriorFinalization, message)
 }
 
-fn refusal(feature: &str, found: &str) -> OmError {
+fn not_finalized(feature: &str, found: &str) -> OmError {
     let message = format!(
         "Cluster does not have the {feature} support feature finalized yet, but the request contains \
          {found}. Rejecting the request, please finalize the cluster upgrade and then try again."
@@ -102,8 +102,8 @@ mod tests {
             OmRequest { create_bucket_request: Some(Box::new(create)), ..OmRequest::default() }
         };
         let mut tree = bucket(Some(BucketLayoutProto::FileSystemOptimized));
-        let refused = check(&mut tree, 1).unwrap_err();
-        assert_eq!(refused.status, Status::NotSupportedOperationPriorFinalization);
+        let rejected = check(&mut tree, 1).unwrap_err();
+        assert_eq!(rejected.status, Status::NotSupportedOperationPriorFinalization);
         check(&mut tree, 2).unwrap();
         let mut any = bucket(None);
         check(&mut any, 2).unwrap();

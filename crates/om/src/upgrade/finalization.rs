@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_client_that_finalizes_is_told_how_far_it_is() {
+    fn only_the_client_that_finalizes_gets_the_progress() {
         let directory = directory(LAYOUT_VERSION);
         let finalization = Finalization::new(directory.path(), LAYOUT_VERSION);
         assert_eq!(finalization.carry_out("first").unwrap(), Stage::AlreadyFinalized);
@@ -186,9 +186,9 @@ mod tests {
         assert_eq!(finalization.carry_out("first").unwrap(), Stage::AlreadyFinalized);
         let seen = finalization.report(&look("first", false, false)).unwrap();
         assert_eq!(seen.status(), Stage::FinalizationDone);
-        let told: Vec<&str> = seen.messages.iter().map(String::as_str).collect();
+        let reported: Vec<&str> = seen.messages.iter().map(String::as_str).collect();
         assert_eq!(
-            told,
+            reported,
             [
                 "Finalization started.",
                 "No onFinalize work defined for feature: DELEGATION_TOKEN_SYMMETRIC_SIGN.",

@@ -107,7 +107,7 @@ impl Upgrade {
         reply.prepare_response = None;
         reply.cancel_prepare_response = None;
         reply.finalize_upgrade_response = None;
-        command::refuse(reply, OmError::new(status, format!("{error:#}")));
+        command::set_error(reply, OmError::new(status, format!("{error:#}")));
     }
 
     fn prepare(&self, at: Applied, buffer: &DoubleBuffer) -> anyhow::Result<()> {

@@ -197,7 +197,7 @@ fn check(state: State, kind: Type) -> Result<(), OmError> {
     if state == State::Open || prepare::passes_when_prepared(kind) {
         return Ok(());
     }
-    Err(prepare::refusal_when_prepared(kind))
+    Err(prepare::error_when_prepared(kind))
 }
 
 /// A place in the log that the database remembers.
@@ -261,10 +261,11 @@ mod tests {
         assert_eq!(prepared.pass(Type::CreateKey, || 1).unwrap(), 1);
         assert_eq!(prepared.status().status(), PrepareStatus::NotPrepared);
         prepared.pass(Type::Prepare, || ()).unwrap();
-        let refusal = prepared.pass(Type::CreateKey, || panic!("it entered the log")).unwrap_err();
-        assert_eq!(refusal.status, Status::NotSupportedOperationWhenPrepared);
+        let rejection =
+            prepared.pass(Type::CreateKey, || panic!("it entered the log")).unwrap_err();
+        assert_eq!(rejection.status, Status::NotSupportedOperationWhenPrepared);
         assert_eq!(
-            refusal.message.as_deref(),
+            rejection.message.as_deref(),
             Some("Cannot apply write request CreateKey when OM is in prepare mode.")
         );
         assert_eq!(prepared.status().status(), PrepareStatus::PrepareGateEnabled);
@@ -313,13 +314,13 @@ mod tests {
 
     #[test]
     fn witnesses_that_contradict_each_other_end_the_start() {
-        let refused = |text: &str, store: MemoryStore| {
+        let rejected = |text: &str, store: MemoryStore| {
             let directory = with_marker(text);
             Prepared::restore(directory.path(), &store).unwrap_err().to_string()
         };
-        assert!(refused("7", database(Some(9), None)).contains("never prepared"));
-        assert!(refused("10", database(Some(9), Some(7))).contains("om.db is at index 9"));
-        assert!(refused("seven", database(Some(9), Some(7))).contains("contains no index"));
+        assert!(rejected("7", database(Some(9), None)).contains("never prepared"));
+        assert!(rejected("10", database(Some(9), Some(7))).contains("om.db is at index 9"));
+        assert!(rejected("seven", database(Some(9), Some(7))).contains("contains no index"));
         // As in Java, nobody asks for a marker before anything was written.
         let directory = with_marker("7");
         let fresh = Prepared::restore(directory.path(), &database(None, None)).unwrap();

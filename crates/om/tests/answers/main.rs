@@ -169,13 +169,13 @@ struct Comparison {
 
 impl Comparison {
     /// `explained.tsv` has reasons by set and name of the question.
-    fn of(set: Set, genuine: &str, ours: &str) -> Self {
-        let genuine: BTreeMap<String, String> = parse(genuine).into_iter().collect();
+    fn of(set: Set, java: &str, ours: &str) -> Self {
+        let java: BTreeMap<String, String> = parse(java).into_iter().collect();
         let reasons =
             std::fs::read_to_string(set.golden().with_file_name("explained.tsv")).unwrap();
         let mut result = Self::default();
         for (name, answer) in parse(ours) {
-            let Some(expected) = genuine.get(&name) else {
+            let Some(expected) = java.get(&name) else {
                 let missing = format!("== {set:?} {name}: a genuine server was not asked that\n");
                 result.differences.push(missing);
                 continue;
@@ -223,8 +223,8 @@ impl Comparison {
 }
 
 async fn check(set: Set) {
-    let genuine = std::fs::read_to_string(set.golden()).unwrap();
-    let comparison = Comparison::of(set, &genuine, &ours(set).await);
+    let java = std::fs::read_to_string(set.golden()).unwrap();
+    let comparison = Comparison::of(set, &java, &ours(set).await);
     let reasons = std::fs::read_to_string(set.golden().with_file_name("explained.tsv")).unwrap();
     let idle: Vec<&str> = rows(&reasons)
         .filter(|[of, name, _]| {
@@ -237,22 +237,22 @@ async fn check(set: Set) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_are_those_of_a_genuine_server() {
+async fn answers_are_those_of_java_ozone() {
     check(Set::Plain).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_with_rights_leases_and_folders_are_those_of_a_genuine_server() {
+async fn answers_with_rights_leases_and_folders_are_those_of_java_ozone() {
     check(Set::Strict).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_around_a_change_of_version_are_those_of_a_genuine_server() {
+async fn answers_around_a_change_of_version_are_those_of_java_ozone() {
     check(Set::Upgrade).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_older_releases_get_the_answers_of_a_genuine_server() {
+async fn clients_of_older_releases_get_the_answers_of_java_ozone() {
     check(Set::Releases).await;
 }
 
@@ -285,15 +285,13 @@ fn variable(name: &str) -> String {
 #[ignore = "asks two running servers, see tests/interop/side-by-side"]
 async fn side_by_side_at_random() {
     let set = Set::named(&variable("OM_ANSWERS_SET"));
-    let genuine = variable("OM_ANSWERS_GENUINE").parse().expect("an address");
+    let java = variable("OM_ANSWERS_GENUINE").parse().expect("an address");
     let settings = random::Settings::read();
     match std::env::var("OM_ANSWERS_OURS") {
-        Ok(ours) => {
-            random::campaign(set, genuine, ours.parse().expect("an address"), settings).await
-        }
+        Ok(ours) => random::campaign(set, java, ours.parse().expect("an address"), settings).await,
         Err(_) => {
             let own = Own::start(set).await;
-            random::campaign(set, genuine, own.om.rpc_address(), settings).await;
+            random::campaign(set, java, own.om.rpc_address(), settings).await;
         }
     }
 }
@@ -313,9 +311,9 @@ async fn side_by_side() {
     let set = Set::named(&variable("OM_ANSWERS_SET"));
     let to = PathBuf::from(variable("OM_ANSWERS_TO"));
     let file = |whose: &str| to.join(format!("{}-{whose}.txt", set.name()));
-    let genuine = record_at(set, "OM_ANSWERS_GENUINE", &file("genuine")).await;
+    let java = record_at(set, "OM_ANSWERS_GENUINE", &file("genuine")).await;
     let ours = record_at(set, "OM_ANSWERS_OURS", &file("ours")).await;
-    let comparison = Comparison::of(set, &genuine, &ours);
+    let comparison = Comparison::of(set, &java, &ours);
     comparison.table(set);
     comparison.check(set);
 }

@@ -241,8 +241,8 @@ fn push(text: &mut String, open: &[bool], line: &str) {
 fn masked(line: &str) -> String {
     let Some((name, value)) = line.split_once(": ") else { return masked_text(line) };
     if MASKED.contains(&name) && !value.ends_with(['{', '[']) {
-        let told = if value == "0" || value == u64::MAX.to_string() { value } else { "*" };
-        return format!("{name}: {told}");
+        let reported = if value == "0" || value == u64::MAX.to_string() { value } else { "*" };
+        return format!("{name}: {reported}");
     }
     if name == "message" && value.contains("generation") {
         return masked_text(&value.replace(|c: char| c.is_ascii_digit(), ""));

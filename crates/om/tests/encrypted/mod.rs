@@ -24,7 +24,7 @@ fn encrypted(key_name: &str) -> OmRequest {
 }
 
 impl Client {
-    async fn refused(&self, request: OmRequest) -> (Status, String) {
+    async fn rejected(&self, request: OmRequest) -> (Status, String) {
         let reply = self.send(request).await;
         assert_eq!(reply.success, Some(false));
         (reply.status(), reply.message.unwrap_or_default())
@@ -39,15 +39,15 @@ async fn keys_of_an_encrypted_bucket_come_with_data_keys_and_clients_learn_who_d
     let (om, client) = start_with(directory.path(), &scm, &kms.path()).await;
     client.ok(create_volume("vol")).await;
 
-    let (status, message) = client.refused(encrypted("nokey")).await;
+    let (status, message) = client.rejected(encrypted("nokey")).await;
     assert_eq!(status, Status::BucketEncryptionKeyNotFound);
     assert_eq!(message, "Bucket encryption key nokey doesn't exist.");
     kms.add_key("odd", "SM4/CTR/NoPadding");
-    assert_eq!(client.refused(encrypted("odd")).await.0, Status::UnknownCipherSuite);
+    assert_eq!(client.rejected(encrypted("odd")).await.0, Status::UnknownCipherSuite);
     let denied = exception("AuthorizationException", "User:root not allowed to do it");
     kms.expect(Manner::Says(403, denied.to_string()));
-    let refusal = (Status::InternalError, "User:root not allowed to do it".to_owned());
-    assert_eq!(client.refused(encrypted("key1")).await, refusal);
+    let rejection = (Status::InternalError, "User:root not allowed to do it".to_owned());
+    assert_eq!(client.rejected(encrypted("key1")).await, rejection);
 
     client.ok(encrypted("key1")).await;
     client.put("a", 10).await;
@@ -69,13 +69,13 @@ async fn keys_of_an_encrypted_bucket_come_with_data_keys_and_clients_learn_who_d
         ..kind(Type::ServiceList)
     };
     let services = client.ok(list).await.service_list_response.unwrap().service_info;
-    let told = services[0].server_defaults.as_ref().unwrap().key_provider_uri.clone();
-    assert_eq!(told, Some(kms.path()));
+    let reported = services[0].server_defaults.as_ref().unwrap().key_provider_uri.clone();
+    assert_eq!(reported, Some(kms.path()));
     om.shutdown().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_server_that_is_down_is_told_and_nothing_else_suffers() {
+async fn a_key_server_that_is_down_is_reported_and_nothing_else_suffers() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let kms = TestKms::start(&["key1"]).await;
@@ -83,7 +83,7 @@ async fn a_key_server_that_is_down_is_told_and_nothing_else_suffers() {
     drop(kms);
     let (om, client) = start_with(directory.path(), &scm, &path).await;
     client.ok(create_volume("vol")).await;
-    let (status, message) = client.refused(encrypted("key1")).await;
+    let (status, message) = client.rejected(encrypted("key1")).await;
     assert_eq!(status, Status::InternalError);
     assert!(message.contains("is unreachable"), "{message}");
     client.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
@@ -97,6 +97,6 @@ async fn a_provider_that_cannot_be_used_counts_as_none() {
     let scm = FakeScm::start().await;
     let (om, client) = start_with(directory.path(), &scm, "jceks://file/keys.jceks").await;
     client.ok(create_volume("vol")).await;
-    assert_eq!(client.refused(encrypted("key1")).await.0, Status::InvalidKmsProvider);
+    assert_eq!(client.rejected(encrypted("key1")).await.0, Status::InvalidKmsProvider);
     om.shutdown().await.unwrap();
 }

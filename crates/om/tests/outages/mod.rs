@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_om_does_not_start_if_scm_cannot_tell_whether_data_exist() {
+async fn an_empty_om_does_not_start_if_scm_cannot_report_whether_data_exist() {
     let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
     let conf = conf(directory.path(), &scm);
     om::init(&conf).await.unwrap();

@@ -34,7 +34,7 @@ struct State {
     /// Set while the next question for containers is answered as in a safe mode that ends right after.
     leaving_safe_mode: AtomicBool,
     deleted: Mutex<Vec<BlockId>>,
-    refused_deletions: AtomicI64,
+    rejected_deletions: AtomicI64,
     denies_listing: AtomicBool,
     cluster_id: String,
 }
@@ -104,8 +104,8 @@ impl FakeScm {
     }
 
     /// Keys whose blocks were not taken because of safe mode.
-    pub fn refused_deletions(&self) -> i64 {
-        self.state.refused_deletions.load(Ordering::SeqCst)
+    pub fn rejected_deletions(&self) -> i64 {
+        self.state.rejected_deletions.load(Ordering::SeqCst)
     }
 
     /// The next question for containers is answered before the datanodes have reported them, and the
@@ -175,10 +175,10 @@ impl Protocol for Blocks {
             let mut results = Vec::new();
             for key in delete.key_blocks {
                 if self.0.safe_mode.load(Ordering::SeqCst) {
-                    self.0.refused_deletions.fetch_add(1, Ordering::SeqCst);
+                    self.0.rejected_deletions.fetch_add(1, Ordering::SeqCst);
                     let result = block::delete_scm_block_result::Result::SafeMode.into();
-                    let refuse = |block_id| DeleteScmBlockResult { result, block_id };
-                    let block_results = key.blocks.into_iter().map(refuse).collect();
+                    let reject = |block_id| DeleteScmBlockResult { result, block_id };
+                    let block_results = key.blocks.into_iter().map(reject).collect();
                     results.push(DeleteKeyBlocksResultProto { object_key: key.key, block_results });
                     continue;
                 }

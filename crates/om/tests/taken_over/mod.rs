@@ -82,7 +82,7 @@ async fn log(directory: &Path, request: OmRequest) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_entry_that_is_not_served_refuses_the_start_and_leaves_the_directory_as_it_was() {
+async fn a_log_entry_that_is_not_served_rejects_the_start_and_leaves_the_directory_as_it_was() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let (om, client) = start(directory.path(), &scm).await;
@@ -95,10 +95,10 @@ async fn a_log_entry_that_is_not_served_refuses_the_start_and_leaves_the_directo
 
     log(directory.path(), kind(Type::SnapshotMoveDeletedKeys)).await;
     let before = files(directory.path());
-    let refusal = Om::start(&conf(directory.path(), &scm)).await.err().unwrap().to_string();
+    let rejection = Om::start(&conf(directory.path(), &scm)).await.err().unwrap().to_string();
     assert!(
-        refusal.contains("SnapshotMoveDeletedKeys") && refusal.contains("Java Ozone Manager"),
-        "{refusal}"
+        rejection.contains("SnapshotMoveDeletedKeys") && rejection.contains("Java Ozone Manager"),
+        "{rejection}"
     );
     assert!(before == files(directory.path()), "files changed");
 }
@@ -120,7 +120,7 @@ async fn a_log_entry_is_carried_out_under_the_settings_of_who_logged_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_file_that_a_power_cut_tore_is_written_anew() {
+async fn a_version_file_that_a_power_cut_tore_is_rewritten() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let (om, client) = start(directory.path(), &scm).await;
@@ -198,12 +198,12 @@ async fn lost_tables_come_back_from_a_whole_log_and_are_not_made_up_from_a_part_
     om.shutdown().await.unwrap();
 
     std::fs::remove_dir_all(directory.path().join("om.db")).unwrap();
-    let refusal = format!("{:#}", Om::start(&conf).await.err().unwrap());
-    assert!(refusal.contains("om.db") && refusal.contains("from a backup"), "{refusal}");
+    let rejection = format!("{:#}", Om::start(&conf).await.err().unwrap());
+    assert!(rejection.contains("om.db") && rejection.contains("from a backup"), "{rejection}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blocks_that_scm_refuses_in_its_safe_mode_are_handed_over_after_it() {
+async fn blocks_that_scm_rejects_in_its_safe_mode_are_handed_over_after_it() {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let (om, client) = start(directory.path(), &scm).await;
@@ -215,7 +215,7 @@ async fn blocks_that_scm_refuses_in_its_safe_mode_are_handed_over_after_it() {
     client
         .ok(OmRequest { delete_key_request: Some(Box::new(delete)), ..kind(Type::DeleteKey) })
         .await;
-    wait_until("a second refusal", || scm.refused_deletions() >= 2).await;
+    wait_until("a second refusal", || scm.rejected_deletions() >= 2).await;
     assert_eq!(scm.deleted_blocks(), Vec::<BlockId>::new());
     scm.set_safe_mode(false);
     wait_until("the deletion", || scm.deleted_blocks().len() == 1).await;
@@ -246,11 +246,11 @@ async fn gateways_are_answered_over_grpc_as_clients_are_over_rpc() {
     assert_eq!(send(create).await.unwrap().into_inner().status(), Status::Ok);
     let client = Client::new(om.rpc_address());
     assert_eq!(client.send(create_volume("vol")).await.status(), Status::VolumeAlreadyExists);
-    let refused = send(kind(Type::CheckVolumeAccess)).await.unwrap_err();
-    assert_eq!(refused.code(), tonic::Code::Internal);
+    let rejected = send(kind(Type::CheckVolumeAccess)).await.unwrap_err();
+    assert_eq!(rejected.code(), tonic::Code::Internal);
     assert!(
-        refused.message().starts_with("java.lang.UnsupportedOperationException: "),
-        "{refused}"
+        rejected.message().starts_with("java.lang.UnsupportedOperationException: "),
+        "{rejected}"
     );
 
     // The port of another Ozone Manager on this machine.
@@ -258,10 +258,10 @@ async fn gateways_are_answered_over_grpc_as_clients_are_over_rpc() {
     let mut taken = super::conf(other.path(), &scm);
     taken.set("ozone.om.grpc.port", port.to_string());
     om::init(&taken).await.unwrap();
-    let refusal = format!("{:#}", Om::start(&taken).await.err().unwrap());
+    let rejection = format!("{:#}", Om::start(&taken).await.err().unwrap());
     assert!(
-        refusal.contains("ozone.om.grpc.port") && refusal.contains(&port.to_string()),
-        "{refusal}"
+        rejection.contains("ozone.om.grpc.port") && rejection.contains(&port.to_string()),
+        "{rejection}"
     );
     om.shutdown().await.unwrap();
 }

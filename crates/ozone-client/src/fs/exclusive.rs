@@ -2,7 +2,7 @@
 
 use om_proto::{BucketLayoutProto, Status};
 
-use super::{FsError, OzoneFileSystem, Place};
+use super::{FsError, OzoneFileSystem, ResolvedPath};
 use crate::key::{ABSENT, KeyWriter, NewKey};
 
 /// How [`OzoneFileSystem::create_file`] treats what is there and what is missing.
@@ -25,8 +25,10 @@ impl CreateOptions {
 impl OzoneFileSystem {
     /// The volume, bucket and key of a path inside a bucket.
     fn inside_bucket(&self, path: &str) -> Result<(String, String, String), FsError> {
-        match self.place(path)? {
-            Place::Key { volume, bucket, key, .. } if !key.is_empty() => Ok((volume, bucket, key)),
+        match self.resolve_path(path)? {
+            ResolvedPath::Key { volume, bucket, key, .. } if !key.is_empty() => {
+                Ok((volume, bucket, key))
+            }
             _ if self.is_rooted() => Err(FsError::Io(format!(
                 "{path} is not inside a bucket: the first two levels of a path are the volume and the bucket"
             ))),

@@ -3,7 +3,7 @@
 use om_proto::{BucketLayoutProto, ListStatusRequest, OmRequest, Status, Type};
 
 use super::trash::TRASH;
-use super::{FileStatus, FsError, OzoneFileSystem, Place, directory_of};
+use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath, directory_of};
 use crate::key::key_args;
 use crate::paging;
 use crate::usage::{PathKind, UsageError, UsageQuery};
@@ -54,13 +54,15 @@ impl OzoneFileSystem {
     /// # Errors
     /// [`FsError::NotFound`], or see [`FsError`].
     pub async fn list_page(&self, path: &str, start: Option<&str>) -> Result<Page, FsError> {
-        match self.place(path)? {
-            Place::Root => self.volumes_page(start).await,
-            Place::Volume(volume) => self.buckets_page(&volume, start).await,
-            Place::Key { volume, bucket, key, .. } if key == om_proto::snapshot::DIRECTORY => {
+        match self.resolve_path(path)? {
+            ResolvedPath::Root => self.volumes_page(start).await,
+            ResolvedPath::Volume(volume) => self.buckets_page(&volume, start).await,
+            ResolvedPath::Key { volume, bucket, key, .. }
+                if key == om_proto::snapshot::DIRECTORY =>
+            {
                 Box::pin(self.snapshots_page(&volume, &bucket, path)).await
             }
-            Place::Key { volume, bucket, key, prefix } => {
+            ResolvedPath::Key { volume, bucket, key, prefix } => {
                 self.files_page(&volume, &bucket, &key, &prefix, start).await
             }
         }
@@ -71,7 +73,7 @@ impl OzoneFileSystem {
     /// # Errors
     /// As [`Self::list_page`].
     pub async fn list_after(&self, path: &str, name: &str) -> Result<Page, FsError> {
-        let Place::Key { volume, bucket, key, .. } = self.place(path)? else {
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
             return self.list_page(path, Some(name)).await;
         };
         let mut start = if key.is_empty() { name.to_owned() } else { format!("{key}/{name}") };
@@ -199,8 +201,8 @@ impl OzoneFileSystem {
     /// The Ozone Manager's sums for a path in a bucket. Where it has none, `is_offered` becomes false and the caller scans,
     /// which also reports any error.
     async fn stored_summary(&self, path: &str, is_offered: &mut bool) -> Option<Summary> {
-        let Place::Key { volume, bucket, key, .. } =
-            self.place(path).ok().filter(|_| *is_offered)?
+        let ResolvedPath::Key { volume, bucket, key, .. } =
+            self.resolve_path(path).ok().filter(|_| *is_offered)?
         else {
             return None;
         };

@@ -16,7 +16,8 @@ pub mod glob;
 mod handle;
 mod listing;
 mod pattern;
-mod place;
+mod released;
+mod resolved_path;
 mod settings;
 mod trash;
 mod trees;
@@ -37,7 +38,8 @@ pub use error::FsError;
 pub use exclusive::CreateOptions;
 pub use handle::{FileHandle, FileReader, FileWriter};
 pub use listing::{Page, Summary};
-pub use place::Place;
+pub use released::Place;
+pub use resolved_path::ResolvedPath;
 pub use settings::FsSettings;
 pub use trash::{Expunged, Trash};
 
@@ -173,11 +175,11 @@ impl OzoneFileSystem {
     ///
     /// # Errors
     /// It has parts that no path may have.
-    pub fn place(&self, path: &str) -> Result<Place, FsError> {
-        place::check(path)?;
+    pub fn resolve_path(&self, path: &str) -> Result<ResolvedPath, FsError> {
+        resolved_path::check(path)?;
         Ok(match &self.view {
-            View::Cluster => Place::rooted(path, &self.settings, self.client.user()),
-            View::Bucket { volume, bucket } => Place::Key {
+            View::Cluster => ResolvedPath::rooted(path, &self.settings, self.client.user()),
+            View::Bucket { volume, bucket } => ResolvedPath::Key {
                 volume: volume.clone(),
                 bucket: bucket.clone(),
                 key: path.trim_start_matches('/').to_owned(),
@@ -219,14 +221,14 @@ impl OzoneFileSystem {
     /// # Errors
     /// [`FsError::NotFound`], or see [`FsError`].
     pub async fn status(&self, path: &str) -> Result<FileStatus, FsError> {
-        match self.place(path)? {
-            Place::Root => Ok(self.root_status()),
-            Place::Volume(volume) => {
+        match self.resolve_path(path)? {
+            ResolvedPath::Root => Ok(self.root_status()),
+            ResolvedPath::Volume(volume) => {
                 let found = self.client.volume(&volume).await;
                 let found = found.map_err(|e| FsError::from(e).missing(path))?;
                 Ok(directory_of(format!("/{volume}"), &found.owner, found.creation_time))
             }
-            Place::Key { volume, bucket, key, .. } => {
+            ResolvedPath::Key { volume, bucket, key, .. } => {
                 let status = async {
                     let found = self.bucket(&volume, &bucket).await?;
                     if key == om_proto::snapshot::DIRECTORY {
@@ -249,8 +251,8 @@ impl OzoneFileSystem {
     /// # Errors
     /// See [`FsError`].
     pub async fn is_link(&self, path: &str) -> Result<bool, FsError> {
-        match self.place(path)? {
-            Place::Key { volume, bucket, key, .. } if key.is_empty() && self.is_rooted() => {
+        match self.resolve_path(path)? {
+            ResolvedPath::Key { volume, bucket, key, .. } if key.is_empty() && self.is_rooted() => {
                 Ok(self.bucket(&volume, &bucket).await?.is_link())
             }
             _ => Ok(false),
@@ -262,7 +264,9 @@ impl OzoneFileSystem {
     /// # Errors
     /// See [`FsError`].
     pub async fn keeps_versions(&self, path: &str) -> Result<bool, FsError> {
-        let Place::Key { volume, bucket, .. } = self.place(path)? else { return Ok(false) };
+        let ResolvedPath::Key { volume, bucket, .. } = self.resolve_path(path)? else {
+            return Ok(false);
+        };
         let bucket = self.bucket(&volume, &bucket).await?;
         Ok(bucket.metadata.get(VERSIONING).is_some_and(|status| status == VERSIONS_ON))
     }
@@ -374,7 +378,7 @@ impl OzoneFileSystem {
     }
 
     async fn file(&self, path: &str) -> Result<(crate::key::Key, u64), FsError> {
-        let Place::Key { volume, bucket, key, .. } = self.place(path)? else {
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
             return Err(FsError::NotFound(
                 "getBucket: Invalid argument: given bucket string is empty.".to_owned(),
             ));

@@ -304,15 +304,15 @@ mod tests {
         assert_eq!(expand("/{a,b}/c").unwrap(), ["/{a,b}/c"]);
         assert_eq!(expand("/{a/{x,y},b}/{c,d}").unwrap(), ["/a/{x,y}/{c,d}", "/b/{c,d}"]);
         assert_eq!(unescape("a\\*b"), "a*b");
-        let told = "An escaped character does not present for glob /é\\ at 3";
+        let message = "An escaped character does not present for glob /é\\ at 3";
         assert_eq!(
             expand("/é\\").unwrap_err().to_string(),
-            format!("Illegal file pattern: {told}")
+            format!("Illegal file pattern: {message}")
         );
     }
 
     #[test]
-    fn a_hostile_pattern_is_refused() {
+    fn a_hostile_pattern_is_rejected() {
         let bomb = "{a,b}".repeat(40);
         assert!(Pattern::new(&bomb).is_err());
     }

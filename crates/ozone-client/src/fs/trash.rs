@@ -3,7 +3,7 @@
 
 use chrono::{Local, NaiveDateTime, TimeZone, Utc};
 
-use super::{FsError, OzoneFileSystem, Place};
+use super::{FsError, OzoneFileSystem, ResolvedPath};
 
 /// Directory of all users' trash in a bucket.
 pub(super) const TRASH: &str = ".Trash";
@@ -56,7 +56,7 @@ impl<'a> Trash<'a> {
     /// # Errors
     /// The path is invalid.
     pub fn root(&self, path: &str) -> Result<Option<String>, FsError> {
-        let Place::Key { prefix, .. } = self.fs.place(path)? else { return Ok(None) };
+        let ResolvedPath::Key { prefix, .. } = self.fs.resolve_path(path)? else { return Ok(None) };
         Ok(Some(format!("{prefix}/{TRASH}/{}", self.fs.client.user())))
     }
 
@@ -67,11 +67,11 @@ impl<'a> Trash<'a> {
     /// The path is a volume or bucket, does not exist, or see [`FsError`].
     pub async fn put(&self, path: &str) -> Result<Option<String>, FsError> {
         let Self { fs, uri } = self;
-        let place = fs.place(path)?;
-        if path == "/" || (fs.is_rooted() && place.is_bucket()) {
+        let resolved = fs.resolve_path(path)?;
+        if path == "/" || (fs.is_rooted() && resolved.is_bucket()) {
             return Err(FsError::Io(format!("Recursive rm of bucket {uri}{path} not permitted")));
         }
-        let (Place::Key { key, .. }, Some(root)) = (place, self.root(path)?) else {
+        let (ResolvedPath::Key { key, .. }, Some(root)) = (resolved, self.root(path)?) else {
             return Err(FsError::Unsupported(
                 "Recursive rm of volume or bucket with trash enabled is not permitted. Consider using \
                  the -skipTrash option."
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checkpoints_tell_their_time() {
+    fn checkpoints_report_their_time() {
         let minute = time_of("2611211030").unwrap();
         assert_eq!(time_of("261121103015"), Some(minute + 15_000));
         assert_eq!(time_of("261121103015-2"), Some(minute + 15_000));

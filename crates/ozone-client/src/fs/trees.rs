@@ -5,7 +5,7 @@
 
 use om_proto::{BucketLayoutProto, Status};
 
-use super::{FileStatus, FsError, OzoneFileSystem, Place};
+use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath};
 use crate::Bucket;
 
 impl OzoneFileSystem {
@@ -20,7 +20,7 @@ impl OzoneFileSystem {
         if from == "/" {
             return Ok(false);
         }
-        let (source, target) = (self.place(from)?, self.place(to)?);
+        let (source, target) = (self.resolve_path(from)?, self.resolve_path(to)?);
         if !source.in_same_bucket(&target) {
             return Err(FsError::Io(
                 "Cannot rename across different volumes or buckets. Only supported within the \
@@ -28,12 +28,12 @@ impl OzoneFileSystem {
                     .to_owned(),
             ));
         }
-        let Place::Key { volume, bucket, key, .. } = source else {
+        let ResolvedPath::Key { volume, bucket, key, .. } = source else {
             return Err(FsError::NotFound(
                 "getBucket: Invalid argument: given bucket string is empty.".to_owned(),
             ));
         };
-        let Place::Key { key: new_key, .. } = target else { return Ok(false) };
+        let ResolvedPath::Key { key: new_key, .. } = target else { return Ok(false) };
         let found = self.bucket(&volume, &bucket).await?;
         if found.layout == BucketLayoutProto::FileSystemOptimized {
             return self.rename_key(&found, &key, &new_key).await;
@@ -66,8 +66,8 @@ impl OzoneFileSystem {
             ));
         }
         let Some(to) = self.rename_target(&source, from, to).await? else { return Ok(false) };
-        let (Place::Key { key, .. }, Place::Key { key: new_key, .. }) =
-            (self.place(from)?, self.place(&to)?)
+        let (ResolvedPath::Key { key, .. }, ResolvedPath::Key { key: new_key, .. }) =
+            (self.resolve_path(from)?, self.resolve_path(&to)?)
         else {
             return Ok(false);
         };
@@ -158,9 +158,9 @@ impl OzoneFileSystem {
     /// # Errors
     /// [`FsError::NotEmpty`] for a directory with entries unless `recursive`, or see [`FsError`].
     pub async fn delete(&self, path: &str, recursive: bool) -> Result<bool, FsError> {
-        let place = self.place(path)?;
-        let Place::Key { volume, bucket, key, .. } = place else {
-            return self.delete_volume(path, place, recursive).await;
+        let resolved = self.resolve_path(path)?;
+        let ResolvedPath::Key { volume, bucket, key, .. } = resolved else {
+            return self.delete_volume(path, resolved, recursive).await;
         };
         let status = match self.status(path).await {
             Err(FsError::NotFound(_)) => return Ok(false),
@@ -254,7 +254,9 @@ impl OzoneFileSystem {
             }
             if bucket.layout == BucketLayoutProto::FileSystemOptimized {
                 for entry in entries {
-                    let Place::Key { key, .. } = self.place(&entry.path)? else { continue };
+                    let ResolvedPath::Key { key, .. } = self.resolve_path(&entry.path)? else {
+                        continue;
+                    };
                     self.delete_key(&entry.path, bucket, &key, true).await?;
                 }
             } else {
@@ -274,10 +276,10 @@ impl OzoneFileSystem {
     async fn delete_volume(
         &self,
         path: &str,
-        place: Place,
+        resolved: ResolvedPath,
         recursive: bool,
     ) -> Result<bool, FsError> {
-        let Place::Volume(volume) = place else { return Ok(false) };
+        let ResolvedPath::Volume(volume) = resolved else { return Ok(false) };
         if recursive {
             return Err(FsError::Io(
                 "Recursive volume delete using ofs is not supported. Instead use 'ozone sh volume \
@@ -299,7 +301,9 @@ impl OzoneFileSystem {
     /// when that is gone.
     async fn keep_parent(&self, path: &str) -> Result<(), FsError> {
         let Some(parent) = parent(path).filter(|parent| *parent != "/") else { return Ok(()) };
-        let Place::Key { volume, bucket, key, .. } = self.place(parent)? else { return Ok(()) };
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(parent)? else {
+            return Ok(());
+        };
         if key.is_empty() {
             return Ok(());
         }

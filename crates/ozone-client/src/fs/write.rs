@@ -3,7 +3,7 @@
 use hdds_types::{ReplicationConfig, ReplicationFactor};
 use om_proto::{BucketLayoutProto, OmRequest, SetTimesRequest, Status, Type};
 
-use super::{FsError, OzoneFileSystem, Place};
+use super::{FsError, OzoneFileSystem, ResolvedPath};
 #[cfg(doc)]
 use crate::OzoneClient;
 use crate::bucket::NewBucket;
@@ -17,14 +17,14 @@ impl OzoneFileSystem {
     /// # Errors
     /// [`FsError::AlreadyExists`] if a file is in the way, or see [`FsError`].
     pub async fn mkdirs(&self, path: &str) -> Result<bool, FsError> {
-        match self.place(path)? {
-            Place::Root => Ok(false),
-            Place::Volume(volume) => {
+        match self.resolve_path(path)? {
+            ResolvedPath::Root => Ok(false),
+            ResolvedPath::Volume(volume) => {
                 self.client.create_volume(&volume, NewVolume::default()).await?;
                 Ok(true)
             }
-            Place::Key { key, .. } if key.is_empty() && !self.is_rooted() => Ok(false),
-            Place::Key { volume, bucket, key, .. } => {
+            ResolvedPath::Key { key, .. } if key.is_empty() && !self.is_rooted() => Ok(false),
+            ResolvedPath::Key { volume, bucket, key, .. } => {
                 self.bucket_or_new(&volume, &bucket).await?;
                 if !key.is_empty() {
                     let made = self.client.create_directory(&volume, &bucket, &key).await;
@@ -87,13 +87,13 @@ impl OzoneFileSystem {
         wanted: Option<ReplicationConfig>,
     ) -> Result<KeyWriter, FsError> {
         let not_here = || FsError::Io("Cannot create file under root or volume.".to_owned());
-        let (volume, bucket, key) = match self.place(path)? {
-            Place::Root => return Err(not_here()),
-            Place::Volume(volume) => {
+        let (volume, bucket, key) = match self.resolve_path(path)? {
+            ResolvedPath::Root => return Err(not_here()),
+            ResolvedPath::Volume(volume) => {
                 names::check_volume(&volume).map_err(ClientError::from)?;
                 return Err(not_here());
             }
-            Place::Key { volume, bucket, key, .. } => (volume, bucket, key),
+            ResolvedPath::Key { volume, bucket, key, .. } => (volume, bucket, key),
         };
         if key.is_empty() {
             names::check_bucket(&bucket).map_err(ClientError::from)?;
@@ -132,7 +132,7 @@ impl OzoneFileSystem {
         modification: i64,
         access: i64,
     ) -> Result<(), FsError> {
-        let Place::Key { volume, bucket, key, .. } = self.place(path)? else {
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
             return Err(FsError::NotFound(
                 "getBucket: Invalid argument: given bucket string is empty.".to_owned(),
             ));
@@ -168,8 +168,8 @@ impl OzoneFileSystem {
     /// # Errors
     /// See [`FsError`].
     pub async fn recover_lease(&self, path: &str, force: bool) -> Result<bool, FsError> {
-        match self.place(path)? {
-            Place::Key { volume, bucket, key, .. } if !key.is_empty() => {
+        match self.resolve_path(path)? {
+            ResolvedPath::Key { volume, bucket, key, .. } if !key.is_empty() => {
                 Ok(self.client.recover_lease(&volume, &bucket, &key, force).await?)
             }
             _ => Err(FsError::Io(format!("{path} is not a file"))),
@@ -202,7 +202,9 @@ impl OzoneFileSystem {
     /// # Errors
     /// See [`FsError`].
     pub async fn checksum(&self, path: &str) -> Result<Option<FileChecksum>, FsError> {
-        let Place::Key { volume, bucket, key, .. } = self.place(path)? else { return Ok(None) };
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
+            return Ok(None);
+        };
         if key.is_empty() {
             return Ok(None);
         }

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_with_too_few_checksums_is_refused() {
+    fn a_chunk_with_too_few_checksums_is_rejected() {
         let checksum_data = chunk_checksum::compute(Algorithm::Crc32, 4, b"abcd");
         let chunk = ChunkInfo { len: 5, checksum_data, ..ChunkInfo::default() };
         assert!(chunk_crc(&chunk).is_err());

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use crate::ClientError;
-use crate::om::{decode, refusal};
+use crate::om::{decode, status_error};
 
 /// Pipelines that are remembered at most.
 const PIPELINES_MAX: usize = 1024;
@@ -29,7 +29,7 @@ impl Answers {
     ) -> Result<(Option<String>, Option<BlockLocation>), ClientError> {
         let CommitResponse { message, status, committed, .. } = decode(answer)?;
         if status != i32::from(Status::Ok) {
-            return Err(refusal(status, message));
+            return Err(status_error(status, message));
         }
         let block = committed.reserved.and_then(|block| {
             let bare =
@@ -81,8 +81,8 @@ mod tests {
                 OmResponse { commit_key_response: Some(committed.into()), ..Default::default() };
             assert_eq!(answers.read(answer.encode_to_vec().into()).unwrap(), expected);
         }
-        let refused = OmResponse { status: Status::KeyNotFound.into(), ..Default::default() };
-        let error = answers.read(refused.encode_to_vec().into()).unwrap_err();
+        let rejected = OmResponse { status: Status::KeyNotFound.into(), ..Default::default() };
+        let error = answers.read(rejected.encode_to_vec().into()).unwrap_err();
         assert_eq!(error.status(), Some(Status::KeyNotFound));
     }
 }

@@ -106,8 +106,8 @@ impl OzoneClient {
     async fn key_provider(&self) -> Result<&KmsClient, ClientError> {
         self.key_provider
             .get_or_try_init(|| async {
-                let told = self.told_key_provider().await?;
-                let path = told.or_else(|| self.settings.key_provider.clone());
+                let reported = self.server_key_provider().await?;
+                let path = reported.or_else(|| self.settings.key_provider.clone());
                 let path = path.filter(|path| !path.is_empty()).ok_or_else(|| {
                     let text = "No KeyProvider is configured, cannot access an encrypted file";
                     ClientError::Invalid(text.to_owned())
@@ -120,7 +120,7 @@ impl OzoneClient {
     }
 
     /// What the Ozone Manager says; nothing if it says nothing, empty if there is none.
-    async fn told_key_provider(&self) -> Result<Option<String>, ClientError> {
+    async fn server_key_provider(&self) -> Result<Option<String>, ClientError> {
         let request = OmRequest {
             cmd_type: Type::ServiceList.into(),
             service_list_request: Some(Box::new(ServiceListRequest {})),
@@ -128,8 +128,9 @@ impl OzoneClient {
         };
         let response = self.om.submit(request).await?;
         let services = response.service_list_response.map(|list| list.service_info);
-        let told = services.unwrap_or_default().into_iter().find_map(|info| info.server_defaults);
-        Ok(told.and_then(|defaults| defaults.key_provider_uri))
+        let reported =
+            services.unwrap_or_default().into_iter().find_map(|info| info.server_defaults);
+        Ok(reported.and_then(|defaults| defaults.key_provider_uri))
     }
 }
 
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_ivs_of_other_lengths_are_refused() {
+    fn keys_and_ivs_of_other_lengths_are_rejected() {
         for (key, iv) in [(8, 16), (16, 12), (0, 16), (64, 16)] {
             assert!(Cipher::new(&DataKey(vec![1; key]), &vec![1; iv]).is_none());
         }

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_cannot_be_decrypted_are_refused() {
+    fn keys_that_cannot_be_decrypted_are_rejected() {
         assert!(decryptor(&metadata(&[])).unwrap().is_none());
         assert!(decryptor(&metadata(&[(FLAG, "true")])).is_err());
         let other = metadata(&[(FLAG, "true"), (SECRET, "0123456789abcdef"), (ALGORITHM, "DES")]);

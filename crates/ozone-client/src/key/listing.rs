@@ -13,7 +13,7 @@ use om_proto::{BucketLayoutProto, ListKeysRequest, OmRequest, OmResponse, Status
 use super::upload::Upload;
 use super::versions::Version;
 use super::{KeySummary, tree};
-use crate::om::{decode, refusal};
+use crate::om::{decode, status_error};
 use crate::{Bucket, ClientError, OzoneClient};
 
 /// Rows to ask for after a page ended within a long common prefix: the next one is likely to be long, too.
@@ -129,7 +129,7 @@ impl<'a, T: Item> Collector<'a, T> {
     }
 
     /// How many more entries fit into the page.
-    fn room(&self) -> u32 {
+    fn remaining(&self) -> u32 {
         let taken = self.listing.items.len() + self.listing.common_prefixes.len();
         self.query.count_max.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX))
     }
@@ -141,7 +141,7 @@ impl<'a, T: Item> Collector<'a, T> {
             self.skipped += 1;
             return true;
         }
-        if self.room() == 0 {
+        if self.remaining() == 0 {
             let last_item = self.listing.items.last().map(|last| last.position().0.to_owned());
             self.listing.next_marker =
                 if self.ends_with_group { self.group.clone() } else { last_item };
@@ -185,7 +185,7 @@ impl<'a, T: Item> Pager<'a, T> {
 
     /// Rows of the next request, if one is needed. One more than fit shows whether the listing goes on.
     fn rows(&self) -> Option<u32> {
-        (!self.is_done).then(|| self.rows.min(self.collector.room().saturating_add(1)))
+        (!self.is_done).then(|| self.rows.min(self.collector.remaining().saturating_add(1)))
     }
 
     fn position(&self) -> (&str, &str) {
@@ -398,7 +398,7 @@ impl OzoneClient {
         };
         let response: Box<OmResponse> = decode(encoded.clone())?;
         if response.status != i32::from(Status::Ok) {
-            return Err(refusal(response.status, response.message));
+            return Err(status_error(response.status, response.message));
         }
         Ok((response, decode::<ResponseExtension>(encoded)?.into_rows()))
     }

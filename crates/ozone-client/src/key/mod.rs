@@ -148,8 +148,8 @@ impl Key {
 }
 
 /// Ozone Managers before 2.2 do not say it of listed keys: there a slash ends the names of directories.
-fn is_file(told: Option<bool>, name: &str) -> bool {
-    told.unwrap_or_else(|| !name.ends_with('/'))
+fn is_file(reported: Option<bool>, name: &str) -> bool {
+    reported.unwrap_or_else(|| !name.ends_with('/'))
 }
 
 /// For each block where its part of the upload begins, in bytes; 0 for keys that were written in one.

@@ -444,8 +444,11 @@ impl OpenKey {
                 self.exclude.add_lagging(node);
             } else {
                 let settings = &self.client.settings;
-                let patience = lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
-                if self.retries.count(patience, Instant::now()) > settings.write_retries_max {
+                let leaderless_timeout =
+                    lacks_members.then_some(settings.blocks.ratis.leaderless_timeout);
+                if self.retries.count(leaderless_timeout, Instant::now())
+                    > settings.write_retries_max
+                {
                     return Err(error.into());
                 }
                 let least = if is_repeat { STRIPED_RETRY_PAUSE } else { Duration::ZERO };

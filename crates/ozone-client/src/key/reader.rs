@@ -52,7 +52,7 @@ enum Secret {
     /// Nothing.
     None,
     /// Of a key under GDPR.
-    Law(Box<Decryptor>),
+    Gdpr(Box<Decryptor>),
     /// Of a key in an encrypted bucket.
     Bucket(Box<Cipher>),
 }
@@ -83,10 +83,12 @@ impl OzoneClient {
             Some(encryption) => {
                 Secret::Bucket(Box::new(Box::pin(self.cipher(&encryption.info)).await?))
             }
-            None => gdpr::decryptor(&key.metadata)?.map(Box::new).map_or(Secret::None, Secret::Law),
+            None => {
+                gdpr::decryptor(&key.metadata)?.map(Box::new).map_or(Secret::None, Secret::Gdpr)
+            }
         };
         let is_cut = offset > 0 || length < key.summary.data_size;
-        if is_cut && matches!(secret, Secret::Law(_)) {
+        if is_cut && matches!(secret, Secret::Gdpr(_)) {
             let text = format!(
                 "key {} is in a GDPR bucket, which does not support range reads",
                 key.summary.name
@@ -174,7 +176,7 @@ impl KeyReader {
                     cipher.seek(piece.position - start);
                     return Ok(Some(cipher.apply(piece.bytes)));
                 }
-                Secret::Law(decryptor) => {
+                Secret::Gdpr(decryptor) => {
                     let Some(piece) = piece else {
                         // Empty when asked again.
                         return Ok(Some(decryptor.finish()?).filter(|last| !last.is_empty()));
@@ -256,9 +258,10 @@ impl KeyReader {
         }
         self.retries += 1;
         let summary = &self.key.summary;
-        self.client
-            .om
-            .tell(&format!("/{}/{}/{}: {error}", summary.volume, summary.bucket, summary.name));
+        self.client.om.notify_observer(&format!(
+            "/{}/{}/{}: {error}",
+            summary.volume, summary.bucket, summary.name
+        ));
         tokio::time::sleep(self.client.settings.read_retry_interval).await;
         let version_id = self.key.metadata.get(VERSION_ID).cloned();
         let current = self.look_up(None).await;

@@ -13,10 +13,13 @@ pub(super) struct Retries {
 impl Retries {
     /// Counts the move to another block, and says how many count so far.
     ///
-    /// A pipeline without a majority is left at once, though a writer has `patience` with it. Such moves count once in that time,
+    /// A pipeline without a majority is left at once, though a writer has `leaderless_timeout` with it. Such moves count once in that time,
     /// so that the key outlasts a restart of the datanodes where there are no others.
-    pub fn count(&mut self, patience: Option<Duration>, now: Instant) -> u32 {
-        if patience.zip(self.counted).is_none_or(|(patience, then)| now - then >= patience) {
+    pub fn count(&mut self, leaderless_timeout: Option<Duration>, now: Instant) -> u32 {
+        if leaderless_timeout
+            .zip(self.counted)
+            .is_none_or(|(leaderless_timeout, then)| now - then >= leaderless_timeout)
+        {
             self.used = self.used.saturating_add(1);
             self.counted = Some(now);
         }
@@ -32,8 +35,9 @@ mod tests {
     fn quick_moves_from_pipelines_without_a_majority_count_by_the_time_that_they_take() {
         let (mut retries, began) = (Retries::default(), Instant::now());
         let at = |seconds| began + Duration::from_secs(seconds);
-        let patience = Some(Duration::from_secs(10));
-        let counts = [0, 1, 9, 10, 11, 25].map(|seconds| retries.count(patience, at(seconds)));
+        let leaderless_timeout = Some(Duration::from_secs(10));
+        let counts =
+            [0, 1, 9, 10, 11, 25].map(|seconds| retries.count(leaderless_timeout, at(seconds)));
         assert_eq!(counts, [1, 1, 1, 2, 2, 3]);
         assert_eq!(retries.count(None, at(25)), 4);
     }

@@ -36,21 +36,21 @@ const WAITING_MAX: usize = super::many::IN_FLIGHT;
 /// Blocks that wait for small keys. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct BlocksAhead {
-    shelves: Arc<Mutex<HashMap<Place, Shelf>>>,
+    pools: Arc<Mutex<HashMap<PoolKey, BlockPool>>>,
     answers: Arc<Answers>,
 }
 
 /// Who gets them, and for which bucket.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Place {
+struct PoolKey {
     user: Arc<str>,
     volume: String,
     bucket: String,
 }
 
 #[derive(Default)]
-struct Shelf {
-    blocks: Vec<Ahead>,
+struct BlockPool {
+    blocks: Vec<SpareBlock>,
     /// Small keys written, and since when they are counted.
     keys: u32,
     since: Option<Instant>,
@@ -58,43 +58,43 @@ struct Shelf {
 
 /// A block for a small key.
 #[derive(Clone)]
-pub(super) struct Ahead {
+pub(super) struct SpareBlock {
     location: BlockLocation,
     replication: ReplicationConfig,
     since: Instant,
 }
 
 impl BlocksAhead {
-    fn shelf<T>(
+    fn pool<T>(
         &self,
         client: &OzoneClient,
         args: &KeyArgs,
-        work: impl FnOnce(&mut Shelf) -> T,
+        work: impl FnOnce(&mut BlockPool) -> T,
     ) -> T {
         let (volume, bucket) = (args.volume_name.clone(), args.bucket_name.clone());
-        let place = Place { user: client.user.clone(), volume, bucket };
-        work(self.shelves.lock().entry(place).or_default())
+        let pool_key = PoolKey { user: client.user.clone(), volume, bucket };
+        work(self.pools.lock().entry(pool_key).or_default())
     }
 
     /// The newest block: the others may wait for ever once there is less to write.
-    pub(super) fn take(&self, client: &OzoneClient, create: &KeyArgs) -> Option<Ahead> {
+    pub(super) fn take(&self, client: &OzoneClient, create: &KeyArgs) -> Option<SpareBlock> {
         let now = Instant::now();
-        self.shelf(client, create, |shelf| {
-            let stale = shelf.blocks.partition_point(|block| now - block.since >= FRESH);
-            shelf.blocks.drain(..stale);
+        self.pool(client, create, |pool| {
+            let stale = pool.blocks.partition_point(|block| now - block.since >= FRESH);
+            pool.blocks.drain(..stale);
             let wanted = crate::replication::of_args(create);
-            let fits = |block: &Ahead| wanted.is_none_or(|wanted| wanted == block.replication);
-            shelf.blocks.pop_if(|block| fits(block))
+            let fits = |block: &SpareBlock| wanted.is_none_or(|wanted| wanted == block.replication);
+            pool.blocks.pop_if(|block| fits(block))
         })
     }
 
     /// Empties the shelves of this user; returns what gives their blocks back.
     pub(super) fn take_all(&self, client: &OzoneClient) -> Vec<Abort> {
-        let mut shelves = self.shelves.lock();
-        let own = shelves.extract_if(|place, _| place.user == client.user);
-        let unused = own.filter(|(_, shelf)| !shelf.blocks.is_empty()).map(|(place, shelf)| {
-            let ids = shelf.blocks.iter().map(|block| block.location.block.local.0.cast_signed());
-            let Place { volume, bucket, .. } = place;
+        let mut pools = self.pools.lock();
+        let own = pools.extract_if(|pool_key, _| pool_key.user == client.user);
+        let unused = own.filter(|(_, pool)| !pool.blocks.is_empty()).map(|(pool_key, pool)| {
+            let ids = pool.blocks.iter().map(|block| block.location.block.local.0.cast_signed());
+            let PoolKey { volume, bucket, .. } = pool_key;
             Abort::UnusedBlocks { volume, bucket, local_ids: ids.collect() }
         });
         unused.collect()
@@ -103,14 +103,14 @@ impl BlocksAhead {
     /// A small key was written: whether to ask for a block for the next.
     pub fn wants(&self, client: &OzoneClient, args: &KeyArgs) -> bool {
         let now = Instant::now();
-        self.shelf(client, args, |shelf| {
-            if shelf.since.is_none_or(|since| now - since > BUSY) {
+        self.pool(client, args, |pool| {
+            if pool.since.is_none_or(|since| now - since > BUSY) {
                 // One that went on so far goes on.
-                shelf.keys = if shelf.keys >= BUSY_KEYS { BUSY_KEYS - 1 } else { 0 };
-                shelf.since = Some(now);
+                pool.keys = if pool.keys >= BUSY_KEYS { BUSY_KEYS - 1 } else { 0 };
+                pool.since = Some(now);
             }
-            shelf.keys += 1;
-            shelf.keys >= BUSY_KEYS && shelf.blocks.len() < WAITING_MAX
+            pool.keys += 1;
+            pool.keys >= BUSY_KEYS && pool.blocks.len() < WAITING_MAX
         })
     }
 
@@ -121,8 +121,8 @@ impl BlocksAhead {
         location: BlockLocation,
         replication: ReplicationConfig,
     ) {
-        let ahead = Ahead { location, replication, since: Instant::now() };
-        self.shelf(client, args, |shelf| shelf.blocks.push(ahead));
+        let ahead = SpareBlock { location, replication, since: Instant::now() };
+        self.pool(client, args, |pool| pool.blocks.push(ahead));
     }
 }
 
@@ -139,7 +139,7 @@ pub(super) struct SmallKey {
     /// What the request says that opens it.
     create: KeyArgs,
     pub metadata: BTreeMap<String, String>,
-    block: Ahead,
+    block: SpareBlock,
     data: Chunk,
     exclude: ExcludeList,
     /// An attempt to open it has failed or was cancelled, so data are missing: it must not be committed.
@@ -160,7 +160,7 @@ impl SmallKey {
         args: KeyArgs,
         create: KeyArgs,
         metadata: BTreeMap<String, String>,
-        block: Ahead,
+        block: SpareBlock,
     ) -> Self {
         let (client, data, exclude) = (client.clone(), Chunk::default(), ExcludeList::default());
         Self { client, args, create, metadata, block, data, exclude, is_incomplete: false }

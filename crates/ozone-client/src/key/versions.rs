@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::listing::set_delimiter;
-use om_proto::s3::{DELETE_MARKER, NULL_VERSION, VERSION_ID, VERSION_PLACE};
+use om_proto::s3::{DELETE_MARKER, NULL_VERSION, VERSION_ID, VERSION_POSITION};
 use om_proto::{
     DeleteKeyArgs, DeleteKeyRequest, DeleteKeysRequest, DeleteVersionsRequest, KeyArgs, KeyInfo,
     KeyVersion, ListVersionsRequest, OmRequest, SetKeyPropertiesRequest, Status, Type,
@@ -13,7 +13,7 @@ use om_proto::{
 use super::listing::Query;
 use super::{Key, KeyPart, key_args, parts};
 use crate::bucket::pairs;
-use crate::om::refusal;
+use crate::om::status_error;
 use crate::{ClientError, OmError, OzoneClient};
 
 /// A version of a key, as listings describe it.
@@ -40,12 +40,12 @@ impl Version {
         if self.id != NULL_VERSION {
             return &self.id;
         }
-        self.key.metadata.get(VERSION_PLACE).map_or(OLDEST_PLACE, String::as_str)
+        self.key.metadata.get(VERSION_POSITION).map_or(OLDEST_POSITION, String::as_str)
     }
 }
 
 /// The position of a version that was written before its bucket kept versions.
-const OLDEST_PLACE: &str = "0000000000000000";
+const OLDEST_POSITION: &str = "0000000000000000";
 
 /// The outcome of [`OzoneClient::delete_batch`].
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -273,7 +273,7 @@ impl OzoneClient {
     ) -> Result<DeletedBatch, ClientError> {
         let response = self.om.exchange(batch_request(volume, bucket, keys)).await?;
         if ![Status::Ok, Status::PartialDelete].map(i32::from).contains(&response.status) {
-            return Err(refusal(response.status, response.message));
+            return Err(status_error(response.status, response.message));
         }
         let deleted = *response.delete_keys_response.unwrap_or_default();
         let mut failed = BTreeSet::from_iter(deleted.un_deleted_keys.unwrap_or_default().keys);

@@ -60,7 +60,7 @@ const ALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const READINESS_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// Shorter waits are not worth a word.
-const WAIT_TOLD: Duration = Duration::from_millis(500);
+const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
 /// An Ozone Manager that says nothing for so long may hang: another one is asked who leads.
 const SILENCE: Duration = Duration::from_millis(500);
 
@@ -241,7 +241,7 @@ impl OmClient {
         if response.status == i32::from(Status::Ok) {
             return Ok(response);
         }
-        Err(refusal(response.status, response.message))
+        Err(status_error(response.status, response.message))
     }
 
     /// As [`Self::submit`], for a page of `rows` rows: with half of them as long as the answer is longer than
@@ -285,7 +285,7 @@ impl OmClient {
             if waits_since.get_or_insert_with(tokio::time::Instant::now).elapsed() >= timeout {
                 return Err(error.into());
             }
-            self.tell(reason);
+            self.notify_observer(reason);
             tokio::time::sleep(ALLOCATION_RETRY_INTERVAL).await;
         }
     }
@@ -335,7 +335,7 @@ impl OmClient {
                 if class.ends_with("RpcNoSuchMethodException") =>
             {
                 let message = "The Ozone Manager is Java Ozone or an earlier release, which lacks this operation";
-                Err(refusal(Status::NotSupportedOperation.into(), Some(message.to_owned())))
+                Err(status_error(Status::NotSupportedOperation.into(), Some(message.to_owned())))
             }
             answer => answer,
         }
@@ -497,15 +497,16 @@ impl OmClient {
             unreachable[at] = outcome == failover::Outcome::Unreachable;
             match failover.on(outcome) {
                 Next::Retry { wait } => {
-                    if wait >= WAIT_TOLD.min(inner.settings.wait) {
+                    if wait >= REPORTED_WAIT_MIN.min(inner.settings.wait) {
                         let quorum = inner.missing_quorum(&unreachable);
-                        self.tell(&(quorum + &inner.waiting(target, &error)));
+                        self.notify_observer(&(quorum + &inner.waiting(target, &error)));
                     }
                     tokio::time::sleep(wait).await;
                 }
                 Next::Fail => return Err(ClientError::Rpc(first_line(&error), Some(error))),
                 Next::GiveUp => {
-                    let text = inner.given_up(retry, &inner.missing_quorum(&unreachable), &error);
+                    let text =
+                        inner.retries_exhausted(retry, &inner.missing_quorum(&unreachable), &error);
                     return Err(ClientError::Rpc(text, Some(error)));
                 }
             }
@@ -523,7 +524,7 @@ impl OmClient {
         self.inner.rpc.call(address, method.protocol, method.name, call, body).await
     }
 
-    pub(crate) fn tell(&self, reason: &str) {
+    pub(crate) fn notify_observer(&self, reason: &str) {
         tracing::debug!(reason, "Ozone Manager request failed; waiting to retry");
         let observer = self.inner.observer.read().clone();
         if let Some(observer) = observer {
@@ -562,7 +563,7 @@ impl Inner {
         format!("No quorum of Ozone Managers: {} not reachable. ", down.join(", "))
     }
 
-    fn given_up(&self, tries: i32, quorum: &str, error: &CallError) -> String {
+    fn retries_exhausted(&self, tries: i32, quorum: &str, error: &CallError) -> String {
         let places: Vec<String> =
             self.targets.iter().map(|target| target.rpc.to_string()).collect();
         format!(
@@ -581,7 +582,7 @@ pub(crate) fn decode<T: Message + Default>(answer: Bytes) -> Result<T, ClientErr
 }
 
 /// What an answer with another status than OK means.
-pub(crate) fn refusal(status: i32, message: Option<String>) -> ClientError {
+pub(crate) fn status_error(status: i32, message: Option<String>) -> ClientError {
     let status = Status::try_from(status).unwrap_or(Status::InternalError);
     OmError::new(status, message.unwrap_or_default()).into()
 }

@@ -23,7 +23,7 @@ struct Server {
     /// Every page begins with the start, though clients have it.
     repeats: bool,
     /// Says whether there is more.
-    tells: bool,
+    reports_truncation: bool,
 }
 
 impl Server {
@@ -48,7 +48,7 @@ impl Server {
                 };
                 answer.list_keys_light_response = Some(Box::new(ListKeysLightResponse {
                     basic_key_info: page.into_iter().map(info).collect(),
-                    is_truncated: self.tells.then_some(more),
+                    is_truncated: self.reports_truncation.then_some(more),
                 }));
             }
             Type::ListVolume => {
@@ -100,7 +100,7 @@ impl Server {
 fn servers() -> impl Iterator<Item = Server> {
     CUTS.into_iter().flat_map(|cut| {
         [(false, true), (false, false), (true, true), (true, false)]
-            .map(|(repeats, tells)| Server { cut, repeats, tells })
+            .map(|(repeats, reports_truncation)| Server { cut, repeats, reports_truncation })
     })
 }
 
@@ -123,7 +123,7 @@ async fn keys_volumes_and_buckets_are_all_listed_however_short_the_pages_are() {
                 break;
             }
         }
-        assert_eq!(keys, names, "keys, {shown}, tells {}", server.tells);
+        assert_eq!(keys, names, "keys, {shown}, tells {}", server.reports_truncation);
 
         let scope = VolumeScope::Cluster;
         for (limit, expected) in [(usize::MAX, 250), (120, 120)] {
@@ -144,7 +144,7 @@ async fn directories_are_listed_and_counted_whole_however_short_the_pages_are() 
     tree.push("dir/".to_owned());
     let expected: BTreeSet<String> = tree.iter().cloned().collect();
     for cut in CUTS {
-        let server = Server { cut, repeats: true, tells: false };
+        let server = Server { cut, repeats: true, reports_truncation: false };
         let tree = tree.clone();
         let (_, address) = om(move |request, _| {
             let tree: Vec<&str> = tree.iter().map(String::as_str).collect();
@@ -173,7 +173,7 @@ async fn an_answer_that_is_too_long_is_asked_for_in_smaller_pages() {
     // Three names of which two do not fit into one answer.
     let names: Vec<String> = ["a", "b", "c"].map(|name| name.repeat(60_000)).into();
     let all = names.clone();
-    let server = Server { cut: 5000, repeats: false, tells: true };
+    let server = Server { cut: 5000, repeats: false, reports_truncation: true };
     let (om, address) = om(move |request, _| Ok(server.answer(request, &all, &[]))).await;
     let mut conf = configuration(&[&address]);
     conf.set("ipc.maximum.response.length", "100000");
@@ -243,7 +243,7 @@ async fn partitions(
     let names: Vec<String> = (0..days).flat_map(of_day).collect();
     let directories: Vec<String> = (0..days).map(|day| format!("t/{day:04}/")).collect();
     let (server, rows) =
-        (Server { cut: 5000, repeats: false, tells: true }, Arc::new(Mutex::new(0)));
+        (Server { cut: 5000, repeats: false, reports_truncation: true }, Arc::new(Mutex::new(0)));
     let counted = Arc::clone(&rows);
     let (om, address) = om(move |request, _| {
         let tree = directories.iter().chain(&names).map(String::as_str).chain(["t/"]);

@@ -55,7 +55,7 @@ async fn keys_that_were_not_deleted_are_errors_only_if_they_are_there() {
 }
 
 #[tokio::test]
-async fn a_key_is_not_rewritten_where_nobody_guards_it_against_other_writers() {
+async fn a_key_is_not_rewritten_without_a_guard_against_other_writers() {
     let (om, server) = om(|request, _| {
         assert_eq!(request.cmd_type, i32::from(Type::ServiceList), "nothing else is asked for");
         let service = ServiceInfo {

@@ -30,7 +30,7 @@ async fn with_reserved_block(cluster: &FakeCluster) -> (Arc<FakeOm>, RpcServer, 
     })
     .await;
     let client = client(&[&server]);
-    client.datanodes().install_ring(cluster.pipeline.id, cluster.ring.clone());
+    client.datanodes().install_raft_group(cluster.pipeline.id, cluster.raft_group.clone());
     begin(&client, "first").await.close().await.unwrap();
     (om, server, client)
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use container_store::tables::{BLOCK_DATA, DELETE_TXNS, LAST_CHUNK_INFO, METADATA};
 use container_store::{
-    ArchiveWriter, PACKED_BYTES_MAX, PackPlace, ReplicaState, Schema, pack_path,
+    ArchiveWriter, PACKED_BYTES_MAX, PackLocation, ReplicaState, Schema, pack_path,
 };
 use hdds_proto::datanode::BlockData;
 use ozone_cli::Failure;
@@ -59,7 +59,7 @@ fn dump_rows(replica: &Replica, directory: &Path) -> Result<(), Failure> {
         let written = write_rows(&RocksSettings::default(), &file, |write| {
             replica.with_range(|range| {
                 replica.database.store().visit(table, range, &mut |key, row| {
-                    let is_packed = table == BLOCK_DATA && PackPlace::of_row(row).is_some();
+                    let is_packed = table == BLOCK_DATA && PackLocation::of_row(row).is_some();
                     // A corrupt row fails the export when its data are added.
                     match is_packed.then(|| BlockData::decode(row)) {
                         Some(Ok(block)) => write(key, &block.encode_to_vec()),
@@ -77,13 +77,13 @@ fn add_packed_blocks(
     replica: &Replica,
     archive: &mut ArchiveWriter<impl Write>,
 ) -> Result<(), Failure> {
-    replica.each_packed(|local_id, place| {
-        let size = usize::try_from(place.size).ok().filter(|size| *size <= PACKED_BYTES_MAX);
+    replica.each_packed(|local_id, location| {
+        let size = usize::try_from(location.size).ok().filter(|size| *size <= PACKED_BYTES_MAX);
         let size =
             size.ok_or_else(|| Failure::new(format!("the row of block {local_id} is corrupt")))?;
-        let (pack, mut data) = (pack_path(&replica.chunks_dir(), place.pack), vec![0; size]);
+        let (pack, mut data) = (pack_path(&replica.chunks_dir(), location.pack), vec![0; size]);
         File::open(&pack)
-            .and_then(|file| file.read_exact_at(&mut data, place.offset))
+            .and_then(|file| file.read_exact_at(&mut data, location.offset))
             .map_err(|error| Failure::file(&pack, &error))?;
         Ok(archive.add_block(local_id, &data)?)
     })

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use hdds_types::ContainerId;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::{Failure, GlobalArgs, json, output};
 use ozone_config::Configuration;
 use serde_json::Value;
@@ -119,7 +119,7 @@ fn each(
             Ok(()) => {}
             Err(Failure::BrokenPipe) => return Ok(()),
             Err(error) => {
-                tell!(
+                stderr_line!(
                     "Failed to read container {} at {}: {error}",
                     container.id,
                     container.dir.display()

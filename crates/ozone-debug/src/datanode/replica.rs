@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use container_store::descriptor::Descriptor;
-use container_store::{ChunkLayout, PackPlace, Schema, container, tables};
+use container_store::{ChunkLayout, PackLocation, Schema, container, tables};
 use hdds_proto::datanode::BlockData;
 use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_types::ContainerId;
@@ -83,7 +83,7 @@ impl Replica {
     /// Visits the local ID and the position of each packed block.
     pub fn each_packed(
         &self,
-        mut visit: impl FnMut(i64, PackPlace) -> Result<(), Failure>,
+        mut visit: impl FnMut(i64, PackLocation) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         // The rows of an imported replica may still have the pack offsets of its source.
         if !self.has_packs() {
@@ -91,9 +91,9 @@ impl Replica {
         }
         self.with_range(|range| {
             self.database.visit(tables::BLOCK_DATA, range, |key, row| {
-                if let Some(place) = PackPlace::of_row(row) {
+                if let Some(location) = PackLocation::of_row(row) {
                     let block: BlockData = database::decode(tables::BLOCK_DATA, key, row)?;
-                    visit(block.block_id.local_id, place)?;
+                    visit(block.block_id.local_id, location)?;
                 }
                 Ok(ControlFlow::Continue(()))
             })

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use container_store::{StoreSettings, tables};
 use ozone_cli::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_config::Configuration;
 use ozone_daemon::properties;
 
@@ -49,7 +49,10 @@ impl Volumes {
         let mut volumes = Self { containers: Vec::new(), failed: 0 };
         for root in settings.volumes.iter().map(|volume| &volume.root) {
             if let Err(error) = volumes.add(&root.join("hdds"), &settings.database_dirs) {
-                tell!("Failed to read volume {} of hdds.datanode.dir: {error}", root.display());
+                stderr_line!(
+                    "Failed to read volume {} of hdds.datanode.dir: {error}",
+                    root.display()
+                );
                 volumes.failed += 1;
             }
         }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgAction, Args};
 use container_store::tables::{prefix, prefix_end};
 use hdds_types::ContainerId;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::{Failure, json, output};
 use ozone_db::Range;
 use serde_json::{Value, json};
@@ -89,7 +89,7 @@ pub(super) fn run(path: &Path, args: &ScanArgs) -> Result<(), Failure> {
     let scanned = database.visit(table.name, range, |key, value| {
         let shown = table.value.decode(key, value).map(|value| query.apply(value));
         let shown = shown.unwrap_or_else(|error| {
-            tell!("Failed to decode row {}: {error}", table.key.show(key));
+            stderr_line!("Failed to decode row {}: {error}", table.key.show(key));
             corrupt += 1;
             Some(json!({"error": error, "hex": hex::encode(value)}))
         });

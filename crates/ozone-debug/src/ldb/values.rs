@@ -3,7 +3,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use container_store::PackPlace;
+use container_store::PackLocation;
 use om_core::reserved::Reservation;
 use ozone_client::Acl;
 use prost::Message;
@@ -39,9 +39,9 @@ impl ValueType {
                 let decoded = descriptors::decode(name, value).map_err(|e| e.to_string())?;
                 let mut shown = message(&decoded);
                 if name == BLOCK_DATA
-                    && let Some(place) = PackPlace::of_row(value)
+                    && let Some(location) = PackLocation::of_row(value)
                 {
-                    shown["pack"] = json!({"number": place.pack, "offset": place.offset});
+                    shown["pack"] = json!({"number": location.pack, "offset": location.offset});
                 }
                 Ok(shown)
             }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use flate2::bufread::MultiGzDecoder;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 
 /// A longer line is split, and a record of this size takes no further lines.
 const RECORD_BYTES_MAX: usize = 16 << 20;
@@ -34,7 +34,7 @@ pub(super) fn read(
         let is_end = match (&mut reader).take(RECORD_BYTES_MAX as u64).read_until(b'\n', &mut bytes)
         {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                tell!("Warning: {name} is truncated at line {number}");
+                stderr_line!("Warning: {name} is truncated at line {number}");
                 true
             }
             length => length.with_context(failed)? == 0,
@@ -62,7 +62,7 @@ pub(super) fn read(
         }
     }
     if let Some(line) = first_malformed {
-        tell!(
+        stderr_line!(
             "Warning: {name}: malformed entries skipped: {}, the first at line {line}",
             counts.malformed
         );

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use hdds_proto::datanode::{BlockData, ChunkInfo};
 use hdds_types::ReplicationConfig;
 use ozone_cli::address::Kind;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::{Failure, Session};
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ pub(super) fn run(session: &Session, uri: &str) -> Result<(), Failure> {
         Ok(blocks)
     })?;
     if blocks.is_empty() {
-        tell!("No key locations found.");
+        stderr_line!("No key locations found.");
         return Ok(());
     }
     session.print_json(
@@ -46,7 +46,9 @@ async fn describe(
     let node = replica.node;
     let (block, container) =
         futures_util::try_join!(cluster.block(replica), cluster.container(replica, token))
-            .inspect_err(|error| tell!("Error getting block from datanode {}: {error}", node.host))
+            .inspect_err(|error| {
+                stderr_line!("Error getting block from datanode {}: {error}", node.host)
+            })
             .ok()?;
     let file = if block.chunks.is_empty() {
         String::new()

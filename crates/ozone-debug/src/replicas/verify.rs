@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use hdds_types::ReplicationConfig;
 use om_proto::Status;
 use ozone_cli::address::Address;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::{Failure, Session, json};
 use ozone_client::volume::VolumeScope;
 use ozone_client::{ClientError, replication};
@@ -132,7 +132,7 @@ impl Verification<'_> {
                 match self.bucket(&volume.name, &bucket.name, totals).await? {
                     // A link without a source, or a bucket that was deleted meanwhile.
                     Err(error) if is_not_found(&error) => {
-                        tell!("Skipped bucket /{}/{}: {error}", volume.name, bucket.name);
+                        stderr_line!("Skipped bucket /{}/{}: {error}", volume.name, bucket.name);
                     }
                     listed => listed?,
                 }
@@ -251,22 +251,22 @@ impl Verification<'_> {
         let scope =
             scopes.iter().find(|(name, _)| !name.is_empty()).map_or("All Volumes", |found| found.1);
         let types: Vec<_> = self.checks.iter().map(|check| check.name()).collect();
-        tell!("\n{RULE}\nREPLICA VERIFICATION SUMMARY\n{RULE}\nStatus: {status}");
-        tell!("Verification Scope: {scope}\nVerification Types: {}", types.join(", "));
-        tell!("URI: {}\n", self.args.uri);
-        tell!("Number of Volumes processed: {}", totals.volumes);
-        tell!("Number of Buckets processed: {}", totals.buckets);
-        tell!("Number of Keys processed: {}\n", totals.keys);
-        tell!("Keys passed verification: {}", totals.passed);
-        tell!("Keys failed verification: {}", totals.failed);
+        stderr_line!("\n{RULE}\nREPLICA VERIFICATION SUMMARY\n{RULE}\nStatus: {status}");
+        stderr_line!("Verification Scope: {scope}\nVerification Types: {}", types.join(", "));
+        stderr_line!("URI: {}\n", self.args.uri);
+        stderr_line!("Number of Volumes processed: {}", totals.volumes);
+        stderr_line!("Number of Buckets processed: {}", totals.buckets);
+        stderr_line!("Number of Keys processed: {}\n", totals.keys);
+        stderr_line!("Keys passed verification: {}", totals.passed);
+        stderr_line!("Keys failed verification: {}", totals.failed);
         for check in &self.checks {
             if let failed @ 1.. = totals.failed_by_check[*check as usize] {
-                tell!("Keys failed {} verification: {failed}", check.name());
+                stderr_line!("Keys failed {} verification: {failed}", check.name());
             }
         }
         let (seconds, milliseconds) = (begun.elapsed().as_secs(), begun.elapsed().subsec_millis());
         let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-        tell!(
+        stderr_line!(
             "\nTotal Execution time: {hours:02}:{minutes:02}:{seconds:02},{milliseconds:03}\n{RULE}"
         );
     }

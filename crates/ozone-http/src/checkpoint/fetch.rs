@@ -22,7 +22,7 @@ use tar::Archive;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::PLACES;
+use super::HARD_LINK_FILE;
 use crate::PageClient;
 
 /// Where a leader serves its state.
@@ -32,7 +32,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long it may be silent while it sends.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest list of places, in bytes.
-const PLACES_BYTES_MAX: u64 = 256 << 20;
+const HARD_LINK_FILE_BYTES_MAX: u64 = 256 << 20;
 /// A state that comes in more parts than this never ends.
 const PARTS_MAX: usize = 10_000;
 /// A file of the folder that is no part of the download: the caller may note its source there.
@@ -43,12 +43,12 @@ const UNFINISHED: &str = ".part";
 const BOUNDARY: &str = "ozonide-held-files";
 
 /// Which file belongs where: places below the daemon's directory, and files in the folder.
-pub type Places = BTreeMap<String, PathBuf>;
+pub type FileMap = BTreeMap<String, PathBuf>;
 
 /// What a transfer brought.
 pub struct Fetched {
     /// The files.
-    pub places: Places,
+    pub file_map: FileMap,
     /// Bytes that came over the network.
     pub received: u64,
 }
@@ -83,9 +83,11 @@ pub async fn fetch_throttled(
     let mut received = 0;
     for _ in 0..PARTS_MAX {
         let body = ask(pages, source, &page, &before).await?;
-        if let Some(places) = part(body, source, folder, bytes_per_second, &mut received).await? {
-            let places = places.into_iter().map(|(place, name)| (place, folder.join(name)));
-            return Ok(Fetched { places: places.collect(), received });
+        if let Some(file_map) = part(body, source, folder, bytes_per_second, &mut received).await? {
+            let file_map = file_map
+                .into_iter()
+                .map(|(relative_path, name)| (relative_path, folder.join(name)));
+            return Ok(Fetched { file_map: file_map.collect(), received });
         }
         let held = held(folder)?;
         ensure!(
@@ -184,14 +186,14 @@ async fn ask(
 
 /// Puts the files of an archive into the folder; says where they belong if this was the last part.
 fn unpack(archive: impl Read, folder: &Path) -> anyhow::Result<Option<BTreeMap<String, String>>> {
-    let (mut places, mut is_complete) = (None, false);
+    let (mut file_map, mut is_complete) = (None, false);
     let mut archive = Archive::new(archive);
     for entry in archive.entries()? {
         let mut entry = entry?;
         let name = file_name(&entry)?;
         match &*name {
             COMPLETE => is_complete = true,
-            PLACES => places = Some(read_places(&mut entry)?),
+            HARD_LINK_FILE => file_map = Some(read_file_map(&mut entry)?),
             _ => {
                 let (path, unfinished) =
                     (folder.join(&name), folder.join(format!("{name}{UNFINISHED}")));
@@ -200,28 +202,28 @@ fn unpack(archive: impl Read, folder: &Path) -> anyhow::Result<Option<BTreeMap<S
             }
         }
     }
-    match (is_complete, places) {
-        (true, None) => bail!("the archive is incomplete: it has no {PLACES}"),
-        (true, places) => Ok(places),
+    match (is_complete, file_map) {
+        (true, None) => bail!("the archive is incomplete: it has no {HARD_LINK_FILE}"),
+        (true, file_map) => Ok(file_map),
         (false, _) => Ok(None),
     }
 }
 
-fn read_places(entry: &mut impl Read) -> anyhow::Result<BTreeMap<String, String>> {
+fn read_file_map(entry: &mut impl Read) -> anyhow::Result<BTreeMap<String, String>> {
     let mut text = String::new();
-    entry.take(PLACES_BYTES_MAX).read_to_string(&mut text)?;
-    let mut places = BTreeMap::new();
+    entry.take(HARD_LINK_FILE_BYTES_MAX).read_to_string(&mut text)?;
+    let mut file_map = BTreeMap::new();
     for line in text.lines() {
-        let Some((place, name)) = line.split_once('\t') else { continue };
+        let Some((relative_path, name)) = line.split_once('\t') else { continue };
         let is_below =
-            Path::new(place).components().all(|part| matches!(part, Component::Normal(_)));
+            Path::new(relative_path).components().all(|part| matches!(part, Component::Normal(_)));
         ensure!(
             is_below && is_file_name(name),
-            "the archive has an invalid path: {name:?} at {place:?}"
+            "the archive has an invalid path: {name:?} at {relative_path:?}"
         );
-        places.insert(place.to_owned(), name.to_owned());
+        file_map.insert(relative_path.to_owned(), name.to_owned());
     }
-    Ok(places)
+    Ok(file_map)
 }
 
 #[cfg(test)]
@@ -251,11 +253,14 @@ mod tests {
     fn the_last_part_says_where_the_files_belong() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(unpacked(folder.path(), archive(&[("a", "first")])).unwrap(), None);
-        let last =
-            archive(&[("b", "second"), (PLACES, "om.db/1.sst\ta\nom.db/2\tb\n"), (COMPLETE, "")]);
-        let places = unpacked(folder.path(), last).unwrap().unwrap();
-        assert_eq!(places["om.db/1.sst"], "a");
-        assert_eq!(fs::read_to_string(folder.path().join(&places["om.db/2"])).unwrap(), "second");
+        let last = archive(&[
+            ("b", "second"),
+            (HARD_LINK_FILE, "om.db/1.sst\ta\nom.db/2\tb\n"),
+            (COMPLETE, ""),
+        ]);
+        let file_map = unpacked(folder.path(), last).unwrap().unwrap();
+        assert_eq!(file_map["om.db/1.sst"], "a");
+        assert_eq!(fs::read_to_string(folder.path().join(&file_map["om.db/2"])).unwrap(), "second");
         assert_eq!(held(folder.path()).unwrap().len(), 2);
     }
 
@@ -276,7 +281,7 @@ mod tests {
             assert!(error.contains("invalid file name"), "{error}");
         }
         for line in ["../om.db/1\ta", "om.db/1\t../a"] {
-            let error = unpacked(folder.path(), archive(&[(PLACES, line), (COMPLETE, "")]));
+            let error = unpacked(folder.path(), archive(&[(HARD_LINK_FILE, line), (COMPLETE, "")]));
             assert!(error.unwrap_err().to_string().contains("invalid path"));
         }
         assert!(held(folder.path()).unwrap().is_empty());

@@ -7,8 +7,8 @@
 mod fetch;
 mod serve;
 
-pub use fetch::{Fetched, Places, SOURCE, fetch, fetch_throttled};
+pub use fetch::{Fetched, FileMap, SOURCE, fetch, fetch_throttled};
 pub use serve::{Source, routes};
 
 /// The entry of an archive that says where its files belong: lines of `place\tname`.
-const PLACES: &str = "hardLinkFile";
+const HARD_LINK_FILE: &str = "hardLinkFile";

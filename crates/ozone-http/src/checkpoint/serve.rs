@@ -19,7 +19,7 @@ use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::PLACES;
+use super::HARD_LINK_FILE;
 
 /// The longest list of files that the client has already.
 const FORM_BYTES_MAX: usize = 64 << 20;
@@ -51,7 +51,7 @@ pub trait Source: Send + Sync + 'static {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Names {
     Own,
-    ByPlace,
+    ByPath,
 }
 
 /// What the client requested.
@@ -72,7 +72,7 @@ pub fn routes<S: Source>(source: S) -> Router {
         any(move |request: Request| respond(source.clone(), names, request))
     };
     Router::new()
-        .route("/v2/dbCheckpoint", route(Names::ByPlace))
+        .route("/v2/dbCheckpoint", route(Names::ByPath))
         .route("/dbCheckpoint", route(Names::Own))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
 }
@@ -83,7 +83,7 @@ async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> R
     }
     let wanted = match wanted(names, request).await {
         Ok(wanted) => wanted,
-        Err(refusal) => return refusal,
+        Err(rejection) => return rejection,
     };
     let copying = source.clone();
     let copied = tokio::task::spawn_blocking(move || copying.checkpoint()).await;
@@ -109,7 +109,7 @@ async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> R
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let file = match names {
         Names::Own => format!("{}.db_checkpoint_{now}.tar", S::NAME),
-        Names::ByPlace => format!("{}.data-{now}.tar", S::NAME),
+        Names::ByPath => format!("{}.data-{now}.tar", S::NAME),
     };
     let headers = [
         (header::CONTENT_TYPE, "application/x-tar".to_owned()),
@@ -148,7 +148,7 @@ async fn wanted(names: Names, request: Request) -> Result<Wanted, Response> {
 struct Sent {
     path: PathBuf,
     /// Below the daemon's directory.
-    place: String,
+    relative_path: String,
 }
 
 fn send<S: Source>(
@@ -162,20 +162,22 @@ fn send<S: Source>(
         find(&directory.join(snapshots), snapshots, &mut files)?;
     }
     if wanted.version {
-        let place = format!("{}/current/VERSION", S::NAME);
-        files.push(Sent { path: directory.join(&place), place });
+        let relative_path = format!("{}/current/VERSION", S::NAME);
+        files.push(Sent { path: directory.join(&relative_path), relative_path });
     }
     let database = format!("{}.db", S::NAME);
     find(copy.path(), &database, &mut files)?;
-    let mut places = String::new();
-    for Sent { path, place } in files {
+    let mut file_map = String::new();
+    for Sent { path, relative_path } in files {
         let file = File::open(&path)?;
         let found = file.metadata()?;
         let name = match wanted.names {
-            Names::Own => place.strip_prefix(&format!("{database}/")).unwrap_or(&place).into(),
-            Names::ByPlace => {
+            Names::Own => {
+                relative_path.strip_prefix(&format!("{database}/")).unwrap_or(&relative_path).into()
+            }
+            Names::ByPath => {
                 let name = id(&found);
-                places.push_str(&format!("{place}\t{name}\n"));
+                file_map.push_str(&format!("{relative_path}\t{name}\n"));
                 name
             }
         };
@@ -183,8 +185,8 @@ fn send<S: Source>(
             archive.add(&name, found.len(), file)?;
         }
     }
-    if wanted.names == Names::ByPlace {
-        archive.add(PLACES, places.len() as u64, places.as_bytes())?;
+    if wanted.names == Names::ByPath {
+        archive.add(HARD_LINK_FILE, file_map.len() as u64, file_map.as_bytes())?;
     }
     archive.finish()
 }
@@ -195,19 +197,19 @@ fn id(file: &fs::Metadata) -> String {
     format!("(dev={:x},ino={})-{written_ms}", file.dev(), file.ino())
 }
 
-/// The files below `path`, whose place is `place`; none where there is no such folder.
-fn find(path: &Path, place: &str, files: &mut Vec<Sent>) -> io::Result<()> {
+/// The files below `path`, whose place is `relative_path`; none where there is no such folder.
+fn find(path: &Path, relative_path: &str, files: &mut Vec<Sent>) -> io::Result<()> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
-        let place = format!("{place}/{}", entry.file_name().to_string_lossy());
+        let relative_path = format!("{relative_path}/{}", entry.file_name().to_string_lossy());
         if entry.file_type()?.is_dir() {
-            find(&entry.path(), &place, files)?;
+            find(&entry.path(), &relative_path, files)?;
         } else {
-            files.push(Sent { path: entry.path(), place });
+            files.push(Sent { path: entry.path(), relative_path });
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 
 use crate::cli::{self, Cli};
 use environment::Environment;
@@ -54,7 +54,7 @@ pub(crate) fn run(mode: &str, cli: &Cli, arguments: &[OsString]) -> ExitCode {
         }
     });
     ExitCode::from(outcome.unwrap_or_else(|error| {
-        tell!("{error:#}");
+        stderr_line!("{error:#}");
         EXIT_FAILED
     }))
 }
@@ -133,7 +133,7 @@ impl Daemon {
             let (name, pid, timeout) = (self.name, process.pid, self.environment.stop_timeout()?);
             let unable = || format!("ERROR: Unable to kill {pid}");
             if !process.end(libc::SIGTERM, timeout).with_context(unable)? {
-                tell!(
+                stderr_line!(
                     "WARNING: {name} did not stop gracefully after {} seconds: Trying to kill with kill -9",
                     timeout.as_secs()
                 );

@@ -12,7 +12,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use ozone_admin::AdminArgs;
 use ozone_cli::GlobalArgs;
 use ozone_cli::failure::EXIT_USAGE;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_debug::DebugArgs;
 use ozone_fs::FsArgs;
 use ozone_repair::RepairArgs;
@@ -144,9 +144,9 @@ impl Command {
 /// The exit code to leave with.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
     let arguments = spellings::normalized(arguments.into_iter().collect());
-    let cli = Cli::try_parse_from(&arguments).map_err(|error| refuse(&error, &arguments))?;
+    let cli = Cli::try_parse_from(&arguments).map_err(|error| usage_error(&error, &arguments))?;
     if cli.command.lacks_subcommand() {
-        return Err(refuse(&clap::Error::new(ErrorKind::MissingSubcommand), &arguments));
+        return Err(usage_error(&clap::Error::new(ErrorKind::MissingSubcommand), &arguments));
     }
     Ok(Cli { arguments, ..cli })
 }
@@ -156,28 +156,28 @@ pub(crate) fn usage(arguments: &[OsString]) -> String {
     deepest(arguments).render_usage().to_string()
 }
 
-fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
+fn usage_error(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
     let Some(line) = first_line(error, arguments) else {
         // Help and version were asked for.
         let _ = error.print();
         return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(EXIT_USAGE));
     };
     if let Some(advice) = missing::advice(arguments) {
-        tell!("{advice}");
+        stderr_line!("{advice}");
         return ExitCode::from(EXIT_USAGE);
     }
-    tell!("{line}");
+    stderr_line!("{line}");
     if let Some(reason) = std::error::Error::source(error) {
-        tell!("Reason: {reason}");
+        stderr_line!("Reason: {reason}");
     }
     if let Some(hint) = suggestion(error) {
-        tell!("Did you mean {hint}?");
+        stderr_line!("Did you mean {hint}?");
     }
     match error.get(ContextKind::Usage) {
-        Some(ContextValue::StyledStr(usage)) => tell!("{usage}"),
+        Some(ContextValue::StyledStr(usage)) => stderr_line!("{usage}"),
         _ => {
             let mut command = deepest(arguments);
-            tell!("{}", command.render_help());
+            stderr_line!("{}", command.render_help());
         }
     }
     ExitCode::from(EXIT_USAGE)
@@ -202,7 +202,7 @@ fn first_line(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
             });
             unmatched(&rest, arguments)
         }
-        ErrorKind::UnknownArgument => unmatched(&strangers(argument, arguments), arguments),
+        ErrorKind::UnknownArgument => unmatched(&unknown_arguments(argument, arguments), arguments),
         ErrorKind::ArgumentConflict if involves("--all") && involves("--length") => {
             "Error: --length=<limit>, --all are mutually exclusive (specify only one)".to_owned()
         }
@@ -245,19 +245,19 @@ fn expected(option: &str) -> &'static str {
 }
 
 /// All words that nothing takes, beginning with `first`: clap tells of one, picocli of all.
-fn strangers(first: String, arguments: &[OsString]) -> Vec<String> {
-    let (mut rest, mut found, mut stranger) = (arguments.to_vec(), Vec::new(), first);
-    while let Some(at) = rest.iter().position(|word| *word == *stranger) {
+fn unknown_arguments(first: String, arguments: &[OsString]) -> Vec<String> {
+    let (mut rest, mut found, mut unknown) = (arguments.to_vec(), Vec::new(), first);
+    while let Some(at) = rest.iter().position(|word| *word == *unknown) {
         rest.remove(at);
-        found.push(stranger);
+        found.push(unknown);
         let Err(error) = Cli::try_parse_from(&rest) else { return found };
         match error.get(ContextKind::InvalidArg) {
-            Some(next) if error.kind() == ErrorKind::UnknownArgument => stranger = next.to_string(),
+            Some(next) if error.kind() == ErrorKind::UnknownArgument => unknown = next.to_string(),
             _ => return found,
         }
     }
     // It stands there with a value behind it, or in a cluster of letters.
-    if found.is_empty() { vec![stranger] } else { found }
+    if found.is_empty() { vec![unknown] } else { found }
 }
 
 /// Picocli counts the arguments after the name of the tool (`ozone sh`).
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn genuine_spellings_are_understood() {
+    fn java_spellings_are_understood() {
         for text in [
             "ozone --config /etc sh volume create /v",
             "ozone sh -D a=b vol ls --length -1",
@@ -421,7 +421,7 @@ mod tests {
 
     #[cfg(feature = "daemons")]
     #[test]
-    fn genuine_spellings_of_daemons_are_understood() {
+    fn java_spellings_of_daemons_are_understood() {
         for text in ["ozone scm --init --clusterid x", "ozone --loglevel DEBUG om"] {
             assert_eq!(line(text), "understood", "{text}");
         }

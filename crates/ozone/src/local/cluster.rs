@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 
 use crate::local::directory::{CLUSTER_KEYS, Directory};
 use crate::local::plan::Plan;
-use crate::local::{RunArgs, room, secure, site};
+use crate::local::{RunArgs, free_space, secure, site};
 
 /// How often readiness is asked for while the cluster starts.
 const READY_POLL: Duration = Duration::from_millis(20);
@@ -57,7 +57,7 @@ impl LocalCluster {
         let mut plan = Plan::new(args, Directory::claim(args)?)?;
         let secure = secure::prepare(plan.directory(), args.secure)?;
         let sites = site::prepare(&mut plan, secure.as_ref(), args.nbd, overrides)?;
-        room::check(plan.directory(), &sites.client)?;
+        free_space::check(plan.directory(), &sites.client)?;
         site::save(&plan, &sites.client)?;
         let s3 = Gateway::start(&sites.gateway).await.context("failed to start the S3 gateway")?;
         let nbd = match &sites.nbd {
@@ -100,7 +100,7 @@ impl LocalCluster {
             let name = format!("om{}", n + 1);
             // Those that ran before take in who comes new.
             let is_new = n + 1 > members;
-            let start = if is_new { Start::Newcomer { force: true } } else { Start::Member };
+            let start = if is_new { Start::Bootstrap { force: true } } else { Start::Member };
             let om = Om::start_as(&conf, start).await;
             let om = om.with_context(|| format!("failed to start the Ozone Manager {name}"))?;
             if is_new {

@@ -192,7 +192,7 @@ mod tests {
         RunArgs { data_dir: Some(directory.to_owned()), format, ..RunArgs::of(&[]) }
     }
 
-    fn refusal(args: &RunArgs) -> String {
+    fn rejection(args: &RunArgs) -> String {
         format!("{:#}", Directory::claim(args).err().expect("refused"))
     }
 
@@ -201,9 +201,9 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let args = args(home.path(), Format::IfNeeded);
         let held = Directory::claim(&args).unwrap();
-        let refusal = refusal(&args);
-        assert!(refusal.contains("running from"), "{refusal}");
-        assert!(refusal.contains(&format!("process {}", std::process::id())), "{refusal}");
+        let rejection = rejection(&args);
+        assert!(rejection.contains("running from"), "{rejection}");
+        assert!(rejection.contains(&format!("process {}", std::process::id())), "{rejection}");
         drop(held);
         Directory::claim(&args).unwrap();
     }
@@ -213,7 +213,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let held = Directory::claim(&args(home.path(), Format::IfNeeded)).unwrap();
         fs::create_dir(held.path().join("om")).unwrap();
-        refusal(&args(home.path(), Format::Always));
+        rejection(&args(home.path(), Format::Always));
         assert!(held.path().join("om").exists());
     }
 
@@ -239,8 +239,8 @@ mod tests {
     fn a_directory_that_holds_something_else_is_not_formatted() {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("om")).unwrap();
-        let refusal = refusal(&args(home.path(), Format::Always));
-        assert!(refusal.contains("not deleting it"), "{refusal}");
+        let rejection = rejection(&args(home.path(), Format::Always));
+        assert!(rejection.contains("not deleting it"), "{rejection}");
         assert!(home.path().join("om").exists());
     }
 
@@ -270,7 +270,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("file");
         fs::write(&file, "").unwrap();
-        let refusal = refusal(&args(&file.join("sub"), Format::IfNeeded));
-        assert!(refusal.contains("file/sub") && refusal.contains("--data-dir"), "{refusal}");
+        let rejection = rejection(&args(&file.join("sub"), Format::IfNeeded));
+        assert!(rejection.contains("file/sub") && rejection.contains("--data-dir"), "{rejection}");
     }
 }

@@ -9,9 +9,9 @@
 pub mod cluster;
 mod control;
 mod directory;
+mod free_space;
 mod listeners;
 mod plan;
-mod room;
 mod secure;
 mod site;
 mod trial;
@@ -28,7 +28,7 @@ use ozone_config::{Configuration, Daemon};
 use ozone_daemon::limits;
 use ozone_daemon::stop::Stop;
 
-use crate::daemon::LEAVING;
+use crate::daemon::RUNTIME_SHUTDOWN_TIMEOUT;
 use crate::local::cluster::LocalCluster;
 use crate::local::control::MemberArgs;
 
@@ -119,7 +119,7 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
         LocalCommand::Start(member) => return switch(&member, "start"),
     };
     let asked = Configuration::from_environment(&global.set)?;
-    Daemon::ALL.iter().try_for_each(|daemon| asked.refuse_unguarded(*daemon))?;
+    Daemon::ALL.iter().try_for_each(|daemon| asked.reject_unsupported_security(*daemon))?;
     limits::raise();
     crate::memory::tend();
     let started = Instant::now();
@@ -158,7 +158,7 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
         }
         Ok(code)
     });
-    runtime.shutdown_timeout(LEAVING);
+    runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     ended
 }
 

@@ -323,16 +323,19 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let (_listener, port) = taken();
         let mut plan = plan(&home, &["--om-port", &port.to_string()]).unwrap();
-        let refusal = plan.port("om.rpc").unwrap_err().to_string();
-        assert!(refusal.contains(&port.to_string()) && refusal.contains("--om-port"), "{refusal}");
+        let rejection = plan.port("om.rpc").unwrap_err().to_string();
+        assert!(
+            rejection.contains(&port.to_string()) && rejection.contains("--om-port"),
+            "{rejection}"
+        );
     }
 
     #[test]
     fn a_host_is_an_address_or_a_name_of_this_machine() {
         let home = tempfile::tempdir().unwrap();
         assert_eq!(plan(&home, &["--host", "localhost"]).unwrap().host, Ipv4Addr::LOCALHOST);
-        let refusal = plan(&home, &["--host", "::1"]).err().unwrap().to_string();
-        assert!(refusal.contains("has no IPv4 address"), "{refusal}");
+        let rejection = plan(&home, &["--host", "::1"]).err().unwrap().to_string();
+        assert!(rejection.contains("has no IPv4 address"), "{rejection}");
     }
 
     #[test]

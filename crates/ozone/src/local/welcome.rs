@@ -76,7 +76,7 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
     }
     println!("Make a bucket, store a file and read it, from another terminal:");
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("ozone"));
-    let call = Call::new(&program, &std::env::var_os("PATH").unwrap_or_default());
+    let call = ShellInvocation::new(&program, &std::env::var_os("PATH").unwrap_or_default());
     println!("  export OZONE_CONF_DIR={}", quoted(&conf));
     if let Some(export) = call.export {
         println!("  {export}");
@@ -95,13 +95,13 @@ pub fn announce(cluster: &LocalCluster, took: Duration) {
 
 /// How this program is called from a terminal.
 #[derive(PartialEq, Eq, Debug)]
-struct Call {
+struct ShellInvocation {
     /// A line that has to come first.
     export: Option<String>,
     word: String,
 }
 
-impl Call {
+impl ShellInvocation {
     fn new(program: &Path, search: &OsStr) -> Self {
         let name = program.file_name().unwrap_or_default();
         let word = quoted(Path::new(name));
@@ -150,8 +150,8 @@ mod tests {
     #[test]
     fn a_program_on_the_path_is_called_by_its_name() {
         let (home, program) = programs(&["bin", "other"]);
-        let call = Call::new(&program, &search(&home, &["empty", "bin", "other"]));
-        assert_eq!(call, Call { export: None, word: "ozone".to_owned() });
+        let call = ShellInvocation::new(&program, &search(&home, &["empty", "bin", "other"]));
+        assert_eq!(call, ShellInvocation { export: None, word: "ozone".to_owned() });
     }
 
     #[test]
@@ -159,7 +159,7 @@ mod tests {
         let (home, program) = programs(&["my bin", "other"]);
         let export = format!("export PATH='{}/my bin':$PATH", home.path().display());
         for order in [&["other"][..], &["other", "my bin"]] {
-            let call = Call::new(&program, &search(&home, order));
+            let call = ShellInvocation::new(&program, &search(&home, order));
             assert_eq!(call.export.as_deref(), Some(export.as_str()));
             assert_eq!(call.word, "ozone");
         }
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn a_directory_that_cannot_be_on_a_path_is_written_out() {
         let (home, program) = programs(&["a:b"]);
-        let call = Call::new(&program, &search(&home, &[]));
-        assert_eq!(call, Call { export: None, word: program.display().to_string() });
+        let call = ShellInvocation::new(&program, &search(&home, &[]));
+        assert_eq!(call, ShellInvocation { export: None, word: program.display().to_string() });
     }
 }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use om_proto::BucketLayoutProto;
 use ozone_cli::address::{Address, Kind};
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell_part;
+use ozone_cli::output::stderr_text;
 use ozone_client::bucket::NewBucket;
 use ozone_client::{Bucket, OzoneClient, QUOTA_OLD, QUOTA_RESET};
 use serde_json::Value;
@@ -234,7 +234,7 @@ fn list(session: &Session, args: &ListArgs) -> Result<(), Failure> {
         let json: Vec<Value> = found.iter().map(|b| model::bucket(b, &client)).collect();
         session.print_json(&Value::Array(json))?;
         if session.verbose {
-            tell_part!("Found : {} buckets for volume : {volume} ", found.len());
+            stderr_text!("Found : {} buckets for volume : {volume} ", found.len());
         }
         Ok(())
     })

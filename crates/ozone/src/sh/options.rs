@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotas_are_read_and_refused_as_the_genuine_shell_does() {
+    fn quotas_are_read_and_rejected_as_the_java_shell_does() {
         assert_eq!(space_quota("10GB").unwrap(), 10 << 30);
         assert_eq!(space_quota("1 tb").unwrap(), 1 << 40);
         assert_eq!(space_quota("7").unwrap(), 7);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use ozone_cli::address::{Address, Kind};
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::OzoneClient;
 use ozone_client::snapshot::{Extraneous, Schedule, Snapshot};
 use serde_json::{Value, json};
@@ -143,7 +143,7 @@ pub fn run(session: &Session, command: &SnapshotCommand) -> Result<(), Failure> 
         |failure| match failure {
             // Its second line is the cause.
             Failure::Failed { line, .. } if line.starts_with("INVALID_SNAPSHOT_ERROR") => {
-                tell!("{line}");
+                stderr_line!("{line}");
                 Failure::Said
             }
             other => other,
@@ -187,7 +187,7 @@ async fn execute(
                 client.list_snapshots(volume, bucket, prefix, list.start.as_deref(), limit).await?;
             session.print_json(&found.iter().map(to_json).collect())?;
             if session.verbose {
-                tell!("Found : {} snapshots for o3://{volume}/{bucket}", found.len());
+                stderr_line!("Found : {} snapshots for o3://{volume}/{bucket}", found.len());
             }
             Ok(())
         }

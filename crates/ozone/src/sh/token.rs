@@ -6,7 +6,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use clap::{Args, Subcommand};
 use ozone_cli::address::Address;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::delegation::{self, Token, read_tokens};
 use ozone_client::user;
 
@@ -109,7 +109,7 @@ fn is_secure(session: &Session, verb: &str) -> Result<bool, Failure> {
     let is_secure = session.conf.boolean("ozone.security.enabled", false)?;
     if !is_secure {
         // Told, but no failure.
-        tell!(
+        stderr_line!(
             "Error: 'ozone sh token {verb}' operation works only when security is enabled. To enable \
              security set ozone.security.enabled to true."
         );
@@ -125,7 +125,7 @@ fn held(session: &Session, verb: &str, path: &Path) -> Result<Option<Token>, Fai
 /// The first token of Ozone's in a file. A file that is not there is told, but no failure.
 fn load(path: &Path) -> Result<Option<Token>, Failure> {
     if !path.exists() {
-        tell!(
+        stderr_line!(
             "Error: token operation failed as token file: {} containing encoded token doesn't exist.",
             path.display()
         );

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use ozone_cli::address::Kind;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell_part;
+use ozone_cli::output::stderr_text;
 use ozone_client::volume::{NewVolume, VolumeScope};
 use ozone_client::{OzoneClient, QUOTA_OLD, QUOTA_RESET};
 use serde_json::Value;
@@ -194,7 +194,7 @@ fn list(session: &Session, args: ListArgs) -> Result<(), Failure> {
         let json: Vec<Value> = volumes.iter().map(model::listed_volume).collect();
         session.print_json(&Value::Array(json))?;
         if session.verbose {
-            tell_part!("Found : {} volumes for user : {user} ", volumes.len());
+            stderr_text!("Found : {} volumes for user : {user} ", volumes.len());
         }
         Ok(())
     })

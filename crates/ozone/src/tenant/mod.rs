@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use ozone_cli::GlobalArgs;
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_client::OzoneClient;
 use serde_json::json;
 
@@ -87,7 +87,7 @@ async fn delete(session: &Session, client: &OzoneClient, tenant: &str) -> Result
             format!("And it is still referenced by some other Ozone features (refCount is {uses}).")
         }
     };
-    tell!(
+    stderr_line!(
         "Deleted tenant '{tenant}'.\nBut the associated volume '{volume}' is not removed. {advice}"
     );
     if_verbose(session, &json!({"tenantId": tenant, "volumeName": volume, "volumeRefCount": uses}))

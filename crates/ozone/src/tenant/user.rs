@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::s3_secret;
 use ozone_client::OzoneClient;
 use serde_json::{Value, json};
@@ -97,14 +97,17 @@ pub async fn run(
         UserCommand::Assign { user, tenant, access_id } => {
             let secret = client.assign_to_tenant(&tenant, &user, access_id).await?;
             if session.verbose {
-                tell!("Assigned '{user}' to '{tenant}' with accessId '{}'.", secret.access_id);
+                stderr_line!(
+                    "Assigned '{user}' to '{tenant}' with accessId '{}'.",
+                    secret.access_id
+                );
             }
             s3_secret::show(session, &secret, true)
         }
         UserCommand::Revoke(AccessId { id }) => {
             client.revoke_from_tenant(&id).await?;
             if session.verbose {
-                tell!("Revoked accessId '{id}'.");
+                stderr_line!("Revoked accessId '{id}'.");
             }
             Ok(())
         }
@@ -160,7 +163,7 @@ async fn info(
 ) -> Result<(), Failure> {
     let found = client.tenants_of(user).await?;
     if found.is_empty() {
-        tell!("User '{user}' is not assigned to any tenant.");
+        stderr_line!("User '{user}' is not assigned to any tenant.");
         return Ok(());
     }
     let mut roles = found

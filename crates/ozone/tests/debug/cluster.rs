@@ -83,7 +83,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_running_cluster_is_inspected_and_its_damaged_replicas_are_named() {
+fn a_running_cluster_is_inspected_and_its_corrupt_replicas_are_named() {
     let cluster = Cluster::start(&[]);
     let all = cluster.until(&format!("{ALL_CHECKS} --all-results /"), |all| all["pass"] == true);
     assert_eq!(all["keys"].as_array().unwrap().len(), 2);
@@ -99,7 +99,7 @@ fn a_running_cluster_is_inspected_and_its_damaged_replicas_are_named() {
 
     databases_and_logs_are_read(&cluster);
     packed_blocks_are_exported_as_files(&cluster);
-    damaged_replicas_are_named(&cluster);
+    corrupt_replicas_are_named(&cluster);
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn packed_blocks_are_exported_as_files(cluster: &Cluster) {
     assert!(!read("db/block_data.data").is_empty());
 }
 
-fn damaged_replicas_are_named(cluster: &Cluster) {
+fn corrupt_replicas_are_named(cluster: &Cluster) {
     let replicas = cluster.first_block("/vol/fso/dir/sub/large");
     assert_eq!((replicas.len(), &replicas[0]["blockData"]["size"]), (3, &json!(LARGE_BYTES)));
     let file = replicas[1]["file"].as_str().unwrap();

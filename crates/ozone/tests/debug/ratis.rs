@@ -29,7 +29,7 @@ fn requests_are_decoded_by_role() {
 }
 
 #[test]
-fn torn_and_corrupt_segments_are_printed_up_to_the_damage() {
+fn torn_and_corrupt_segments_are_printed_up_to_the_corruption() {
     let intact = fs::read(golden("ratis/scm/log_inprogress_1")).unwrap();
     let all = entries(&parse("log", &intact, "scm").ok());
     let end = intact.iter().rposition(|byte| *byte != 0).unwrap();

@@ -527,10 +527,10 @@ impl Script {
             }
             AppendResult::Inconsistency => {
                 self.tally.rejections += 1;
-                let refused = theirs.is_some_and(|it| it.reject);
-                if !refused && before_commit && !request.entries.is_empty() {
+                let rejected = theirs.is_some_and(|it| it.reject);
+                if !rejected && before_commit && !request.entries.is_empty() {
                     self.allow(Difference::BeforeCommit);
-                } else if !refused {
+                } else if !rejected {
                     return Err(format!("{to} refuses what its twin takes: {request:?}"));
                 } else if let Some(theirs) = theirs
                     && theirs.reject_hint > reply.next_index + 1

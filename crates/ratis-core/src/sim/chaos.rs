@@ -126,7 +126,7 @@ impl World {
     }
 
     /// Some node, and whether it believes to lead.
-    pub(crate) fn somebody(&mut self, leading: bool) -> Option<usize> {
+    pub(crate) fn random_node(&mut self, leading: bool) -> Option<usize> {
         let nodes: Vec<usize> = (0..self.nodes.len())
             .filter(|node| self.nodes[*node].core.is_some() && (!leading || self.leads(*node)))
             .collect();
@@ -143,7 +143,7 @@ impl World {
         if self.now + next < self.plan.duration {
             self.at(next, Event::Client);
         }
-        if let Some(node) = self.somebody(true) {
+        if let Some(node) = self.random_node(true) {
             let burst = self.rng.range(1, 4);
             for _ in 0..burst {
                 let call = self.call();
@@ -151,7 +151,7 @@ impl World {
             }
         }
         if self.rng.chance(300)
-            && let Some(node) = self.somebody(false)
+            && let Some(node) = self.random_node(false)
         {
             let read = self.request();
             let floor = self.checks.observed;
@@ -159,7 +159,7 @@ impl World {
             self.with_core(node, |core, now| core.read(now, read))?;
         }
         if self.rng.chance(200)
-            && let Some(node) = self.somebody(true)
+            && let Some(node) = self.random_node(true)
         {
             self.with_core(node, |core, now| core.renew_lease(now))?;
         }
@@ -303,7 +303,7 @@ impl World {
             self.snapshot()?;
         }
         if self.rng.chance(50)
-            && let Some(node) = self.somebody(false)
+            && let Some(node) = self.random_node(false)
         {
             let next = self.nodes[node].log.next();
             let from = self.rng.range(self.nodes[node].log.start, next);
@@ -328,7 +328,7 @@ impl World {
     }
 
     fn change_members(&mut self) -> Result<(), String> {
-        let Some(leader) = self.somebody(true) else { return Ok(()) };
+        let Some(leader) = self.random_node(true) else { return Ok(()) };
         let mut peers: Vec<RaftPeerProto> = Vec::new();
         let mut listeners = Vec::new();
         for node in 0..self.nodes.len() {
@@ -358,7 +358,7 @@ impl World {
     }
 
     fn transfer(&mut self) -> Result<(), String> {
-        let Some(leader) = self.somebody(true) else { return Ok(()) };
+        let Some(leader) = self.random_node(true) else { return Ok(()) };
         let to = self.rng.range(0, self.nodes.len() as u64);
         let to = usize::try_from(to).ok().filter(|to| *to < self.nodes.len()).map(id);
         let request = self.request();
@@ -370,7 +370,7 @@ impl World {
     }
 
     fn snapshot(&mut self) -> Result<(), String> {
-        let Some(node) = self.somebody(false) else { return Ok(()) };
+        let Some(node) = self.random_node(false) else { return Ok(()) };
         let Some(index) = self.nodes[node].applied else { return Ok(()) };
         let Some((term, _)) = self.checks.applied.get(&index).copied() else { return Ok(()) };
         let at = TermIndex::new(term, index);
@@ -392,10 +392,10 @@ impl World {
         it.lose_memory();
         it.removed = true;
         if self.rng.chance(500) {
-            let nobody = crate::conf::Conf::default().to_entry();
+            let empty_conf = crate::conf::Conf::default().to_entry();
             it.wiped_in = it.life;
-            it.disk.format(&nobody);
-            it.saved = Machine { conf: nobody, ..Machine::default() };
+            it.disk.format(&empty_conf);
+            it.saved = Machine { conf: empty_conf, ..Machine::default() };
             it.machine = it.saved.clone();
             (it.promised, it.promised_vote) = (None, HardState::default());
             it.coming_vote = None;

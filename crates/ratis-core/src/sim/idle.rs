@@ -14,7 +14,7 @@ impl World {
     pub(crate) fn check_idle_group(&mut self) -> Result<(), String> {
         self.run_until(self.now + SETTLE_MS)?;
         self.check_recovered()?;
-        let Some(leader) = self.somebody(true) else { return Ok(()) };
+        let Some(leader) = self.random_node(true) else { return Ok(()) };
         let Some(core) = &self.nodes[leader].core else { return Ok(()) };
         let (conf, watched) = (core.conf(), core.level(ReplicationLevel::All));
         if watched != core.commit {

@@ -74,7 +74,7 @@ pub(crate) struct Node {
     /// The log was cut since its configurations were last looked at.
     pub(crate) truncated: bool,
     /// A leader's snapshot may have told of a configuration that is not in the log yet.
-    pub(crate) told: bool,
+    pub(crate) has_snapshot_conf: bool,
     pub(crate) callers: BTreeMap<ReplyTo, Caller>,
     pub(crate) next_token: u64,
     /// This node's clock against the others'.
@@ -118,7 +118,7 @@ impl Node {
             applying: false,
             loaded: BTreeMap::new(),
             truncated: false,
-            told: false,
+            has_snapshot_conf: false,
             callers: BTreeMap::new(),
             next_token: 0,
             clock_offset,
@@ -148,7 +148,7 @@ impl Node {
         self.applying = false;
         self.loaded.clear();
         self.truncated = false;
-        self.told = false;
+        self.has_snapshot_conf = false;
         self.callers.clear();
         self.proposed.clear();
         self.pending_calls.clear();

@@ -228,9 +228,9 @@ impl World {
             if applied > furthest {
                 (furthest, stands_still) = (applied, 0);
             }
-            let patient = stands_still < self.plan.recovery
+            let may_wait = stands_still < self.plan.recovery
                 && waited < self.plan.recovery * RECOVERY_TOTAL_FACTOR;
-            if !patient || !is_liveness(&violation) {
+            if !may_wait || !is_liveness(&violation) {
                 return Err(format!("{violation}\n{}", self.overview()));
             }
         }
@@ -434,7 +434,7 @@ impl World {
     /// snapshot told it of a later one.
     fn check_configuration(&mut self, node: usize) -> Result<(), String> {
         let it = &mut self.nodes[node];
-        if !std::mem::take(&mut it.truncated) || it.told {
+        if !std::mem::take(&mut it.truncated) || it.has_snapshot_conf {
             return Ok(());
         }
         let left = it.log.list.iter().rev().find_map(|entry| match &entry.log_entry_body {

@@ -41,15 +41,15 @@ fn a_leader_that_promised_heartbeats_is_missed_after_five_of_them() {
         a
     };
     // The member itself waits for 100 to 200 ms.
-    for (promised, patience) in [(0, 100), (10, 50), (1_000, 100)] {
+    for (promised, timeout) in [(0, 100), (10, 50), (1_000, 100)] {
         let mut a = heard(promised);
-        a.wait(patience - 1);
+        a.wait(timeout - 1);
         assert!(a.asks().is_empty(), "{promised}");
         assert!(!a.grants("c", 1, true, None), "{promised}: b leads");
         a.wait(1);
         assert!(a.grants("c", 1, true, None), "{promised}: b may be gone");
         let mut a = heard(promised);
-        a.wait(patience + 101);
+        a.wait(timeout + 101);
         assert!(!a.asks().is_empty(), "{promised}");
     }
 }
@@ -76,7 +76,7 @@ fn an_empty_log_is_not_named_in_a_vote_request_and_is_0_minus_1_in_a_reply() {
 }
 
 #[test]
-fn after_the_pre_vote_the_term_rises_and_the_vote_is_saved_before_anybody_is_asked() {
+fn after_the_pre_vote_the_term_rises_and_the_vote_is_saved_before_any_peer_is_asked() {
     let mut a = Member::of(&ABC);
     a.wait(200);
     a.answer_votes(|name| (name == "b").then(granted));
@@ -103,7 +103,7 @@ fn a_late_pre_vote_does_not_count_in_the_election() {
 fn a_reply_of_a_higher_term_ends_the_campaign() {
     let mut a = Member::of(&ABC);
     a.wait(200);
-    a.answer_votes(|name| (name == "b").then(|| refused(9)));
+    a.answer_votes(|name| (name == "b").then(|| rejected(9)));
     let leadership = a.core.leadership();
     assert_eq!((leadership.term, leadership.role), (9, Role::Follower));
 }
@@ -178,7 +178,7 @@ fn a_peer_of_higher_priority_is_heard_before_a_majority_decides() {
 
     let mut vetoed = Member::with(ranked, Recovered::default());
     vetoed.wait(200);
-    vetoed.answer_votes(|name| (name == "c").then(|| refused(0)));
+    vetoed.answer_votes(|name| (name == "c").then(|| rejected(0)));
     assert_eq!(vetoed.core.leadership().role, Role::Follower);
 }
 
@@ -283,7 +283,7 @@ fn who_lost_a_hurried_election_tries_again_long_before_the_election_timeout() {
     // The third member asked at the same time and voted for itself; the old leader is gone.
     for (to, request) in a.asks() {
         match &*to.0 {
-            "c" => a.act(|core, now| core.vote_reply(now, &to, &request, &refused(2))),
+            "c" => a.act(|core, now| core.vote_reply(now, &to, &request, &rejected(2))),
             _ => a.act(|core, now| core.vote_failed(now, &to, &request)),
         };
     }

@@ -102,7 +102,7 @@ fn replies_to_replaced_entries_say_that_the_leader_is_none() {
 }
 
 #[test]
-fn an_old_leader_and_a_second_one_of_the_term_are_refused() {
+fn an_old_leader_and_a_second_one_of_the_term_are_rejected() {
     let mut a = Member::with_log(&ABC, &[3]);
     let reply = a.append("b", 2, None, vec![], None).unwrap();
     assert_eq!((reply.result(), reply.term), (AppendResult::NotLeader, 3));
@@ -121,7 +121,7 @@ fn a_new_term_is_saved_before_the_answer() {
 }
 
 #[test]
-fn nonsense_from_a_peer_is_refused_without_harm() {
+fn nonsense_from_a_peer_is_rejected_without_harm() {
     let mut a = Member::with_log(&ABC, &[1]);
     let gap = vec![entry(1, 1), entry(1, 3)];
     let reply = a.append("b", 1, Some(TermIndex::new(1, 0)), gap, Some(u64::MAX - 1)).unwrap();
@@ -228,7 +228,7 @@ fn one_question_serves_all_reads_that_came_before_it() {
 }
 
 #[test]
-fn an_answer_about_reads_tells_what_is_committed_as_far_as_the_log_is_that_of_the_leader() {
+fn an_answer_about_reads_reports_what_is_committed_as_far_as_the_log_is_that_of_the_leader() {
     let mut a = Member::of(&ABC);
     a.append("b", 1, None, vec![entry(1, 0), entry(1, 1)], None);
     a.flush();

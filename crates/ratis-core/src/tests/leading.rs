@@ -30,8 +30,8 @@ fn the_first_entry_of_a_term_is_the_configuration_and_makes_the_leader_ready() {
     };
     assert!(matches!(entries[0].log_entry_body, Some(LogEntryBody::ConfigurationEntry(_))));
     assert_eq!((entries[0].term, entries[0].index), (1, 0));
-    let refused = a.core.propose(0, StateMachineLogEntryProto::default());
-    assert_eq!(refused, Err(ProposeError::NotReady));
+    let rejected = a.core.propose(0, StateMachineLogEntryProto::default());
+    assert_eq!(rejected, Err(ProposeError::NotReady));
     a.takes("b");
     assert_eq!(a.commit(), None, "the leader's own disk counts, too");
     a.flush();
@@ -178,7 +178,7 @@ fn a_request_without_an_answer_resets_the_stream() {
 }
 
 #[test]
-fn a_commit_is_told_at_once_to_a_follower_that_has_nothing_else_to_hear() {
+fn a_commit_is_sent_at_once_to_an_idle_follower() {
     let mut a = ready();
     a.propose();
     let sent = a.did.clone();
@@ -259,7 +259,7 @@ fn a_read_waits_for_a_majority_that_answers_after_it_came() {
 }
 
 #[test]
-fn a_follower_that_needs_purged_entries_is_told_to_fetch_the_state() {
+fn a_follower_that_needs_purged_entries_is_notified_to_install_a_snapshot() {
     let recovered = Recovered {
         hard_state: HardState { term: 1, ..HardState::default() },
         snapshot: Some(TermIndex::new(1, 9)),
@@ -312,7 +312,7 @@ fn a_follower_of_a_higher_term_ends_the_leadership() {
 }
 
 #[test]
-fn who_waits_for_everybody_learns_how_far_those_got_who_answer() {
+fn a_wait_for_all_members_returns_the_progress_of_those_that_answer() {
     let mut a = ready();
     let index = a.propose().index;
     a.flush();
@@ -349,7 +349,7 @@ fn who_waits_for_everybody_learns_how_far_those_got_who_answer() {
 }
 
 #[test]
-fn that_entries_are_committed_is_told_by_the_next_ones_or_after_a_pause() {
+fn that_entries_are_committed_is_reported_by_the_next_ones_or_after_a_pause() {
     let mut a = Member::of(&ABC);
     a.core.settings.commit_news_delay = 20;
     let mut a = a.lead();

@@ -88,7 +88,7 @@ fn a_new_peer_that_never_answers_fails_the_change() {
 }
 
 #[test]
-fn nobody_and_the_same_peer_twice_are_no_configuration() {
+fn an_empty_configuration_and_a_duplicate_peer_are_invalid() {
     let mut a = lone();
     assert!(matches!(change(&mut a, &[]), Err(ProposeError::Invalid(_))));
     assert!(matches!(change(&mut a, &["a", "b", "b"]), Err(ProposeError::Invalid(_))));
@@ -161,12 +161,12 @@ fn leadership_goes_to_a_complete_follower_of_higher_priority() {
     assert!(
         a.did.iter().any(|effect| matches!(effect, Effect::Send(_, Message::StartElection(_))))
     );
-    let refused = a.core.propose(a.now, StateMachineLogEntryProto::default());
-    assert_eq!(refused, Err(ProposeError::SteppingDown));
+    let rejected = a.core.propose(a.now, StateMachineLogEntryProto::default());
+    assert_eq!(rejected, Err(ProposeError::SteppingDown));
 }
 
 #[test]
-fn a_leader_goes_on_when_the_follower_of_higher_priority_refuses() {
+fn a_leader_goes_on_when_the_follower_of_higher_priority_rejects() {
     let ranked = vec![peer("a", 0), peer("b", 1)];
     let mut a = Member::with(ranked, Recovered::default()).lead();
     let sent = a.did.clone();
@@ -176,8 +176,8 @@ fn a_leader_goes_on_when_the_follower_of_higher_priority_refuses() {
     a.apply();
     a.wait(30);
     a.takes("b");
-    let refusal = ratis_proto::common::StartLeaderElectionReplyProto::default();
-    a.act(|core, now| core.start_election_reply(now, &PeerId::from("b"), &refusal));
+    let rejection = ratis_proto::common::StartLeaderElectionReplyProto::default();
+    a.act(|core, now| core.start_election_reply(now, &PeerId::from("b"), &rejection));
     a.propose();
     a.wait(30);
     assert_eq!(a.core.check_leader(), Ok(()), "it does not try again at once");

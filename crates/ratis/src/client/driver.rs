@@ -29,8 +29,8 @@ use tonic::Status;
 use uuid::Uuid;
 
 use crate::channel::{Channels, Lane};
-use crate::client::roll_call;
-use crate::client::search::{Search, Setback};
+use crate::client::liveness_probe;
+use crate::client::search::{RetryReason, Search};
 use crate::client::stream::{Stream, StreamEvent};
 use crate::client::{Answer, ClientError, ClientReply, ClientSettings, Command, Known};
 use crate::exception::{self, Exception};
@@ -40,8 +40,8 @@ use crate::ids;
 const REPLIED_CALLS_MAX: usize = 256;
 
 /// When requests have waited for so long without any success, it is looked which members are there; and again after the interval.
-const ROLL_CALL_AFTER: Duration = Duration::from_millis(300);
-const ROLL_CALL_INTERVAL: Duration = Duration::from_secs(2);
+const LIVENESS_PROBE_AFTER: Duration = Duration::from_millis(300);
+const LIVENESS_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often deadlines are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -123,8 +123,8 @@ pub(crate) struct Driver {
     /// Servers left in a row because they said nothing.
     silences: u32,
     /// When the next roll call is due, unless a request succeeds first.
-    roll_call_due: Option<Instant>,
-    roll_call: Option<BoxFuture<'static, Option<Vec<Bytes>>>>,
+    liveness_probe_due: Option<Instant>,
+    liveness_probe: Option<BoxFuture<'static, Option<Vec<Bytes>>>>,
 }
 
 impl Driver {
@@ -165,8 +165,8 @@ impl Driver {
             leaderless_since: None,
             heard: now,
             silences: 0,
-            roll_call_due: None,
-            roll_call: None,
+            liveness_probe_due: None,
+            liveness_probe: None,
         };
         driver.enqueue(Kind::Dummy, None, now);
         driver
@@ -189,7 +189,7 @@ impl Driver {
                 Some((number, event)) = incoming.recv() => self.event(number, event),
                 () = tokio::time::sleep_until(pause.unwrap_or_else(tokio::time::Instant::now)),
                     if pause.is_some() => {}
-                Some(absent) = OptionFuture::from(self.roll_call.as_mut()) => self.called(absent),
+                Some(absent) = OptionFuture::from(self.liveness_probe.as_mut()) => self.called(absent),
                 _ = check.tick(), if busy => self.check(Instant::now()),
             }
             // What has come meanwhile shares one look at the window.
@@ -258,10 +258,10 @@ impl Driver {
         events: &mpsc::UnboundedSender<(u64, StreamEvent)>,
     ) -> Option<Stream> {
         let peer = self.peers.get(self.target)?;
-        let channel = match self.channels.get(roll_call::address(peer), Lane::Data) {
+        let channel = match self.channels.get(liveness_probe::address(peer), Lane::Data) {
             Ok(channel) => channel,
             Err(error) => {
-                self.retry(Setback::Unreachable, error.to_string());
+                self.retry(RetryReason::Unreachable, error.to_string());
                 return None;
             }
         };
@@ -387,11 +387,11 @@ impl Driver {
             Some(
                 exception @ (Exception::ResourceUnavailable(_) | Exception::ServerNotReady(_)),
             ) => {
-                self.retry(Setback::NotReady, exception.to_string());
+                self.retry(RetryReason::NotReady, exception.to_string());
             }
             Some(exception @ Exception::Other { .. }) => {
-                self.fail_oldest(ClientError::Refused(exception.to_string()));
-                self.retry(Setback::NotLeader(None), exception.to_string());
+                self.fail_oldest(ClientError::Rejected(exception.to_string()));
+                self.retry(RetryReason::NotLeader(None), exception.to_string());
             }
             other => {
                 let reason = other.map_or_else(|| status.message().to_owned(), |e| e.to_string());
@@ -399,7 +399,7 @@ impl Driver {
                 if self.pending.values().any(|p| p.sent.is_some())
                     || self.watches.values().any(|w| w.sent)
                 {
-                    self.retry(Setback::Unreachable, reason);
+                    self.retry(RetryReason::Unreachable, reason);
                 }
             }
         }
@@ -412,20 +412,20 @@ impl Driver {
             None if header.success => self.success(call, reply),
             None => self.answer(
                 call,
-                Err(ClientError::Refused("the request was rejected without a reason".into())),
+                Err(ClientError::Rejected("the request was rejected without a reason".into())),
             ),
             Some(Exception::NotLeader { leader, peers }) => {
                 if !peers.is_empty() {
                     self.learn(peers);
                 }
                 let named = leader.and_then(|l| self.peers.iter().position(|p| p.id == l.id));
-                self.retry(Setback::NotLeader(named), "not the leader".to_owned());
+                self.retry(RetryReason::NotLeader(named), "not the leader".to_owned());
             }
             Some(exception @ (Exception::LeaderNotReady { .. } | Exception::SteppingDown(_))) => {
-                self.retry(Setback::NotReady, exception.to_string());
+                self.retry(RetryReason::NotReady, exception.to_string());
             }
             Some(exception @ Exception::AlreadyClosed(_)) => {
-                self.retry(Setback::Unreachable, exception.to_string());
+                self.retry(RetryReason::Unreachable, exception.to_string());
             }
             Some(Exception::StateMachine { class, message }) => {
                 self.answer(call, Err(ClientError::StateMachine { class, message }));
@@ -433,7 +433,7 @@ impl Driver {
             Some(Exception::NotReplicated { level, index, commits, .. }) => {
                 self.answer(call, Err(ClientError::NotReplicated { index, level, commits }));
             }
-            Some(other) => self.answer(call, Err(ClientError::Refused(other.to_string()))),
+            Some(other) => self.answer(call, Err(ClientError::Rejected(other.to_string()))),
         }
     }
 
@@ -463,7 +463,7 @@ impl Driver {
 
     /// Ends a request.
     fn answer(&mut self, call: u64, result: Result<ClientReply, ClientError>) {
-        (self.roll_call_due, self.roll_call) = (None, None);
+        (self.liveness_probe_due, self.liveness_probe) = (None, None);
         if let Some(watch) = self.watches.remove(&call) {
             // Whoever asked may have gone.
             let _ = watch.reply.send(result);
@@ -491,11 +491,11 @@ impl Driver {
     // ---- retries ----------------------------------------------------------------------------------
 
     /// Everything again, where and when the search says.
-    fn retry(&mut self, setback: Setback, reason: String) {
+    fn retry(&mut self, retry_reason: RetryReason, reason: String) {
         let now = Instant::now();
         let search = self.search.get_or_insert_with(|| Search::new(now));
         let (next, pause) =
-            search.next((self.target, self.peers.len()), setback, &self.settings, now);
+            search.next((self.target, self.peers.len()), retry_reason, &self.settings, now);
         self.target = next;
         self.pause_until = Some(now + pause);
         self.give_up_streams(reason);
@@ -525,12 +525,12 @@ impl Driver {
             let _ = watch.reply.send(Err(error.clone()));
         }
         self.give_up_streams(error.to_string());
-        (self.roll_call_due, self.roll_call) = (None, None);
+        (self.liveness_probe_due, self.liveness_probe) = (None, None);
     }
 
     /// A roll call has ended.
     fn called(&mut self, absent: Option<Vec<Bytes>>) {
-        self.roll_call = None;
+        self.liveness_probe = None;
         let Some(absent) = absent else { return };
         let names: Vec<String> = absent.iter().map(|id| ids::peer_text(id)).collect();
         self.known.lock().absent.clone_from(&names);
@@ -550,12 +550,13 @@ impl Driver {
     fn check(&mut self, now: Instant) {
         let settings = self.settings;
         let late = |since: Instant, limit: Duration| now.duration_since(since) > limit;
-        if now >= *self.roll_call_due.get_or_insert(now + ROLL_CALL_AFTER) {
-            self.roll_call_due = Some(now + ROLL_CALL_INTERVAL);
-            self.roll_call = Some(roll_call::missed_for_a_majority(self.peers.clone()).boxed());
+        if now >= *self.liveness_probe_due.get_or_insert(now + LIVENESS_PROBE_AFTER) {
+            self.liveness_probe_due = Some(now + LIVENESS_PROBE_INTERVAL);
+            self.liveness_probe =
+                Some(liveness_probe::missed_for_a_majority(self.peers.clone()).boxed());
         }
-        let all_refuse = self.peers.iter().all(|p| self.unreachable.contains(&p.id));
-        if all_refuse
+        let all_unreachable = self.peers.iter().all(|p| self.unreachable.contains(&p.id));
+        if all_unreachable
             && self.unreachable_since.is_some_and(|s| late(s, settings.unreachable_timeout))
         {
             let (after, last) = (settings.unreachable_timeout, self.last_failure.clone());
@@ -568,12 +569,12 @@ impl Driver {
             self.fail_all(&ClientError::TimedOut { after, last });
             self.leaderless_since = None;
         }
-        let patience = settings.silence_timeout.saturating_mul(1 << self.silences.min(10));
-        let patience = patience.min(settings.request_timeout);
+        let timeout = settings.silence_timeout.saturating_mul(1 << self.silences.min(10));
+        let timeout = timeout.min(settings.request_timeout);
         let heard = self.heard;
-        if self.pending.values().any(|p| p.sent.is_some_and(|s| late(s.max(heard), patience))) {
+        if self.pending.values().any(|p| p.sent.is_some_and(|s| late(s.max(heard), timeout))) {
             self.silences += 1;
-            self.retry(Setback::Unreachable, format!("timed out after {patience:?}"));
+            self.retry(RetryReason::Unreachable, format!("timed out after {timeout:?}"));
         }
         let expired: Vec<u64> = self
             .pending

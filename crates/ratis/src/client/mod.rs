@@ -12,7 +12,7 @@
 //! Start reading at [`RaftClient`]; the rules of retry are in `driver.rs`.
 
 mod driver;
-mod roll_call;
+mod liveness_probe;
 mod search;
 mod stream;
 
@@ -124,7 +124,7 @@ pub enum ClientError {
     },
     /// A server answered with an error that no retry cures.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The client was dropped.
     #[error("the client is closed")]
     Closed,

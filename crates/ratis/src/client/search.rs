@@ -14,7 +14,7 @@ const DOUBT: Duration = Duration::from_millis(500);
 
 /// Why a member is left, or asked again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Setback {
+pub(super) enum RetryReason {
     /// There is no connection to it.
     Unreachable,
     /// It does not lead, and names the member at this position, or none.
@@ -41,26 +41,26 @@ impl Search {
     pub fn next(
         &mut self,
         (asked, members): (usize, usize),
-        setback: Setback,
+        retry_reason: RetryReason,
         settings: &ClientSettings,
         now: Instant,
     ) -> (usize, Duration) {
         let pause = (now - self.began) / PAUSE_DIVISOR;
         let pause = pause.max(settings.retry_pause_min).min(settings.retry_pause_max);
-        if setback == Setback::Unreachable {
+        if retry_reason == RetryReason::Unreachable {
             self.unreachable = Some((asked, now));
         }
         let doubted = self.unreachable.filter(|(_, at)| now - *at < DOUBT).map(|(who, _)| who);
-        match setback {
-            Setback::NotReady => (asked, pause),
-            Setback::NotLeader(Some(named)) if named == asked || Some(named) == doubted => {
+        match retry_reason {
+            RetryReason::NotReady => (asked, pause),
+            RetryReason::NotLeader(Some(named)) if named == asked || Some(named) == doubted => {
                 (asked, pause)
             }
-            Setback::NotLeader(Some(named)) => {
+            RetryReason::NotLeader(Some(named)) => {
                 let is_first = !std::mem::replace(&mut self.was_redirected, true);
                 (named, if is_first { Duration::ZERO } else { pause })
             }
-            Setback::Unreachable | Setback::NotLeader(None) => {
+            RetryReason::Unreachable | RetryReason::NotLeader(None) => {
                 let mut others = (1..=members).map(|step| (asked + step) % members);
                 (others.find(|other| Some(*other) != doubted).unwrap_or(asked), pause)
             }
@@ -73,11 +73,11 @@ mod tests {
     use super::*;
 
     /// When a client that asks the first of three members finds who says nothing against it, and with how many requests.
-    fn search(answer: impl Fn(usize, u128) -> Option<Setback>) -> (u128, u32) {
+    fn search(answer: impl Fn(usize, u128) -> Option<RetryReason>) -> (u128, u32) {
         let (began, settings) = (Instant::now(), ClientSettings::default());
         let (mut search, mut now, mut asked, mut requests) = (Search::new(began), began, 0, 1);
-        while let Some(setback) = answer(asked, (now - began).as_millis()) {
-            let (next, pause) = search.next((asked, 3), setback, &settings, now);
+        while let Some(retry_reason) = answer(asked, (now - began).as_millis()) {
+            let (next, pause) = search.next((asked, 3), retry_reason, &settings, now);
             (asked, now, requests) = (next, now + pause, requests + 1);
         }
         ((now - began).as_millis(), requests)
@@ -88,9 +88,9 @@ mod tests {
         for (elected, successor) in (50..450).flat_map(|elected| [(elected, 1), (elected, 2)]) {
             for names_the_dead in [true, false] {
                 let (found, _) = search(|asked, now| match asked {
-                    0 => Some(Setback::Unreachable),
-                    _ if now < elected => Some(Setback::NotLeader(names_the_dead.then_some(0))),
-                    _ => (asked != successor).then_some(Setback::NotLeader(Some(successor))),
+                    0 => Some(RetryReason::Unreachable),
+                    _ if now < elected => Some(RetryReason::NotLeader(names_the_dead.then_some(0))),
+                    _ => (asked != successor).then_some(RetryReason::NotLeader(Some(successor))),
                 });
                 assert!(found <= elected + (elected / 4).max(20), "{elected}: {found}");
             }
@@ -100,8 +100,8 @@ mod tests {
     #[test]
     fn a_leader_that_was_out_of_reach_for_a_moment_is_found_again() {
         let (found, _) = search(|asked, now| match asked {
-            0 => (now < 100).then_some(Setback::Unreachable),
-            _ => Some(Setback::NotLeader(Some(0))),
+            0 => (now < 100).then_some(RetryReason::Unreachable),
+            _ => Some(RetryReason::NotLeader(Some(0))),
         });
         assert!(found < 700, "{found}");
     }
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn members_that_name_each_other_are_asked_ever_less_often() {
         let (_, requests) =
-            search(|asked, now| (now < 10_000).then_some(Setback::NotLeader(Some(1 - asked))));
+            search(|asked, now| (now < 10_000).then_some(RetryReason::NotLeader(Some(1 - asked))));
         assert!(requests < 35, "{requests}");
     }
 }

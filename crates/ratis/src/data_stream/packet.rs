@@ -24,7 +24,7 @@ use crate::{Exception, ids};
 pub const DATA_BYTES_MAX: u32 = 32 << 20;
 /// A header, or a refusal with the stack of a Java server, in bytes.
 const MESSAGE_BYTES_MAX: u64 = 256 << 10;
-const REFUSAL: &str = "org.apache.ratis.protocol.exceptions.DataStreamException";
+const STREAM_EXCEPTION: &str = "org.apache.ratis.protocol.exceptions.DataStreamException";
 
 /// A part of a stream.
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ pub async fn read_header(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Head
 
 /// The answer to a packet: how many bytes were written, or why not.
 pub(super) fn answer(packet: &Header, server: &Bytes, outcome: Result<u64, Exception>) -> Vec<u8> {
-    let refusal = outcome.as_ref().err().map(|exception| RaftClientReplyProto {
+    let rejection = outcome.as_ref().err().map(|exception| RaftClientReplyProto {
         rpc_reply: Some(RaftRpcReplyProto {
             requestor_id: packet.client_id.clone(),
             reply_id: server.clone(),
@@ -97,13 +97,13 @@ pub(super) fn answer(packet: &Header, server: &Bytes, outcome: Result<u64, Excep
             success: false,
         }),
         exception_details: Some(ExceptionDetails::DataStreamException(ThrowableProto {
-            class_name: REFUSAL.to_owned(),
+            class_name: STREAM_EXCEPTION.to_owned(),
             error_message: exception.to_string(),
             ..Default::default()
         })),
         ..Default::default()
     });
-    let data = refusal.map(|refusal| refusal.encode_to_vec()).unwrap_or_default();
+    let data = rejection.map(|rejection| rejection.encode_to_vec()).unwrap_or_default();
     let header = DataStreamReplyHeaderProto {
         packet_header: Some(Header {
             data_length: data.len() as u64,

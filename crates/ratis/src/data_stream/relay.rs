@@ -91,10 +91,10 @@ pub(super) fn successors<'a>(
     let route =
         table.routes.iter().find(|route| route.peer_id.as_ref().is_some_and(|peer| peer.id == own));
     let named = route.map(|route| route.successors.as_slice()).unwrap_or_default();
-    if let Some(stranger) =
+    if let Some(unknown_peer) =
         named.iter().find(|peer| others.clone().all(|member| member.id != peer.id))
     {
-        let name = ids::peer_text(&stranger.id);
+        let name = ids::peer_text(&unknown_peer.id);
         return Err(Exception::illegal_argument(format!("{name} is not a peer in the group")));
     }
     Ok(others.filter(|member| named.iter().any(|peer| peer.id == member.id)).collect())

@@ -132,7 +132,7 @@ impl Connection {
                     streams.insert(id, stream);
                     tasks.spawn(self.clone().run(claim, queued, packets));
                 }
-                Err(refusal) => self.answer(&header, Err(refusal)).await,
+                Err(rejection) => self.answer(&header, Err(rejection)).await,
             }
         }
     }

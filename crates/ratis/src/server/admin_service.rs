@@ -63,8 +63,8 @@ fn header_of(header: Option<RaftRpcRequestProto>) -> Result<(RaftRpcRequestProto
     match ids::group_of(Some(&header)) {
         Some(group) => Ok((header, group)),
         None => {
-            let refusal = Exception::illegal_argument("the request has no group id");
-            Err(refusal.to_status(Some(header.call_id)))
+            let rejection = Exception::illegal_argument("the request has no group id");
+            Err(rejection.to_status(Some(header.call_id)))
         }
     }
 }

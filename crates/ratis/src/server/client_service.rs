@@ -110,9 +110,9 @@ fn ordered<H: ClientHandler>(
     let in_order = requests
         .scan(Ordered::default(), |ordered, item| future::ready(Some(ordered.receive(item))))
         .flat_map(stream::iter);
-    let mut refused = None;
+    let mut rejected = None;
     in_order
-        .map(move |item| serve(&*handler, item, Some(&mut refused)))
+        .map(move |item| serve(&*handler, item, Some(&mut rejected)))
         .buffered(STREAM_IN_FLIGHT_MAX)
 }
 
@@ -157,30 +157,30 @@ impl Ordered {
     }
 }
 
-/// Submits at once; the future only waits for the answer. `refused` is why an earlier request of an
+/// Submits at once; the future only waits for the answer. `rejected` is why an earlier request of an
 /// ordered stream was not queued, until the client starts anew.
 fn serve<H: ClientHandler>(
     handler: &H,
     item: Incoming,
-    mut refused: Option<&mut Option<Exception>>,
+    mut rejected: Option<&mut Option<Exception>>,
 ) -> impl Future<Output = Result<RaftClientReplyProto, Status>> + Send + use<H> {
     let mut request = match item {
         Ok(request) => request,
         Err(status) => return Either::Left(future::ready(Err(status))),
     };
     let Some(header) = &mut request.rpc_request else {
-        let refusal = Exception::illegal_argument("the request has no header").to_status(None);
-        return Either::Left(future::ready(Err(refusal)));
+        let rejection = Exception::illegal_argument("the request has no header").to_status(None);
+        return Either::Left(future::ready(Err(rejection)));
     };
     let replied_call_ids = std::mem::take(&mut header.replied_call_ids);
     let for_reply = header.clone();
     header.replied_call_ids = replied_call_ids;
     let server = handler.server_id();
-    if let Some(refused) = &mut refused {
+    if let Some(rejected) = &mut rejected {
         if header.sliding_window_entry.is_some_and(|entry| entry.is_first) {
-            **refused = None;
+            **rejected = None;
         }
-        if let Some(exception) = refused.as_ref() {
+        if let Some(exception) = rejected.as_ref() {
             let reply = reply(&for_reply, &server, Err(exception.clone()));
             return Either::Left(future::ready(reply));
         }
@@ -188,8 +188,8 @@ fn serve<H: ClientHandler>(
     match handler.submit(request) {
         Ok(answer) => Either::Right(async move { reply(&for_reply, &server, answer.await) }),
         Err(exception) => {
-            if let Some(refused) = refused {
-                *refused = Some(exception.clone());
+            if let Some(rejected) = rejected {
+                *rejected = Some(exception.clone());
             }
             Either::Left(future::ready(reply(&for_reply, &server, Err(exception))))
         }

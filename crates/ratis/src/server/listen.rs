@@ -20,7 +20,7 @@ use crate::channel::{
 };
 use crate::server::admin_service::{AdminHandler, AdminService};
 use crate::server::client_service::{ClientHandler, ClientService};
-use crate::server::peer_service::{PeerDoor, PeerHandler, PeerService};
+use crate::server::peer_service::{PeerHandler, PeerRouter, PeerService};
 
 /// Streams of a connection. Every group keeps two open to each of its peers.
 const STREAMS_MAX: u32 = 100_000;
@@ -101,7 +101,7 @@ impl Services {
             message_bytes_max: largest,
         };
         let rest = PeerService { handler: handler.clone(), stop: stop.clone() };
-        let peer_service = PeerDoor {
+        let peer_service = PeerRouter {
             rest: RaftServerProtocolServiceServer::new(rest)
                 .max_decoding_message_size(largest)
                 .max_encoding_message_size(usize::MAX),

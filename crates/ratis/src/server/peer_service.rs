@@ -115,7 +115,7 @@ impl<H: PeerHandler> RaftServerProtocolService for PeerService<H> {
         reply.map(Response::new).map_err(|e| e.to_status(None))
     }
 
-    /// [`PeerDoor`] takes these.
+    /// [`PeerRouter`] takes these.
     async fn append_entries(
         &self,
         _: Request<Streaming<AppendEntriesRequestProto>>,
@@ -151,7 +151,7 @@ impl<H: PeerHandler> RaftServerProtocolService for PeerService<H> {
 
 /// The service as it is entered: append streams are read in our own way (see [`crate::frames`]), all
 /// else goes to the generated one.
-pub(crate) struct PeerDoor<H: PeerHandler> {
+pub(crate) struct PeerRouter<H: PeerHandler> {
     pub rest: RaftServerProtocolServiceServer<PeerService<H>>,
     pub handler: Arc<H>,
     pub stop: CancellationToken,
@@ -159,7 +159,7 @@ pub(crate) struct PeerDoor<H: PeerHandler> {
     pub cluster: Option<Addressee>,
 }
 
-impl<H: PeerHandler> Clone for PeerDoor<H> {
+impl<H: PeerHandler> Clone for PeerRouter<H> {
     fn clone(&self) -> Self {
         Self {
             rest: self.rest.clone(),
@@ -171,11 +171,11 @@ impl<H: PeerHandler> Clone for PeerDoor<H> {
     }
 }
 
-impl<H: PeerHandler> NamedService for PeerDoor<H> {
+impl<H: PeerHandler> NamedService for PeerRouter<H> {
     const NAME: &'static str = SERVICE_NAME;
 }
 
-impl<H: PeerHandler> Service<http::Request<Body>> for PeerDoor<H> {
+impl<H: PeerHandler> Service<http::Request<Body>> for PeerRouter<H> {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Answered>;

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_is_dropped_and_a_new_first_starts_anew() {
+    fn a_repetition_is_dropped_and_a_new_first_starts_again() {
         let mut window = SlidingWindow::default();
         assert_eq!(window.receive(7, true, 1), Ok(vec![1]));
         assert_eq!(window.receive(7, false, 1), Ok(vec![]));

@@ -13,7 +13,7 @@ const NUMBER: &str = "integer";
 const TEXT: &str = "string";
 const FLAG: &str = "boolean";
 
-pub struct Call {
+pub struct Endpoint {
     pub path: &'static str,
     pub scope: Scope,
     pub handler: MethodRouter<Arc<Cluster>>,
@@ -24,7 +24,7 @@ pub struct Call {
     pub shape: Value,
 }
 
-pub fn all() -> Vec<Call> {
+pub fn all() -> Vec<Endpoint> {
     [of_cluster(), of_containers(), of_namespace(), of_keys()].into_iter().flatten().collect()
 }
 
@@ -33,11 +33,11 @@ fn call(
     (scope, handler): (Scope, MethodRouter<Arc<Cluster>>),
     summary: &'static str,
     shape: Value,
-) -> Call {
-    Call { path, scope, handler, summary, parameters, shape }
+) -> Endpoint {
+    Endpoint { path, scope, handler, summary, parameters, shape }
 }
 
-fn of_cluster() -> Vec<Call> {
+fn of_cluster() -> Vec<Endpoint> {
     let storage = json!({
         "capacity used remaining committed minimumFreeSpace reserved": NUMBER,
         "filesystemCapacity filesystemUsed filesystemAvailable": NUMBER,
@@ -100,7 +100,7 @@ fn of_cluster() -> Vec<Call> {
     ]
 }
 
-fn of_containers() -> Vec<Call> {
+fn of_containers() -> Vec<Endpoint> {
     let replicas = json!([{ "containerId lastBcsId dataChecksum": NUMBER, "datanodeUuid datanodeHost state": TEXT }]);
     let container = json!({
         "containerID expectedReplicaCount actualReplicaCount replicaDeltaCount keys": NUMBER,
@@ -172,7 +172,7 @@ fn replication() -> Value {
     json!({ "replicationType replicationFactor codec": TEXT, "requiredNodes minimumNodes data parity ecChunkSize": NUMBER })
 }
 
-fn of_namespace() -> Vec<Call> {
+fn of_namespace() -> Vec<Endpoint> {
     let object = json!({
         "name admin owner volume volumeName bucketName keyName storageType sourceVolume sourceBucket bucketLayout": TEXT,
         "quotaInBytes quotaInNamespace usedNamespace usedBytes snapshotUsedBytes dataSize creationTime modificationTime": NUMBER,
@@ -236,7 +236,7 @@ fn of_namespace() -> Vec<Call> {
     ]
 }
 
-fn of_keys() -> Vec<Call> {
+fn of_keys() -> Vec<Endpoint> {
     let keys = json!([{
         "key path volumeName bucketName keyName": TEXT,
         "size replicatedSize creationTime modificationTime": NUMBER,

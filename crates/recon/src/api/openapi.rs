@@ -3,9 +3,9 @@
 use serde_json::{Map, Value, json};
 
 use super::BASE;
-use super::calls::Call;
+use super::calls::Endpoint;
 
-pub fn describe(calls: &[Call]) -> Value {
+pub fn describe(calls: &[Endpoint]) -> Value {
     let paths: Map<_, _> = calls
         .iter()
         .map(|call| (call.path.to_owned(), json!({ "get": operation(call) })))
@@ -18,7 +18,7 @@ pub fn describe(calls: &[Call]) -> Value {
     })
 }
 
-fn operation(call: &Call) -> Value {
+fn operation(call: &Endpoint) -> Value {
     let parameters = call.parameters.split_whitespace().map(|parameter| {
         let (name, kind) = parameter.split_once(':').unwrap_or((parameter, "string"));
         let (name, is_required) = name.strip_suffix('!').map_or((name, false), |name| (name, true));
@@ -42,7 +42,7 @@ fn operation(call: &Call) -> Value {
     })
 }
 
-/// See [`Call::shape`]. What is unknown or does not apply is null.
+/// See [`Endpoint::shape`]. What is unknown or does not apply is null.
 fn schema(shape: &Value) -> Value {
     match shape {
         Value::Array(items) => {

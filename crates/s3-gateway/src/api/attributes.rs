@@ -45,8 +45,8 @@ impl Service {
         let client = self.client(&request)?.for_extent(Extent::Nothing);
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
         let input = request.input;
-        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
-        let (version, parts) = self.find_version(&client, place, asked).await?;
+        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let (version, parts) = self.find_version(&client, object_path, asked).await?;
         let version_id = versions::shown(&version, asked);
         let object = self.object(version.key, parts, customer.as_ref()).await?;
         let (key, parts) = (object.key, object.parts);

@@ -10,7 +10,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::api::configuration;
 use crate::api::lock;
 use crate::authz::acl;
-use crate::authz::admission::{ACL, Openness};
+use crate::authz::admission::{ACL, BucketAccess};
 use crate::http::errors;
 use crate::service::{Service, owner, time};
 
@@ -89,7 +89,7 @@ impl Service {
             .map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
         let mut metadata = configuration::of_new_bucket(&request)?;
         metadata.extend(acl::of_new_bucket(&request.headers)?);
-        Openness::of(&metadata)?.check_new()?;
+        BucketAccess::of(&metadata)?.check_new()?;
         let has_locks = request.input.object_lock_enabled_for_bucket == Some(true);
         if has_locks {
             metadata.extend(lock::of_new_bucket());

@@ -264,8 +264,8 @@ impl Service {
         }
         let input = &request.input;
         let (if_match, if_none_match) = (input.if_match.clone(), input.if_none_match.clone());
-        let place = (&*input.bucket, &*input.key);
-        let condition = self.write_condition(&client, place, if_match, if_none_match).await?;
+        let object_path = (&*input.bucket, &*input.key);
+        let condition = self.write_condition(&client, object_path, if_match, if_none_match).await?;
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
         let (mut added, properties) = match self.uploaded_parts(&request, &client, upload).await? {
             Some(found) => self.verify_upload(&request, &named, found, customer.as_ref()).await?,

@@ -10,7 +10,7 @@ use s3s::xml::{Deserialize, Deserializer, Serialize, Serializer};
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::tags;
-use crate::authz::admission::{Openness, POLICY};
+use crate::authz::admission::{BucketAccess, POLICY};
 use crate::http::context::RequestContext;
 use crate::http::cors;
 use crate::http::errors;
@@ -148,7 +148,7 @@ impl Service {
             return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
         }
         let found = self.find_bucket(&request, bucket).await?;
-        Openness::of(&found.metadata)?.check_policy(&read)?;
+        BucketAccess::of(&found.metadata)?.check_policy(&read)?;
         if self.settings.knows_all_users {
             for user in s3_policy::named_users(&stored) {
                 if self.is_unknown_user(&user).await {
@@ -180,7 +180,7 @@ impl Service {
         request: S3Request<GetBucketPolicyStatusInput>,
     ) -> S3Result<S3Response<GetBucketPolicyStatusOutput>> {
         let found = self.find_bucket(&request, &request.input.bucket).await?;
-        let is_public = Some(Openness::of(&found.metadata)?.is_public());
+        let is_public = Some(BucketAccess::of(&found.metadata)?.is_public());
         let policy_status = Some(PolicyStatus { is_public });
         Ok(S3Response::new(GetBucketPolicyStatusOutput { policy_status }))
     }
@@ -298,7 +298,7 @@ impl Service {
         let text = to_text(&input.ownership_controls)?;
         let mut after = self.find_bucket(&request, &input.bucket).await?.metadata;
         after.insert(OWNERSHIP.to_owned(), text.clone());
-        Openness::of(&after)?.check_new()?;
+        BucketAccess::of(&after)?.check_new()?;
         self.configure(&request, &input.bucket, OWNERSHIP, text).await?;
         Ok(S3Response::new(PutBucketOwnershipControlsOutput::default()))
     }

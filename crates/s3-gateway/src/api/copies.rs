@@ -219,7 +219,7 @@ impl Service {
         let replication = self.replication_of(request, &input.bucket).await?;
         let if_match = in_header(headers, &IF_MATCH)?;
         let if_none_match = in_header(headers, &IF_NONE_MATCH)?;
-        let place = (&*input.bucket, &*input.key);
+        let object_path = (&*input.bucket, &*input.key);
         let size = secret.as_ref().map_or(source.size, |secret| secret.stored_size(source.size));
         Ok(Target {
             new: NewKey { size, metadata, replication, ..NewKey::default() },
@@ -227,7 +227,7 @@ impl Service {
             secret,
             customer: CustomerKey::of(headers, customer_keys::OWN)?,
             checksum: Wanted::of_request(headers)?.map(|wanted| wanted.name),
-            condition: self.write_condition(client, place, if_match, if_none_match).await?,
+            condition: self.write_condition(client, object_path, if_match, if_none_match).await?,
         })
     }
 
@@ -263,15 +263,16 @@ impl Service {
         }
         if self.is_directory_name(&client, &input.bucket, &input.key).await? {
             let Target { new, tags, condition, .. } = &target;
-            let place = (&*input.bucket, &*input.key);
-            let etag = Box::pin(self.put_directory(&client, place, new, tags, condition)).await?;
+            let object_path = (&*input.bucket, &*input.key);
+            let etag =
+                Box::pin(self.put_directory(&client, object_path, new, tags, condition)).await?;
             let summed = Summed { etag, checksums: Checksums::new() };
             return Ok(copy_response((summed, None), HeaderMap::new()));
         }
         let checksum = target.checksum.or_else(|| part_checksums::algorithm_of(&key.metadata));
         let sums = Sums::of(checksum.unwrap_or(checksums::DEFAULT));
         let blocks = &client.settings().blocks;
-        let share = self.room.for_copying(blocks, size).await?;
+        let share = self.budget.for_copying(blocks, size).await?;
         let reader = source.object.read(&source.client.verifying(), 0..size).await?;
         let Target { new, tags, condition, secret, .. } = target;
         let start = Instant::now();
@@ -280,7 +281,7 @@ impl Service {
         let writer = opened.await.map_err(errors::of)?;
         self.metrics.copies.metadata.took(start.elapsed());
         let (replication, length) = (writer.replication(), Some(size.cast_signed()));
-        let _share = self.room.for_replication(share, blocks, replication, length).await?;
+        let _share = self.budget.for_replication(share, blocks, replication, length).await?;
         let writer = self.object_writer(writer, sums, secret, 0)?;
         let bucket = self.bucket_of_request(&request, &input.bucket).await;
         let is_unversioned = bucket.is_ok_and(|bucket| !bucket.metadata.contains_key(VERSIONING));
@@ -320,12 +321,12 @@ impl Service {
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
         let length = range.end - range.start;
         let blocks = &client.settings().blocks;
-        let share = self.room.for_copying(blocks, length).await?;
+        let share = self.budget.for_copying(blocks, length).await?;
         let start = Instant::now();
         let writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
         self.metrics.copies.metadata.took(start.elapsed());
         let (replication, declared) = (writer.replication(), Some(length.cast_signed()));
-        let _share = self.room.for_replication(share, blocks, replication, declared).await?;
+        let _share = self.budget.for_replication(share, blocks, replication, declared).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let headers = source.headers(writer.upload_properties(), customer.as_ref());
         let wanted = Wanted::of_upload(writer.upload_properties());

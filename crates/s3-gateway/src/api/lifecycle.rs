@@ -156,15 +156,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_told_with_the_rule_that_wants_it() {
+    fn an_end_is_reported_with_the_rule_that_wants_it() {
         let rule =
             Rule { id: "old \"logs\"".into(), expires_after_days: Some(1), ..Rule::default() };
         let rules = Rules { rules: vec![rule], day: DAY };
         let metadata = BTreeMap::from([(PROPERTY.to_owned(), rules.to_text())]);
         let written = 1_700_000_000_000;
-        let told = expiration(&metadata, ("a", 1, &BTreeMap::new()), written).unwrap();
+        let reported = expiration(&metadata, ("a", 1, &BTreeMap::new()), written).unwrap();
         let end = "Thu, 16 Nov 2023 00:00:00 GMT";
-        assert_eq!(told, format!("expiry-date=\"{end}\", rule-id=\"old%20%22logs%22\""));
+        assert_eq!(reported, format!("expiry-date=\"{end}\", rule-id=\"old%20%22logs%22\""));
         assert_eq!(expiration(&BTreeMap::new(), ("a", 1, &BTreeMap::new()), written), None);
     }
 }

@@ -21,17 +21,17 @@ const ENABLED: &str = "Enabled";
 const RETENTION_DAYS_MAX: u32 = 36_500;
 const RETENTION_YEARS_MAX: u32 = 100;
 
-fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+fn s3_error(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
     S3Error::with_message(code, text.into())
 }
 
 fn malformed(text: &str) -> S3Error {
-    refusal(S3ErrorCode::MalformedXML, text)
+    s3_error(S3ErrorCode::MalformedXML, text)
 }
 
 fn parsed(date: &str) -> S3Result<DateTime<FixedOffset>> {
     DateTime::parse_from_rfc3339(date).map_err(|_| {
-        refusal(
+        s3_error(
             S3ErrorCode::InvalidArgument,
             format!("the retain-until date must be in ISO 8601 format, got {date:?}"),
         )
@@ -42,7 +42,7 @@ fn parsed(date: &str) -> S3Result<DateTime<FixedOffset>> {
 fn retention(mode: Mode, date: DateTime<FixedOffset>) -> S3Result<Retention> {
     if date < Utc::now() {
         let text = "the retain-until date must be in the future";
-        return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        return Err(s3_error(S3ErrorCode::InvalidArgument, text));
     }
     Ok(Retention::new(mode, date.timestamp_millis().cast_unsigned()))
 }
@@ -72,17 +72,17 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
         }
         (Some(None), Some(_)) => {
             let text = "x-amz-object-lock-mode must be GOVERNANCE or COMPLIANCE";
-            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+            return Err(s3_error(S3ErrorCode::InvalidArgument, text));
         }
         _ => {
             let text = "x-amz-object-lock-mode and x-amz-object-lock-retain-until-date must be sent together";
-            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+            return Err(s3_error(S3ErrorCode::InvalidArgument, text));
         }
     }
     if let Some(status) = header("legal-hold") {
         let Some((name, value)) = LegalHold::parse(status).map(LegalHold::property) else {
             let text = "the legal hold status must be ON or OFF";
-            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+            return Err(s3_error(S3ErrorCode::InvalidArgument, text));
         };
         properties.insert(name.to_owned(), value);
     }
@@ -122,7 +122,7 @@ fn default_retention(retention: &DefaultRetention) -> S3Result<(Mode, Period)> {
     let within = |name: &str, count: i32, max: u32| {
         u32::try_from(count).ok().filter(|count| (1..=max).contains(count)).ok_or_else(|| {
             let code = S3ErrorCode::Custom("InvalidRetentionPeriod".into());
-            let mut error = refusal(code, format!("{name} must be from 1 to {max}, got {count}"));
+            let mut error = s3_error(code, format!("{name} must be from 1 to {max}, got {count}"));
             error.set_status_code(http::StatusCode::BAD_REQUEST);
             error
         })
@@ -157,12 +157,12 @@ pub fn of_new_bucket() -> [(String, String); 2] {
 fn missing(is_found: bool, what: &str) -> S3Error {
     if is_found {
         let code = S3ErrorCode::Custom("NoSuchObjectLockConfiguration".into());
-        let mut error = refusal(code, format!("the object has no {what}"));
+        let mut error = s3_error(code, format!("the object has no {what}"));
         error.set_status_code(http::StatusCode::NOT_FOUND);
         error
     } else {
         let text = "Object Lock is not enabled on the bucket";
-        refusal(S3ErrorCode::InvalidRequest, text)
+        s3_error(S3ErrorCode::InvalidRequest, text)
     }
 }
 
@@ -196,7 +196,7 @@ impl Service {
         let bucket = self.find_bucket(&request, &input.bucket).await?;
         if bucket.metadata.get(VERSIONING).map(String::as_str) != Some(VERSIONS_ON) {
             let text = "Object Lock requires versioning to be enabled on the bucket";
-            return Err(refusal(S3ErrorCode::InvalidBucketState, text));
+            return Err(s3_error(S3ErrorCode::InvalidBucketState, text));
         }
         self.configure(&request, &input.bucket, OBJECT_LOCK, text).await?;
         Ok(S3Response::new(PutObjectLockConfigurationOutput::default()))
@@ -209,7 +209,7 @@ impl Service {
         let bucket = self.find_bucket(&request, &request.input.bucket).await?;
         let text = bucket.metadata.get(OBJECT_LOCK).ok_or_else(|| {
             let text = "Object Lock is not enabled on the bucket";
-            refusal(S3ErrorCode::ObjectLockConfigurationNotFoundError, text)
+            s3_error(S3ErrorCode::ObjectLockConfigurationNotFoundError, text)
         })?;
         let object_lock_configuration = Some(from_text(text));
         Ok(S3Response::new(GetObjectLockConfigurationOutput { object_lock_configuration }))
@@ -263,8 +263,8 @@ impl Service {
         };
         let properties = Retention::properties(new).map(|(name, value)| (name.to_owned(), value));
         let bypass = input.bypass_governance_retention == Some(true);
-        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
-        self.lock(&client, place, (BTreeMap::from(properties), bypass)).await?;
+        let object_path = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.lock(&client, object_path, (BTreeMap::from(properties), bypass)).await?;
         Ok(S3Response::new(PutObjectRetentionOutput::default()))
     }
 
@@ -273,8 +273,8 @@ impl Service {
         request: S3Request<GetObjectRetentionInput>,
     ) -> S3Result<S3Response<GetObjectRetentionOutput>> {
         let input = &request.input;
-        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
-        let (properties, can) = self.locked(&request, place).await?;
+        let object_path = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let (properties, can) = self.locked(&request, object_path).await?;
         let stored = lock_in(&properties).retention().ok_or_else(|| missing(can, "lock"))?;
         let until = retain_until_date(stored).unwrap_or_default();
         let until = Timestamp::parse(TimestampFormat::DateTime, &until);
@@ -296,8 +296,8 @@ impl Service {
         let (name, value) =
             status.ok_or_else(|| malformed("the legal hold status must be ON or OFF"))?.property();
         let properties = [(name.to_owned(), Some(value))];
-        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
-        self.lock(&client, place, (BTreeMap::from(properties), false)).await?;
+        let object_path = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        self.lock(&client, object_path, (BTreeMap::from(properties), false)).await?;
         Ok(S3Response::new(PutObjectLegalHoldOutput::default()))
     }
 
@@ -306,8 +306,8 @@ impl Service {
         request: S3Request<GetObjectLegalHoldInput>,
     ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
         let input = &request.input;
-        let place = (&*input.bucket, &*input.key, input.version_id.as_deref());
-        let (properties, can) = self.locked(&request, place).await?;
+        let object_path = (&*input.bucket, &*input.key, input.version_id.as_deref());
+        let (properties, can) = self.locked(&request, object_path).await?;
         let status = lock_in(&properties).legal_hold().ok_or_else(|| missing(can, "legal hold"))?;
         let legal_hold = ObjectLockLegalHold {
             status: Some(ObjectLockLegalHoldStatus::from_static(status.as_str())),
@@ -323,7 +323,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_told_as_it_was_asked_for() {
+    fn a_lock_is_reported_as_it_was_asked_for() {
         let asked = [
             ("x-amz-object-lock-mode", GOVERNANCE),
             ("x-amz-object-lock-retain-until-date", "2130-01-01T00:00:00.000Z"),

@@ -11,7 +11,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::http::operation::Operation;
 use crate::invocation::RequestHead;
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::service::Service;
 
 /// What a name stands for in a bucket with directories.
@@ -79,9 +79,10 @@ impl Service {
         &self,
         operation: Operation,
         request: &RequestHead,
-        place: Option<&Place>,
+        resource: Option<&Resource>,
     ) -> S3Result<()> {
-        let Some(Place { bucket, key }) = place.filter(|place| !place.key.is_empty()) else {
+        let Some(Resource { bucket, key }) = resource.filter(|resource| !resource.key.is_empty())
+        else {
             return Ok(());
         };
         let kind = PathKind::of(key);

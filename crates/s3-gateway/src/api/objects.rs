@@ -53,7 +53,7 @@ impl Service {
         self.open_object(&request, &request.input.bucket, &mut metadata).await?;
         self.lock_of(&request, &request.input.bucket, &mut metadata).await?;
         let secret = self.encrypt(&request, &request.input.bucket, &mut metadata).await?;
-        let (server_side_encryption, ssekms_key_id) = encryption::told(&metadata);
+        let (server_side_encryption, ssekms_key_id) = encryption::response_headers(&metadata);
         let bucket_key_enabled = encryption::bucket_key_enabled(&metadata);
         let new = NewKey {
             size: request.input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0),
@@ -63,20 +63,20 @@ impl Service {
         };
         let input = request.input;
         let tags = tags_of(input.tagging.as_deref())?;
-        let place = (&*input.bucket, &*input.key);
+        let object_path = (&*input.bucket, &*input.key);
         let condition =
-            self.write_condition(&client, place, input.if_match, input.if_none_match).await?;
+            self.write_condition(&client, object_path, input.if_match, input.if_none_match).await?;
         if self.is_directory_name(&client, &input.bucket, &input.key).await? {
             if new.size == 0 {
                 verify_empty(input.body, sums).await?;
             }
             let etag =
-                Box::pin(self.put_directory(&client, place, &new, &tags, &condition)).await?;
+                Box::pin(self.put_directory(&client, object_path, &new, &tags, &condition)).await?;
             let e_tag = Some(ETag::Strong(etag));
             return Ok(S3Response::new(PutObjectOutput { e_tag, ..PutObjectOutput::default() }));
         }
         let (blocks, length) = (&client.settings().blocks, input.content_length);
-        let share = self.room.for_writing(blocks, length).await?;
+        let share = self.budget.for_writing(blocks, length).await?;
         let object = (&*input.key, new.size, &tags);
         let expiration =
             self.expiration(&input.bucket, object, Utc::now().timestamp_millis()).await;
@@ -87,7 +87,8 @@ impl Service {
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
         let writer = opened.await.map_err(errors::of)?;
         self.metrics.puts.metadata.took(start.elapsed());
-        let _share = self.room.for_replication(share, blocks, writer.replication(), length).await?;
+        let _share =
+            self.budget.for_replication(share, blocks, writer.replication(), length).await?;
         let writer = self.object_writer(writer, sums, secret, 0)?;
         let (summed, version_id) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;

@@ -7,7 +7,7 @@ use om_proto::object::ETAG;
 use om_proto::s3::CHECKSUM;
 use om_proto::s3::{
     COMMIT_TIME, DELETE_MARKER, INITIATOR, LEGAL_HOLD, LOCK_MODE, LOCK_UNTIL, VERSION_ID,
-    VERSION_PLACE,
+    VERSION_POSITION,
 };
 use ozone_client::key::gdpr;
 use s3s::{S3Error, S3ErrorCode, S3Result};
@@ -41,7 +41,7 @@ const OWN_BYTES_MAX: usize = 2048;
 const INTERNAL: [&str; 5] = [ETAG, OBJECT_ACL, INITIATOR, "hsyncClientId", "leaseRecovery"];
 /// Properties of one version, which a copy does not have.
 pub const OF_VERSION: [&str; 7] =
-    [VERSION_ID, VERSION_PLACE, DELETE_MARKER, COMMIT_TIME, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
+    [VERSION_ID, VERSION_POSITION, DELETE_MARKER, COMMIT_TIME, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
 
 /// The properties that a request gives.
 ///
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_request_says_of_an_object_is_told_with_it() {
+    fn what_a_request_says_of_an_object_is_reported_with_it() {
         let mut request = HeaderMap::new();
         for (name, value) in [
             ("content-type", "text/plain"),
@@ -158,8 +158,8 @@ mod tests {
         assert_eq!(properties.len(), 3);
         properties.insert(ETAG.to_owned(), "e".to_owned());
         properties.insert("x-amz-checksum-crc32".to_owned(), "c".to_owned());
-        let told = headers(&properties, false);
-        assert_eq!((told.len(), told["content-type"].as_bytes()), (3, &b"text/plain"[..]));
+        let reported = headers(&properties, false);
+        assert_eq!((reported.len(), reported["content-type"].as_bytes()), (3, &b"text/plain"[..]));
         assert_eq!(headers(&properties, true)["x-amz-checksum-crc32"], "c");
         assert_eq!(headers(&BTreeMap::new(), false)["content-type"], "binary/octet-stream");
     }

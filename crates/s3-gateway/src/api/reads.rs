@@ -182,9 +182,9 @@ impl Service {
             self.client(&request)?.for_extent(extent(request.input.range, &request.headers));
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
         let input = request.input;
-        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
         let start = Instant::now();
-        let (version, parts) = self.find_version(&client, place, asked).await?;
+        let (version, parts) = self.find_version(&client, object_path, asked).await?;
         self.metrics.gets.metadata.took(start.elapsed());
         let version_id = versions::shown(&version, asked);
         check_part_number(&parts, input.part_number)?;
@@ -199,11 +199,11 @@ impl Service {
         let selected = Selection::new(&object, &request.headers, input.range, input.part_number)?;
         let headers = selected.headers(&object, input.checksum_mode.as_ref(), customer.as_ref());
         let summary = &object.key.summary;
-        let storage_class = storage::told(summary.replication);
+        let storage_class = storage::response_header(summary.replication);
         let (etag, modified) = (summary.etag.clone(), summary.modification_time);
         let expiration = self.expiration_of(&input.bucket, &input.key, &object).await;
         let mut reader = object.read(&client, selected.bytes.clone()).await?;
-        let share = self.room.for_reading(&client.settings().blocks, &mut reader.stored).await?;
+        let share = self.budget.for_reading(&client.settings().blocks, &mut reader.stored).await?;
         let output = GetObjectOutput {
             accept_ranges: Some("bytes".to_owned()),
             expiration,
@@ -228,8 +228,8 @@ impl Service {
         let client = self.client(&request)?.for_extent(Extent::Nothing);
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
         let input = request.input;
-        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
-        let (version, parts) = self.find_version(&client, place, asked).await?;
+        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let (version, parts) = self.find_version(&client, object_path, asked).await?;
         let version_id = versions::shown(&version, asked);
         check_part_number(&parts, input.part_number)?;
         let object = self.object(version.key, parts, customer.as_ref()).await?;
@@ -247,7 +247,7 @@ impl Service {
         let output = HeadObjectOutput {
             accept_ranges: Some("bytes".to_owned()),
             expiration,
-            storage_class: storage::told(summary.replication),
+            storage_class: storage::response_header(summary.replication),
             content_length: Some(selected.length()),
             content_range: selected.content_range,
             e_tag: summary.etag.map(ETag::Strong),

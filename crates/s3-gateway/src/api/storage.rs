@@ -87,7 +87,7 @@ pub fn class(replication: Option<ReplicationConfig>) -> &'static str {
 }
 
 /// The same in the head of an answer, which leaves the usual one out.
-pub fn told(replication: Option<ReplicationConfig>) -> Option<StorageClass> {
+pub fn response_header(replication: Option<ReplicationConfig>) -> Option<StorageClass> {
     let class = class(replication);
     (class != StorageClass::STANDARD).then(|| StorageClass::from_static(class))
 }

@@ -26,21 +26,21 @@ pub(crate) fn tags_of(header: Option<&str>) -> S3Result<BTreeMap<String, String>
 /// Tags make sense, and are not more than that.
 pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, String>> {
     let count = tags.len();
-    let refuse = |text: &str| Err(S3Error::with_message(S3ErrorCode::InvalidTag, text.to_owned()));
+    let reject = |text: &str| Err(S3Error::with_message(S3ErrorCode::InvalidTag, text.to_owned()));
     if count > most {
-        return refuse(&format!("at most {most} tags are allowed, got {count}"));
+        return reject(&format!("at most {most} tags are allowed, got {count}"));
     }
     let pairs =
         tags.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
     let tags: BTreeMap<String, String> = pairs.collect();
     if tags.len() < count {
-        return refuse("tag keys must be unique");
+        return reject("tag keys must be unique");
     }
     let fits = |(key, value): (&String, &String)| {
         !key.is_empty() && key.chars().count() <= 128 && value.chars().count() <= 256
     };
     if !tags.iter().all(fits) {
-        return refuse("a tag key must have 1 to 128 characters, and a tag value at most 256");
+        return reject("a tag key must have 1 to 128 characters, and a tag value at most 256");
     }
     let is_allowed = |letter: char| {
         letter.is_alphanumeric()
@@ -50,12 +50,12 @@ pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, 
     let mut texts = tags.keys().chain(tags.values());
     if let Some(text) = texts.find(|text| !text.chars().all(is_allowed)) {
         let text = errors::excerpt(text);
-        return refuse(&format!(
+        return reject(&format!(
             "a tag may contain only letters, digits, spaces and +-=._:/@, got {text}"
         ));
     }
     if tags.keys().any(|key| key.starts_with("aws:")) {
-        return refuse("the prefix aws: is reserved for system tags");
+        return reject("the prefix aws: is reserved for system tags");
     }
     Ok(tags)
 }

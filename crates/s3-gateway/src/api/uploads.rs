@@ -110,7 +110,7 @@ impl Service {
             self.check_versions(&client, &request.input.bucket).await?;
         }
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
-        let (server_side_encryption, ssekms_key_id) = encryption::told(&metadata);
+        let (server_side_encryption, ssekms_key_id) = encryption::response_headers(&metadata);
         let bucket_key_enabled = encryption::bucket_key_enabled(&metadata);
         let sum = Wanted::of_request(&request.headers)?;
         if let Some(sum) = sum {
@@ -158,11 +158,12 @@ impl Service {
         let size = input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0);
         let part = self.upload(&input.bucket, &input.key, &input.upload_id);
         let (blocks, length) = (&client.settings().blocks, input.content_length);
-        let share = self.room.for_writing(blocks, length).await?;
+        let share = self.budget.for_writing(blocks, length).await?;
         let start = Instant::now();
         let writer = client.create_part(part, number, size).await.map_err(errors::of)?;
         self.metrics.puts.metadata.took(start.elapsed());
-        let _share = self.room.for_replication(share, blocks, writer.replication(), length).await?;
+        let _share =
+            self.budget.for_replication(share, blocks, writer.replication(), length).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let (wanted, sent) = (
             Wanted::of_upload(writer.upload_properties()),
@@ -177,7 +178,8 @@ impl Service {
         if let Some(name) = checksum_of_part(wanted, customer.as_ref()) {
             sums.want(name);
         }
-        let (server_side_encryption, ssekms_key_id) = encryption::told(writer.upload_properties());
+        let (server_side_encryption, ssekms_key_id) =
+            encryption::response_headers(writer.upload_properties());
         let bucket_key_enabled = encryption::bucket_key_enabled(writer.upload_properties());
         let writer = self.object_writer(writer, sums, secret, number)?;
         let (mut summed, _) =

@@ -6,7 +6,7 @@
 use http::{HeaderMap, HeaderValue, StatusCode};
 use om_proto::Status;
 use om_proto::s3::{
-    NULL_VERSION, OBJECT_LOCK, VERSION_ID, VERSION_PLACE, VERSIONING, VERSIONS_SUSPENDED,
+    NULL_VERSION, OBJECT_LOCK, VERSION_ID, VERSION_POSITION, VERSIONING, VERSIONS_SUSPENDED,
 };
 use ozone_client::key::KeyPart;
 use ozone_client::key::versions::Version;
@@ -23,7 +23,7 @@ const MFA_DELETE: &str = "s3.mfa-delete";
 
 /// The version that an answer names: none where no versions are kept, unless it was asked for.
 pub(crate) fn shown(version: &Version, asked: Option<&str>) -> Option<String> {
-    let is_kept = [VERSION_ID, VERSION_PLACE];
+    let is_kept = [VERSION_ID, VERSION_POSITION];
     let is_kept = is_kept.iter().any(|name| version.key.metadata.contains_key(*name));
     (is_kept || asked.is_some()).then(|| version.id.clone())
 }
@@ -93,12 +93,12 @@ impl Service {
     pub(crate) async fn failed_change(
         &self,
         client: &OzoneClient,
-        place: (&str, &str),
+        object_path: (&str, &str),
         asked: Option<&str>,
         error: ClientError,
     ) -> S3Error {
         if error.status() == Some(Status::KeyNotFound)
-            && let Err(reason) = Box::pin(self.find_properties(client, place, asked)).await
+            && let Err(reason) = Box::pin(self.find_properties(client, object_path, asked)).await
             && *reason.code() != S3ErrorCode::AccessDenied
         {
             return reason;

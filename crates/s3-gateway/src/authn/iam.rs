@@ -20,7 +20,7 @@ use crate::authn::signing_keys::Keys;
 use crate::authz::condition_keys::context_of;
 use crate::http::context::RequestContext;
 use crate::http::errors;
-use s3_policy::{Question, Verdict};
+use s3_policy::{AccessRequest, Verdict};
 
 /// More than all policies of a user, as a form writes them.
 const BYTES_MAX: usize = 256 << 10;
@@ -32,20 +32,20 @@ const USERS: &str = "arn:aws:iam:::user/";
 const NAMESPACE: &str = "https://iam.amazonaws.com/doc/2010-05-08/";
 
 /// The fields of a call.
-pub type Call = BTreeMap<String, String>;
+pub type IamParameters = BTreeMap<String, String>;
 
-fn refusal(code: &'static str, status: StatusCode, text: impl Into<String>) -> S3Error {
+fn s3_error(code: &'static str, status: StatusCode, text: impl Into<String>) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), text.into());
     error.set_status_code(status);
     error
 }
 
 fn invalid(text: impl Into<String>) -> S3Error {
-    refusal("ValidationError", StatusCode::BAD_REQUEST, text)
+    s3_error("ValidationError", StatusCode::BAD_REQUEST, text)
 }
 
 fn missing(text: impl Into<String>) -> S3Error {
-    refusal("NoSuchEntity", StatusCode::NOT_FOUND, text)
+    s3_error("NoSuchEntity", StatusCode::NOT_FOUND, text)
 }
 
 /// Whether a request is no call of S3.
@@ -59,7 +59,7 @@ pub fn is_asked(parts: &Parts) -> bool {
 ///
 /// # Errors
 /// They are too long.
-pub async fn read(parts: &mut Parts, body: axum::body::Body) -> S3Result<Call> {
+pub async fn read(parts: &mut Parts, body: axum::body::Body) -> S3Result<IamParameters> {
     let body = Limited::new(body, BYTES_MAX).collect().await;
     let body = body.map_err(|error| invalid(format!("failed to parse the request: {error}")))?;
     let body = body.to_bytes();
@@ -75,10 +75,10 @@ fn of(error: ClientError, user: &str) -> S3Error {
         Some(Status::KeyNotFound) => missing(format!("{user} has no such policy")),
         Some(Status::PermissionDenied) => {
             let text = "access denied: this action requires an Ozone administrator or a user policy that allows it";
-            refusal("AccessDenied", StatusCode::FORBIDDEN, text)
+            s3_error("AccessDenied", StatusCode::FORBIDDEN, text)
         }
         Some(Status::InvalidRequest) => {
-            refusal("LimitExceeded", StatusCode::CONFLICT, error.to_string())
+            s3_error("LimitExceeded", StatusCode::CONFLICT, error.to_string())
         }
         _ => errors::of(error),
     }
@@ -96,7 +96,7 @@ fn client_of(
     let own = RequestContext::of(&parts.extensions).policies.clone().unwrap_or_default();
     let own_client = caller.client(client);
     let name = Some(own_client.user());
-    let question = Question {
+    let question = AccessRequest {
         action: &format!("iam:{action}"),
         resource: &format!("{USERS}{user}"),
         caller: name,
@@ -107,7 +107,7 @@ fn client_of(
         Verdict::Silent => Ok(own_client.clone()),
         Verdict::Deny => {
             let text = format!("a user policy denies iam:{action}");
-            Err(refusal("AccessDenied", StatusCode::FORBIDDEN, text))
+            Err(s3_error("AccessDenied", StatusCode::FORBIDDEN, text))
         }
     }
 }
@@ -121,7 +121,7 @@ fn tagged(name: &str, text: &str) -> String {
 ///
 /// # Errors
 /// Nobody signed it.
-pub fn who_asks(parts: &Parts, call: &Call) -> S3Result<Option<(String, String)>> {
+pub fn who_asks(parts: &Parts, call: &IamParameters) -> S3Result<Option<(String, String)>> {
     const ACTION: &str = "GetCallerIdentity";
     if call.get("Action").map(String::as_str) != Some(ACTION) {
         return Ok(None);
@@ -140,7 +140,7 @@ pub async fn answer(
     client: &OzoneClient,
     keys: &Keys,
     parts: &Parts,
-    call: Call,
+    call: IamParameters,
 ) -> S3Result<(String, String)> {
     let field = |name: &str| call.get(name).map(String::as_str).filter(|text| !text.is_empty());
     let needed = |name: &str| {
@@ -196,7 +196,7 @@ pub async fn answer(
 }
 
 /// Rejects what would limit a session if it were supported: ignoring it would give the session all the permissions of its user.
-fn check_session_limits(call: &Call) -> S3Result<()> {
+fn check_session_limits(call: &IamParameters) -> S3Result<()> {
     let arn = call.iter().find(|(name, _)| name.starts_with("PolicyArns."));
     if let Some((_, arn)) = arn {
         return Err(invalid(format!(
@@ -212,7 +212,7 @@ fn check_session_limits(call: &Call) -> S3Result<()> {
 /// The text to store of a user policy or session policy.
 fn validated(document: &str) -> S3Result<String> {
     s3_policy::validate_user_policy(document)
-        .map_err(|text| refusal("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text))
+        .map_err(|text| s3_error("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text))
 }
 
 /// A key with the rights of the caller, or fewer, for a while. There are no roles; their names are only told again.
@@ -228,7 +228,7 @@ async fn temporary_key<'a>(
         .filter(|_| own.is_some_and(|own| !own.is_session));
     let user = caller.map(|caller| &*caller.id).ok_or_else(|| {
         let text = "temporary credentials can be requested only with a long-term access key";
-        refusal("AccessDenied", StatusCode::FORBIDDEN, text)
+        s3_error("AccessDenied", StatusCode::FORBIDDEN, text)
     })?;
     let seconds = field("DurationSeconds").map_or(Some(3600), |text| text.parse().ok());
     let seconds = seconds.filter(|seconds| SECONDS.contains(seconds)).ok_or_else(|| {

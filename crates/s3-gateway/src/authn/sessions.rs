@@ -31,7 +31,7 @@ pub struct Session {
     pub number: String,
 }
 
-fn refusal(code: S3ErrorCode, text: &str) -> S3Error {
+fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
     S3Error::with_message(code, text.to_owned())
 }
 
@@ -50,14 +50,14 @@ impl Session {
         let read: Option<Self> = read.and_then(|text| serde_json::from_slice(&text).ok());
         let session = read.filter(|session| session.user == user);
         let wrong = || {
-            refusal(
+            s3_error(
                 S3ErrorCode::InvalidToken,
                 "the session token does not belong to this access key",
             )
         };
         let session = session.ok_or_else(wrong)?;
         if session.until <= now.timestamp() {
-            return Err(refusal(
+            return Err(s3_error(
                 S3ErrorCode::ExpiredToken,
                 "the temporary credentials have expired",
             ));

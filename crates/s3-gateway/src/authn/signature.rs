@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 
 use crate::authn::caller::{INCOMPLETE_QUERY, MALFORMED_CREDENTIAL, malformed_query, scope};
 use crate::http::query;
-use crate::place::Place;
+use crate::resource::Resource;
 
 /// What AWS leaves as it is in names and values of a query.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -130,7 +130,7 @@ pub struct Signed {
     pub payload: Option<String>,
 }
 
-fn refusal(code: S3ErrorCode, text: &str) -> S3Error {
+fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
     S3Error::with_message(code, text.to_owned())
 }
 
@@ -177,7 +177,7 @@ fn text_of(parts: &Parts, time: &str, scope: &Scope, names: &str, payload: &str)
 fn time_of(headers: &HeaderMap) -> S3Result<String> {
     let given = header(headers, "x-amz-date").or_else(|| header(headers, "date"));
     let given = given.ok_or_else(|| {
-        refusal(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
+        s3_error(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
     })?;
     let time = DateTime::parse_from_rfc2822(given).map(|time| time.to_utc());
     Ok(time.map_or_else(|_| given.to_owned(), |time| time.format(TIME).to_string()))
@@ -186,11 +186,11 @@ fn time_of(headers: &HeaderMap) -> S3Result<String> {
 fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
     let signed = NaiveDateTime::parse_from_str(time, TIME);
     let signed = signed.map_err(|_| {
-        refusal(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
+        s3_error(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
     })?;
     if (signed.and_utc() - now).abs() > TimeDelta::minutes(SKEW_MINUTES) {
         let text = "the clock skew between client and gateway exceeds 15 minutes";
-        return Err(refusal(S3ErrorCode::RequestTimeTooSkewed, text));
+        return Err(s3_error(S3ErrorCode::RequestTimeTooSkewed, text));
     }
     Ok(())
 }
@@ -203,7 +203,7 @@ fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
         .filter(|name| name.starts_with("x-amz-") && *name != "x-amz-content-sha256");
     match own.find(|name| !names.split(';').any(|signed| signed.eq_ignore_ascii_case(name))) {
         Some(name) => {
-            Err(refusal(S3ErrorCode::AccessDenied, &format!("the header {name} is not signed")))
+            Err(s3_error(S3ErrorCode::AccessDenied, &format!("the header {name} is not signed")))
         }
         None => Ok(()),
     }
@@ -211,7 +211,7 @@ fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
 
 fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Result<Signed> {
     let malformed = || {
-        refusal(
+        s3_error(
             S3ErrorCode::AuthorizationHeaderMalformed,
             "Credential, SignedHeaders and Signature are required",
         )
@@ -238,7 +238,7 @@ fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Re
     check_clock(&time, now)?;
     scope_of_key
         .validate(&time)
-        .map_err(|text| refusal(S3ErrorCode::AuthorizationHeaderMalformed, text))?;
+        .map_err(|text| s3_error(S3ErrorCode::AuthorizationHeaderMalformed, text))?;
     check_all_signed(&parts.headers, names)?;
     let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
     let text = text_of(parts, &time, &scope_of_key, names, payload);
@@ -327,8 +327,8 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
 /// The signature makes no sense, or is too old.
 pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Option<Signed>> {
     // The bucket of a host belongs to what version 2 signs.
-    let bucket = Place::is_in_host(&parts.headers, domains)
-        .then(|| Place::of(&parts.uri, &parts.headers, domains).bucket);
+    let bucket = Resource::is_in_host(&parts.headers, domains)
+        .then(|| Resource::of(&parts.uri, &parts.headers, domains).bucket);
     let path = match bucket {
         Some(bucket) => format!("/{bucket}{}", parts.uri.path()),
         None => parts.uri.path().to_owned(),

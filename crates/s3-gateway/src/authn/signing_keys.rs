@@ -150,9 +150,9 @@ impl Keys {
         scope: &Scope,
     ) -> S3Result<(SigningKey, OwnPolicies)> {
         let name = token.map_or_else(|| id.to_owned(), |token| format!("{id}\0{token}"));
-        let place = (name, scope.clone());
+        let cache_key = (name, scope.clone());
         let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((since, key, policies)) = known().get(&place)
+        if let Some((since, key, policies)) = known().get(&cache_key)
             && since.elapsed() < KEPT
         {
             return Ok((key.clone(), policies.clone()));
@@ -168,7 +168,7 @@ impl Keys {
         if known.len() >= KEPT_MAX {
             known.clear();
         }
-        known.insert(place, (Instant::now(), key.clone(), policies.clone()));
+        known.insert(cache_key, (Instant::now(), key.clone(), policies.clone()));
         Ok((key, policies))
     }
 

@@ -8,7 +8,7 @@ use ozone_client::s3_secret::SignFor;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
-use crate::authz::admission::{self, OBJECT_ACL, Openness};
+use crate::authz::admission::{self, BucketAccess, OBJECT_ACL};
 use crate::authz::grants::{self, Headers, Owners};
 use crate::http::errors;
 use crate::service::{Service, owner};
@@ -53,7 +53,7 @@ impl Service {
     ) -> S3Result<()> {
         let Some(acl) = of_request(&request.headers, None)? else { return Ok(()) };
         let found = self.bucket_of_request(request, bucket).await?;
-        Openness::of(&found.metadata)?.check_acl(&acl)?;
+        BucketAccess::of(&found.metadata)?.check_acl(&acl)?;
         if acl != "private" {
             properties.insert(OBJECT_ACL.to_owned(), acl);
         }
@@ -88,10 +88,10 @@ impl Service {
     ) -> S3Result<S3Response<GetBucketAclOutput>> {
         let bucket = self.find_bucket(&request, &request.input.bucket).await?;
         let name = bucket.owner.as_deref().unwrap_or_default();
-        let openness = Openness::of(&bucket.metadata)?;
+        let openness = BucketAccess::of(&bucket.metadata)?;
         let grants = grants::of_text(openness.acl(), Owners { owner: name, bucket_owner: name })?;
         Ok(S3Response::new(GetBucketAclOutput {
-            grants: Some(grants::told(grants)),
+            grants: Some(grants::in_response_order(grants)),
             owner: Some(owner(name)),
         }))
     }
@@ -105,7 +105,7 @@ impl Service {
         let acl = acl.ok_or_else(no_acl)?;
         self.check_users(&acl).await?;
         let bucket = self.find_bucket(&request, &input.bucket).await?;
-        let openness = Openness::of(&bucket.metadata)?;
+        let openness = BucketAccess::of(&bucket.metadata)?;
         openness.check_acl(&acl)?;
         if acl != openness.acl() {
             self.configure(&request, &input.bucket, admission::ACL, acl).await?;
@@ -119,15 +119,15 @@ impl Service {
     ) -> S3Result<S3Response<GetObjectAclOutput>> {
         let client = self.client(&request)?;
         let input = &request.input;
-        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
-        let key = self.find_version(&client, place, asked).await?.0.key;
+        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let key = self.find_version(&client, object_path, asked).await?.0.key;
         let bucket = self.find_bucket(&request, &input.bucket).await?;
         let bucket_owner = bucket.owner.as_deref().unwrap_or_default();
         let name = key.summary.owner.as_deref().unwrap_or(bucket_owner);
         let acl = key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
         let grants = grants::of_text(acl, Owners { owner: name, bucket_owner })?;
         Ok(S3Response::new(GetObjectAclOutput {
-            grants: Some(grants::told(grants)),
+            grants: Some(grants::in_response_order(grants)),
             owner: Some(owner(name)),
             ..GetObjectAclOutput::default()
         }))
@@ -142,20 +142,22 @@ impl Service {
         let acl = of_request(&request.headers, input.access_control_policy.as_ref())?;
         let acl = acl.ok_or_else(no_acl)?;
         self.check_users(&acl).await?;
-        let (place, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
-        let key = self.find_version(&client, place, asked).await?.0.key;
+        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
+        let key = self.find_version(&client, object_path, asked).await?.0.key;
         let bucket = self.find_bucket(&request, &input.bucket).await?;
-        Openness::of(&bucket.metadata)?.check_acl(&acl)?;
+        BucketAccess::of(&bucket.metadata)?.check_acl(&acl)?;
         let is_new = acl != *key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
         // Setting the same ACL again also works where none can be stored, but takes the same right.
-        if is_new || self.settings.ozone_acls && client.knows_versions(self.volume(), place.0).await
+        if is_new
+            || self.settings.ozone_acls && client.knows_versions(self.volume(), object_path.0).await
         {
             // A private object has no ACL property, however it became private.
             let stored = Some(acl).filter(|acl| acl != "private");
             let properties = BTreeMap::from([(OBJECT_ACL.to_owned(), stored)]);
             let changes = Changes { properties, ..Changes::default() };
             let id = asked.unwrap_or_default();
-            let set = client.change_key(self.volume(), place.0, place.1, id, changes).await;
+            let set =
+                client.change_key(self.volume(), object_path.0, object_path.1, id, changes).await;
             if let Some(error) = set.err().map(errors::of)
                 && (is_new || *error.code() == S3ErrorCode::AccessDenied)
             {

@@ -23,14 +23,14 @@ use crate::api::configuration::tags_of_new_bucket;
 use crate::api::deletion::BatchAccess;
 use crate::authn::caller::Caller;
 use crate::authz::actions::{self, Required};
-pub use crate::authz::bucket_access::Openness;
+pub use crate::authz::bucket_access::BucketAccess;
 use crate::authz::condition_keys::{REQUEST_TAG_KEYS, context_of, set_request_tags, with_body};
 use crate::authz::decision::{Access, Requester, access_denied, is_absent};
 use crate::authz::target::Target;
 use crate::http::context::RequestContext;
 use crate::http::operation::Operation;
 use crate::invocation::{Input, RequestHead};
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::service::Service;
 
 /// In whose name an authorized request runs. The requester's wins: the owner's would carry the whole request past Ozone's ACLs,
@@ -77,12 +77,12 @@ impl Service {
         operation: Operation,
         request: &mut RequestHead,
         input: &Input,
-        places: &[Place],
+        resources: &[Resource],
     ) -> S3Result<()> {
-        if let (Some(expected), Some(place)) =
-            (request.headers.remove("x-amz-expected-bucket-owner"), places.first())
+        if let (Some(expected), Some(resource)) =
+            (request.headers.remove("x-amz-expected-bucket-owner"), resources.first())
         {
-            self.expect_owner(&place.bucket, expected.as_bytes()).await?;
+            self.expect_owner(&resource.bucket, expected.as_bytes()).await?;
         }
         if RequestContext::of(&request.extensions).caller.is_none() {
             check_anonymous(&request.uri)?;
@@ -91,7 +91,7 @@ impl Service {
         }
         let requester = self.requester(RequestContext::of(&request.extensions));
         let action = actions::of_operation(operation);
-        let Some(first) = places.first() else {
+        let Some(first) = resources.first() else {
             return Box::pin(
                 self.admit_without_bucket(operation, action, request, input, &requester),
             )
@@ -101,7 +101,8 @@ impl Service {
         if requester.is_unrestricted(&target) {
             return Ok(());
         }
-        let admitted = self.admit_places(operation, request, input, places, &requester, &target);
+        let admitted =
+            self.admit_resources(operation, request, input, resources, &requester, &target);
         let run_as = Box::pin(admitted).await?;
         let acl = request.headers.get("x-amz-acl").and_then(|acl| acl.to_str().ok());
         let takes = target.access.takes_ownership(acl.unwrap_or_default());
@@ -118,12 +119,12 @@ impl Service {
     }
 
     /// `None` if every key of a batch is denied.
-    async fn admit_places(
+    async fn admit_resources(
         &self,
         operation: Operation,
         request: &mut RequestHead,
         input: &Input,
-        places: &[Place],
+        resources: &[Resource],
         requester: &Requester,
         target: &Target,
     ) -> S3Result<Option<RunAs>> {
@@ -141,7 +142,7 @@ impl Service {
         let is_batch = input.is::<DeleteObjectsInput>();
 
         let (mut run_as, mut batch) = (None, BatchAccess::default());
-        for (at, place) in places.iter().enumerate() {
+        for (at, resource) in resources.iter().enumerate() {
             let context = with_body(context.clone(), input, at);
             let version = context.get("s3:versionid").and_then(|ids| ids.first());
             let version = version.filter(|_| actions::takes_version(action)).cloned();
@@ -150,7 +151,7 @@ impl Service {
                 version: version.as_deref(),
                 upload_id: upload_id.as_deref(),
                 creates,
-                ..Access::new(action, &place.key, context)
+                ..Access::new(action, &resource.key, context)
             };
             match self.admit_actions(requester, target, &required, access).await {
                 Ok(of_key) => {
@@ -210,7 +211,7 @@ impl Service {
         let target = match action {
             Action::ListAllMyBuckets => Target::named("*")?,
             _ => Target::named(
-                &Place::of(&request.uri, &request.headers, &self.settings.domains).bucket,
+                &Resource::of(&request.uri, &request.headers, &self.settings.domains).bucket,
             )?,
         };
         let context = context_of(&request.headers, &request.uri, Some(user), &request.extensions);

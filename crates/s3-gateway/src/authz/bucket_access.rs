@@ -19,14 +19,14 @@ fn is_on(setting: Option<Setting>) -> bool {
 }
 
 /// The access control settings of a bucket.
-pub struct Openness {
+pub struct BucketAccess {
     pub(super) policy: Option<Policy>,
     acl: String,
     block: PublicAccessBlockConfiguration,
     ownership: String,
 }
 
-impl Openness {
+impl BucketAccess {
     /// By the properties of the bucket.
     pub fn of(properties: &BTreeMap<String, String>) -> S3Result<Self> {
         let policy = properties.get(POLICY).filter(|text| !text.is_empty());
@@ -119,11 +119,11 @@ impl Openness {
 mod tests {
     use super::*;
 
-    fn with(name: &str, value: &str) -> Openness {
-        Openness::of(&BTreeMap::from([(name.to_owned(), value.to_owned())])).unwrap()
+    fn with(name: &str, value: &str) -> BucketAccess {
+        BucketAccess::of(&BTreeMap::from([(name.to_owned(), value.to_owned())])).unwrap()
     }
 
-    fn blocking(name: &str) -> Openness {
+    fn blocking(name: &str) -> BucketAccess {
         let root = "PublicAccessBlockConfiguration";
         with(PUBLIC_ACCESS, &format!("<{root}><{name}>true</{name}></{root}>"))
     }

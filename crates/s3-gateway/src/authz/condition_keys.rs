@@ -15,7 +15,7 @@ use crate::sse::{customer_keys, encryption};
 /// How a request was signed, in the words of `s3:authType` and `s3:signatureversion`.
 #[derive(Clone, Copy)]
 pub struct Signing {
-    place: &'static str,
+    auth_type: &'static str,
     version: &'static str,
 }
 
@@ -25,7 +25,7 @@ impl Signing {
         let in_header =
             parts.headers.get(http::header::AUTHORIZATION).is_some_and(|header| !header.is_empty());
         Self {
-            place: if in_header { "REST-HEADER" } else { "REST-QUERY-STRING" },
+            auth_type: if in_header { "REST-HEADER" } else { "REST-QUERY-STRING" },
             ..Self::of_form(signed)
         }
     }
@@ -33,7 +33,7 @@ impl Signing {
     /// Of a browser's form.
     pub fn of_form(signed: &Signed) -> Self {
         let version = if matches!(signed.kind, Kind::V2) { "AWS" } else { "AWS4-HMAC-SHA256" };
-        Self { place: "POST", version }
+        Self { auth_type: "POST", version }
     }
 }
 
@@ -67,7 +67,7 @@ pub fn context_of(
         add("aws:sourceip".to_owned(), &remote.0.to_canonical().to_string());
     }
     if let Some(signing) = request.signing {
-        add("s3:authtype".to_owned(), signing.place);
+        add("s3:authtype".to_owned(), signing.auth_type);
         add("s3:signatureversion".to_owned(), signing.version);
     }
     add("aws:securetransport".to_owned(), if request.is_secure { "true" } else { "false" });
@@ -90,7 +90,7 @@ pub fn set_request_tags(context: &mut Context, tags: impl IntoIterator<Item = (S
 
 /// Describes a request for a part by what its multipart upload was created with: the request itself cannot carry these headers.
 pub fn set_upload(context: &mut Context, upload: &BTreeMap<String, String>) {
-    let (algorithm, kms_key) = encryption::told(upload);
+    let (algorithm, kms_key) = encryption::response_headers(upload);
     let has_customer_key = customer_keys::PROPERTIES.iter().any(|name| upload.contains_key(*name));
     for (header, value) in [
         ("server-side-encryption", algorithm.as_ref().map(|it| it.as_str())),

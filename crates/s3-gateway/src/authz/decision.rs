@@ -158,8 +158,9 @@ impl Service {
     ) -> S3Result<Decision> {
         let asks_for_tags =
             target.access.policy.iter().chain(requester.policies.iter()).any(Policy::asks_for_tags);
-        let may_use_kms =
-            requester.user.is_none() && access.action().reads_data() && !self.masters.is_none();
+        let may_use_kms = requester.user.is_none()
+            && access.action().reads_data()
+            && !self.key_provider.is_none();
         let needs_object = !access.key.is_empty() && (asks_for_tags || may_use_kms);
         let object = if access.creates { Object::New } else { Object::Unknown };
         let mut decision = access.authorize(requester, target, object);
@@ -195,8 +196,8 @@ impl Service {
         target: &Target,
         access: &mut Access<'_>,
     ) -> S3Result<Decision> {
-        let (client, place) = (self.inspector(target), (&*target.name, access.key));
-        let found = self.find_version(&client, place, access.version).await;
+        let (client, object_path) = (self.inspector(target), (&*target.name, access.key));
+        let found = self.find_version(&client, object_path, access.version).await;
         let key: Option<Key> = match found {
             Ok((version, _)) => Some(version.key),
             Err(error) if !is_absent(&error) => return Err(error),
@@ -222,7 +223,7 @@ impl Service {
         let acl = key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
         let acl = grants::of_text(acl, Owners { owner, bucket_owner })?;
         let acl = &grants::typed(&acl, |name| self.short_name(name));
-        let (algorithm, _) = encryption::told(&key.metadata);
+        let (algorithm, _) = encryption::response_headers(&key.metadata);
         let uses_kms = algorithm.is_some_and(|it| it.as_str() == ServerSideEncryption::AWS_KMS);
         Ok(access.authorize(requester, target, Object::Version { owner, acl, uses_kms }))
     }

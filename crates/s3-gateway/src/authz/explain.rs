@@ -7,7 +7,7 @@ use ozone_client::OzoneClient;
 use ozone_client::s3_secret::SignFor;
 use ozone_config::Configuration;
 use s3_authz::{AccessModel, Action, Decision, Ground};
-use s3_policy::{Question, Verdict};
+use s3_policy::{AccessRequest, Verdict};
 use s3s::S3Error;
 
 use crate::authn::caller::Caller;
@@ -19,7 +19,7 @@ use crate::metrics::Metrics;
 use crate::notify::webhooks::Webhooks;
 use crate::service::Service;
 use crate::settings::Settings;
-use crate::sse::master_keys::Masters;
+use crate::sse::master_keys::KeyProvider;
 
 /// A request that a user might send.
 pub struct Attempt<'a> {
@@ -43,7 +43,7 @@ pub struct Explanation {
     pub details: Vec<String>,
 }
 
-fn told(error: S3Error) -> anyhow::Error {
+fn to_anyhow(error: S3Error) -> anyhow::Error {
     anyhow!("{} {}", error.code().as_str(), error.message().unwrap_or_default())
 }
 
@@ -73,23 +73,23 @@ pub async fn explain(
     let usual = Service::new(
         client,
         Settings::read(conf)?,
-        Masters::None,
+        KeyProvider::None,
         None,
         Arc::new(Metrics::new()),
         Webhooks::default(),
     );
     let mut request = RequestContext {
         caller: Some(Caller::new(access_id)),
-        policies: Some(signing_keys::read(&user).map_err(told)?),
+        policies: Some(signing_keys::read(&user).map_err(to_anyhow)?),
         ..RequestContext::default()
     };
     let service =
-        Tenants::default().enter(&usual, &mut request).await.map_err(told)?.unwrap_or(usual);
+        Tenants::default().enter(&usual, &mut request).await.map_err(to_anyhow)?.unwrap_or(usual);
     let requester = Requester { model: AccessModel::S3, ..service.requester(&request) };
     let caller = requester.user.as_deref();
 
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
-    let target = service.target(&requester, bucket, action).await.map_err(told)?;
+    let target = service.target(&requester, bucket, action).await.map_err(to_anyhow)?;
     let mut context = s3_policy::context(caller, chrono::Utc::now().timestamp_millis());
     context.extend(
         conditions
@@ -98,11 +98,11 @@ pub async fn explain(
     );
     let version = context.get("s3:versionid").and_then(|ids| ids.first()).cloned();
     let mut access = Access { version: version.as_deref(), ..Access::new(action, key, context) };
-    let decision = service.decide(&requester, &target, &mut access).await.map_err(told)?;
+    let decision = service.decide(&requester, &target, &mut access).await.map_err(to_anyhow)?;
 
     let says = |policy: &s3_policy::Policy, bucket: &str| {
         let (action, resource) = (access.action().name(), &access.scope().arn(bucket));
-        says(policy.judge(&Question { action, resource, caller, context: &access.context }))
+        says(policy.evaluate(&AccessRequest { action, resource, caller, context: &access.context }))
     };
     let own = user.policies.keys().map(|name| format!("user policy {name}"));
     let inherited = user.group_policies.keys().map(|name| match name.strip_prefix("user:") {

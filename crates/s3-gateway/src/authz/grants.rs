@@ -33,7 +33,7 @@ pub struct Headers<'a> {
     pub write_acp: Option<&'a String>,
 }
 
-fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+fn s3_error(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
     S3Error::with_message(code, text.into())
 }
 
@@ -74,7 +74,7 @@ pub fn of_text(text: &str, owners: Owners<'_>) -> S3Result<Vec<Grant>> {
     if text.starts_with('<') {
         let read = AccessControlPolicy::deserialize(&mut Deserializer::new(text.as_bytes()));
         let read = read.map_err(|error| {
-            refusal(S3ErrorCode::InternalError, format!("failed to parse the ACL: {error}"))
+            s3_error(S3ErrorCode::InternalError, format!("failed to parse the ACL: {error}"))
         })?;
         return Ok(read.grants.unwrap_or_default());
     }
@@ -110,11 +110,11 @@ fn of_header(text: &str, permission: &'static str) -> S3Result<Vec<Grant>> {
         match kind {
             "id" => Ok(user(value, permission)),
             "uri" => Ok(group(value, permission)),
-            "emailAddress" => Err(refusal(
+            "emailAddress" => Err(s3_error(
                 S3ErrorCode::UnresolvableGrantByEmailAddress,
                 "grants by email address are not supported; use the user name as the ID",
             )),
-            _ => Err(refusal(
+            _ => Err(s3_error(
                 S3ErrorCode::InvalidArgument,
                 format!("a grantee must be id=USER or uri=GROUP, got {one:?}"),
             )),
@@ -125,7 +125,7 @@ fn of_header(text: &str, permission: &'static str) -> S3Result<Vec<Grant>> {
 
 fn check(grants: &[Grant]) -> S3Result<()> {
     if grants.len() > GRANTS_MAX {
-        return Err(refusal(S3ErrorCode::MalformedACLError, "the ACL has too many grants"));
+        return Err(s3_error(S3ErrorCode::MalformedACLError, "the ACL has too many grants"));
     }
     for grant in grants {
         let permissions = [
@@ -137,14 +137,14 @@ fn check(grants: &[Grant]) -> S3Result<()> {
         ];
         let is_known = grant.permission.as_ref().is_some_and(|p| permissions.contains(&p.as_str()));
         let Some(grantee) = grant.grantee.as_ref().filter(|_| is_known) else {
-            return Err(refusal(
+            return Err(s3_error(
                 S3ErrorCode::MalformedACLError,
                 "a Grant must have a Grantee and a Permission",
             ));
         };
         if grantee.email_address.is_some() {
             let text = "grants by email address are not supported; use the user name as the ID";
-            return Err(refusal(S3ErrorCode::UnresolvableGrantByEmailAddress, text));
+            return Err(s3_error(S3ErrorCode::UnresolvableGrantByEmailAddress, text));
         }
         let groups = [ALL_USERS, AUTHENTICATED, LOG_DELIVERY];
         let is_group = grantee.uri.as_deref().is_some_and(|uri| groups.contains(&uri));
@@ -153,7 +153,7 @@ fn check(grants: &[Grant]) -> S3Result<()> {
                 Some(_) => S3ErrorCode::InvalidArgument,
                 None => S3ErrorCode::MalformedACLError,
             };
-            return Err(refusal(code, "a Grantee must have an ID or the URI of a group"));
+            return Err(s3_error(code, "a Grantee must have an ID or the URI of a group"));
         }
     }
     Ok(())
@@ -178,16 +178,16 @@ pub fn to_keep(
     let has_grants = given.iter().any(|(text, _)| text.is_some());
     if canned.is_some() && has_grants {
         let text = "Specifying both Canned ACLs and Header Grants is not allowed";
-        return Err(refusal(S3ErrorCode::InvalidRequest, text));
+        return Err(s3_error(S3ErrorCode::InvalidRequest, text));
     }
     if policy.is_some() && (canned.is_some() || has_grants) {
         let text = "a request with an ACL in its headers must have no body";
-        return Err(refusal(S3ErrorCode::UnexpectedContent, text));
+        return Err(s3_error(S3ErrorCode::UnexpectedContent, text));
     }
     if let Some(name) = canned {
         if !CANNED.contains(&name) {
             let text = format!("unknown canned ACL {name:?}");
-            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+            return Err(s3_error(S3ErrorCode::InvalidArgument, text));
         }
         return Ok(Some(name.to_owned()));
     }
@@ -209,7 +209,7 @@ pub fn to_keep(
 }
 
 /// As they are told: groups first.
-pub fn told(mut grants: Vec<Grant>) -> Vec<Grant> {
+pub fn in_response_order(mut grants: Vec<Grant>) -> Vec<Grant> {
     grants.sort_by_key(|grant| grant.grantee.as_ref().is_none_or(|grantee| grantee.uri.is_none()));
     grants
 }
@@ -296,8 +296,8 @@ mod tests {
         assert!(
             may(&text, None, Permission::Read) && !may(&text, Some("alice"), Permission::Write)
         );
-        let nobody = AccessControlPolicy { grants: Some(Vec::new()), owner: None };
-        let text = to_keep(None, &NOTHING, Some(&nobody)).unwrap().unwrap();
+        let no_grants = AccessControlPolicy { grants: Some(Vec::new()), owner: None };
+        let text = to_keep(None, &NOTHING, Some(&no_grants)).unwrap().unwrap();
         assert_eq!(of_text(&text, OWNERS).unwrap(), []);
         assert_eq!(to_keep(None, &NOTHING, None).unwrap(), None);
         assert!(to_keep(Some("nonsense"), &NOTHING, None).is_err());

@@ -9,7 +9,7 @@ use s3_authz::{AccessModel, Action, Grant};
 use s3s::{S3ErrorCode, S3Request, S3Result};
 
 use crate::authn::caller::Caller;
-use crate::authz::bucket_access::Openness;
+use crate::authz::bucket_access::BucketAccess;
 use crate::authz::decision::Requester;
 use crate::authz::grants::{self, Owners};
 use crate::http::context::RequestContext;
@@ -27,7 +27,7 @@ pub struct Target {
     pub source_name: String,
     /// The names that links lead through, as far as they are in the gateway's volume.
     pub aliases: Vec<String>,
-    pub access: Openness,
+    pub access: BucketAccess,
     /// `None` if it does not exist yet, or if Ozone's ACLs hide it.
     bucket: Option<Arc<Bucket>>,
     acl: Vec<Grant>,
@@ -40,7 +40,7 @@ impl Target {
             name: name.to_owned(),
             source_name: name.to_owned(),
             aliases: Vec::new(),
-            access: Openness::of(&BTreeMap::new())?,
+            access: BucketAccess::of(&BTreeMap::new())?,
             bucket: None,
             acl: Vec::new(),
         })
@@ -79,7 +79,7 @@ impl Service {
             AccessModel::Ozone => self.visible_bucket(requester, name).await?,
         };
         let Some(bucket) = found else { return Target::named(name) };
-        let mut access = Openness::of(&bucket.metadata)?;
+        let mut access = BucketAccess::of(&bucket.metadata)?;
         // In Ozone's model only a Deny of the bucket policy counts.
         let policy = access.policy.take();
         let policy = policy.filter(|it| requester.model == AccessModel::S3 || !it.only_opens());

@@ -1,7 +1,7 @@
 //! Bodies as they come in: none stands still for long, and what is gathered of them in memory is bounded.
 //!
 //! Whatever is read before a call begins is a document that s3s gathers whole, or the fields of a form; anybody can send those. The data of an
-//! object are read by the call itself, which has its share of the [`Room`].
+//! object are read by the call itself, which has its share of the [`MemoryBudget`].
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
-use crate::http::memory_budget::{self, Room};
+use crate::http::memory_budget::{self, MemoryBudget};
 
 /// The longest document: 10,000 parts with all their checksums, or 1,000 of the longest names, fit.
 pub const DOCUMENT_BYTES_MAX: u64 = 6 << 20;
@@ -24,26 +24,31 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// What becomes of one body: an extension of its request.
 #[derive(Clone, Default)]
-pub struct Intake(Arc<Mutex<State>>);
+pub struct BodyLimits(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     streams: bool,
     gathered: u64,
     share: Option<OwnedSemaphorePermit>,
-    refusal: Option<S3Error>,
+    rejection: Option<S3Error>,
 }
 
-impl Intake {
+impl BodyLimits {
     /// Watches a body. The length of a form says nothing of its fields.
-    pub fn watch(body: Body, room: &Room, is_form: bool) -> (Option<Self>, Body) {
+    pub fn watch(body: Body, budget: &MemoryBudget, is_form: bool) -> (Option<Self>, Body) {
         if body.is_end_stream() {
             return (None, body);
         }
-        let intake = Self::default();
-        let watched =
-            Watched { body, intake: intake.clone(), room: room.clone(), is_form, silence: None };
-        (Some(intake), Body::new(watched))
+        let body_limits = Self::default();
+        let watched = Watched {
+            body,
+            body_limits: body_limits.clone(),
+            budget: budget.clone(),
+            is_form,
+            silence: None,
+        };
+        (Some(body_limits), Body::new(watched))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -56,15 +61,15 @@ impl Intake {
     }
 
     /// Why the body was cut off, if it was.
-    pub fn refusal(&self) -> Option<S3Error> {
-        self.state().refusal.take()
+    pub fn rejection(&self) -> Option<S3Error> {
+        self.state().rejection.take()
     }
 }
 
 struct Watched {
     body: Body,
-    intake: Intake,
-    room: Room,
+    body_limits: BodyLimits,
+    budget: MemoryBudget,
     is_form: bool,
     silence: Option<Pin<Box<Sleep>>>,
 }
@@ -74,7 +79,7 @@ type Next = Option<Result<Frame<Bytes>, axum::Error>>;
 impl Watched {
     /// So many bytes more have come.
     fn count(&self, bytes: u64) -> S3Result<()> {
-        let mut state = self.intake.state();
+        let mut state = self.body_limits.state();
         if state.streams {
             return Ok(());
         }
@@ -87,7 +92,7 @@ impl Watched {
             );
             return Err(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, text));
         }
-        let more = self.room.try_take(bytes).ok_or_else(memory_budget::full)?;
+        let more = self.budget.try_take(bytes).ok_or_else(memory_budget::full)?;
         match &mut state.share {
             Some(share) => share.merge(more),
             None => state.share = Some(more),
@@ -123,9 +128,9 @@ impl http_body::Body for Watched {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Next> {
-        Poll::Ready(ready!(self.poll_next(context)).unwrap_or_else(|refusal| {
-            let error = axum::Error::new(refusal.message().unwrap_or_default().to_owned());
-            self.intake.state().refusal = Some(refusal);
+        Poll::Ready(ready!(self.poll_next(context)).unwrap_or_else(|rejection| {
+            let error = axum::Error::new(rejection.message().unwrap_or_default().to_owned());
+            self.body_limits.state().rejection = Some(rejection);
             Some(Err(error))
         }))
     }
@@ -147,32 +152,32 @@ mod tests {
     use super::*;
 
     /// So many megabytes, each after a pause.
-    async fn refusal(
+    async fn rejection(
         megabytes: usize,
         pause: u64,
-        room: u64,
+        budget: u64,
         streams: bool,
     ) -> Option<S3ErrorCode> {
         let pieces = stream::iter(0..megabytes).then(move |_| async move {
             sleep(Duration::from_secs(pause)).await;
             std::io::Result::Ok(vec![0; 1 << 20])
         });
-        let (intake, body) =
-            Intake::watch(Body::from_stream(pieces), &Room::new(room << 20), false);
-        intake.iter().filter(|_| streams).for_each(Intake::stream);
-        body.collect().await.err().map(|_| intake.unwrap().refusal().unwrap().code().clone())
+        let (body_limits, body) =
+            BodyLimits::watch(Body::from_stream(pieces), &MemoryBudget::new(budget << 20), false);
+        body_limits.iter().filter(|_| streams).for_each(BodyLimits::stream);
+        body.collect().await.err().map(|_| body_limits.unwrap().rejection().unwrap().code().clone())
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_object_may_be_long_and_slow_but_not_stand_still() {
-        assert_eq!(refusal(9, 59, 2, true).await, None);
-        assert_eq!(refusal(9, 61, 2, true).await, Some(S3ErrorCode::RequestTimeout));
+        assert_eq!(rejection(9, 59, 2, true).await, None);
+        assert_eq!(rejection(9, 61, 2, true).await, Some(S3ErrorCode::RequestTimeout));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_document_is_bounded_alone_and_with_all_others() {
-        assert_eq!(refusal(6, 0, 99, false).await, None);
-        assert_eq!(refusal(7, 0, 99, false).await, Some(S3ErrorCode::MaxMessageLengthExceeded));
-        assert_eq!(refusal(3, 0, 2, false).await, Some(S3ErrorCode::SlowDown));
+        assert_eq!(rejection(6, 0, 99, false).await, None);
+        assert_eq!(rejection(7, 0, 99, false).await, Some(S3ErrorCode::MaxMessageLengthExceeded));
+        assert_eq!(rejection(3, 0, 2, false).await, Some(S3ErrorCode::SlowDown));
     }
 }

@@ -11,7 +11,7 @@ use futures_util::{Stream, StreamExt, stream};
 use hash_lanes::{Hasher, Lanes, Sha256State};
 use s3s::S3ErrorCode;
 
-use crate::http::signed_body::Refused;
+use crate::http::signed_body::BodyRejection;
 
 /// The check of one body; clones share it.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub struct BodySum(Arc<Check>);
 
 struct Check {
     expected: [u8; 32],
-    refused: Refused,
+    body_rejection: BodyRejection,
     progress: Mutex<Progress>,
 }
 
@@ -36,8 +36,8 @@ struct Progress {
 pub struct Postponed(BodySum);
 
 impl BodySum {
-    pub fn new(expected: [u8; 32], refused: Refused) -> Self {
-        Self(Arc::new(Check { expected, refused, progress: Mutex::default() }))
+    pub fn new(expected: [u8; 32], body_rejection: BodyRejection) -> Self {
+        Self(Arc::new(Check { expected, body_rejection, progress: Mutex::default() }))
     }
 
     /// The same body, hashed as it is read.
@@ -81,7 +81,7 @@ impl BodySum {
     async fn compare(&self, hasher: Hasher<Sha256State>) -> io::Result<()> {
         if hasher.finish().await != self.0.expected {
             let code = S3ErrorCode::Custom("XAmzContentSHA256Mismatch".into());
-            return Err(self.0.refused.with(code));
+            return Err(self.0.body_rejection.with(code));
         }
         self.progress().is_verified = true;
         Ok(())
@@ -118,8 +118,8 @@ mod tests {
         let lanes = Lanes::default();
         for length in [1, 100_000, 1_000_000] {
             for (last, postpones) in [(0, false), (0, true), (1, false), (1, true)] {
-                let (mut data, refused) = (vec![0; length], Refused::default());
-                let sum = BodySum::new(Sha256::digest(&data).into(), refused.clone());
+                let (mut data, body_rejection) = (vec![0; length], BodyRejection::default());
+                let sum = BodySum::new(Sha256::digest(&data).into(), body_rejection.clone());
                 data[length - 1] = last;
                 let read = sum.watch(body(data), &lanes).try_collect::<Vec<_>>();
                 let postponed = postpones.then(|| sum.postpone());
@@ -127,14 +127,14 @@ mod tests {
                 if let Some(postponed) = postponed {
                     is_accepted = postponed.verify().await.is_ok();
                 }
-                assert_eq!((is_accepted, refused.code().is_none()), (last == 0, last == 0));
+                assert_eq!((is_accepted, body_rejection.code().is_none()), (last == 0, last == 0));
             }
         }
     }
 
     #[tokio::test]
     async fn a_body_that_was_not_read_to_its_end_is_not_verified() {
-        let sum = BodySum::new(Sha256::digest([0]).into(), Refused::default());
+        let sum = BodySum::new(Sha256::digest([0]).into(), BodyRejection::default());
         let mut read = Box::pin(sum.watch(body(vec![0]), &Lanes::default()));
         read.next().await.unwrap().unwrap();
         assert!(sum.postpone().verify().await.is_err());

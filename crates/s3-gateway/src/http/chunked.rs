@@ -120,9 +120,10 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
 
     async fn line(&mut self) -> io::Result<String> {
         loop {
-            let room = LINE_BYTES_MAX + 1 - self.line.len();
-            let end = self.buffer.iter().take(room).position(|byte| *byte == b'\n');
-            self.line.extend(self.buffer.split_to(end.unwrap_or(self.buffer.len().min(room))));
+            let bytes_left = LINE_BYTES_MAX + 1 - self.line.len();
+            let end = self.buffer.iter().take(bytes_left).position(|byte| *byte == b'\n');
+            self.line
+                .extend(self.buffer.split_to(end.unwrap_or(self.buffer.len().min(bytes_left))));
             if end.is_some() {
                 self.buffer.advance(1);
                 let text = String::from_utf8(std::mem::take(&mut self.line))

@@ -115,8 +115,8 @@ pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> S3Result<Opti
 fn not_modified(key: &Key) -> S3Error {
     let date = DateTime::from_timestamp_millis(key.summary.modification_time).unwrap_or_default();
     let etag = key.summary.etag.as_deref().unwrap_or_default();
-    let told = [(ETAG, format!("\"{etag}\"")), (LAST_MODIFIED, http_date(date))];
-    let headers = told
+    let reported = [(ETAG, format!("\"{etag}\"")), (LAST_MODIFIED, http_date(date))];
+    let headers = reported
         .into_iter()
         .filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?)));
     let mut error = S3Error::with_message(S3ErrorCode::NotModified, "Not Modified");

@@ -14,11 +14,11 @@ use crate::authn::caller::Caller;
 use crate::authn::signing_keys::OwnPolicies;
 use crate::authz::condition_keys::Signing;
 use crate::authz::decision::Requester;
-use crate::http::body_limits::Intake;
+use crate::http::body_limits::BodyLimits;
 use crate::http::body_sum::BodySum;
 use crate::http::chunked::Trailers;
 use crate::http::operation::Operation;
-use crate::place::Place;
+use crate::resource::Resource;
 
 /// What the gateway knows of a request beyond the input that `s3s` parses.
 #[derive(Clone, Default)]
@@ -42,7 +42,7 @@ pub struct RequestContext {
     /// The operation that the request was validated for.
     pub operation: Option<Operation>,
     /// The limits of the body, if there is one.
-    pub intake: Option<Intake>,
+    pub body_limits: Option<BodyLimits>,
     /// The SHA-256 that `x-amz-content-sha256` gives for the body.
     pub body_sum: Option<BodySum>,
     /// The trailers of an `aws-chunked` body.
@@ -73,9 +73,9 @@ impl RequestContext {
     }
 
     /// The entry of the audit log for this request, without its outcome.
-    pub fn audit_entry(&self, action: &str, places: &[Place]) -> Entry {
+    pub fn audit_entry(&self, action: &str, resources: &[Resource]) -> Entry {
         let user = self.caller.as_ref().map(|caller| &*caller.id);
-        audit::begin(action, user, self.remote.map(|remote| remote.0), places, &self.id)
+        audit::begin(action, user, self.remote.map(|remote| remote.0), resources, &self.id)
     }
 
     /// Prepares a request that `s3s` has parsed for the handler of `operation`.
@@ -88,7 +88,7 @@ impl RequestContext {
             let text = "the method, path and query do not select one operation";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
         }
-        context.intake.iter().for_each(Intake::stream);
+        context.body_limits.iter().for_each(BodyLimits::stream);
         if !context.withheld_headers.is_empty() {
             request.headers.extend(std::mem::take(&mut context.withheld_headers));
         }

@@ -12,7 +12,7 @@ use s3s::dto::{CORSConfiguration, CORSRule};
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::api::configuration::{self, CORS};
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::settings::Settings;
 
 /// As at AWS.
@@ -21,24 +21,24 @@ const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
 /// Rules make sense.
 pub fn check(configuration: &CORSConfiguration) -> S3Result<()> {
-    let refuse = |text: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
+    let reject = |text: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
     let rules = &configuration.cors_rules;
     if rules.is_empty() || rules.len() > RULES_MAX {
-        return refuse(format!("a CORS configuration must have 1 to {RULES_MAX} rules"));
+        return reject(format!("a CORS configuration must have 1 to {RULES_MAX} rules"));
     }
     for rule in rules {
         if let Some(method) = rule.allowed_methods.iter().find(|m| !METHODS.contains(&m.as_str())) {
-            return refuse(format!("{method} is not one of {}", METHODS.join(", ")));
+            return reject(format!("{method} is not one of {}", METHODS.join(", ")));
         }
         if let Some(name) = rule.expose_headers.iter().flatten().find(|name| name.contains('*')) {
-            return refuse(format!("ExposeHeader must not contain a wildcard, got {name:?}"));
+            return reject(format!("ExposeHeader must not contain a wildcard, got {name:?}"));
         }
         if let Some(age) = rule.max_age_seconds.filter(|age| *age < 0) {
-            return refuse(format!("MaxAgeSeconds must not be negative, got {age}"));
+            return reject(format!("MaxAgeSeconds must not be negative, got {age}"));
         }
         let texts = rule.allowed_origins.iter().chain(rule.allowed_headers.iter().flatten());
         if let Some(text) = texts.into_iter().find(|text| text.matches('*').count() > 1) {
-            return refuse(format!("{text:?} has more than one *"));
+            return reject(format!("{text:?} has more than one *"));
         }
     }
     Ok(())
@@ -56,7 +56,7 @@ fn fits(pattern: &str, text: &str) -> bool {
 
 /// A call from a page of another site.
 #[derive(Debug)]
-pub struct Visit {
+pub struct CorsRequest {
     bucket: String,
     origin: String,
     method: String,
@@ -64,7 +64,7 @@ pub struct Visit {
     headers: Vec<String>,
 }
 
-impl Visit {
+impl CorsRequest {
     /// What a request says of the page that makes it; `None` if it is none.
     pub fn of(parts: &Parts, domains: &[String]) -> Option<Self> {
         let header = |name: HeaderName| parts.headers.get(name)?.to_str().ok();
@@ -76,7 +76,7 @@ impl Visit {
         let headers = header(ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default().split(',');
         let headers = headers.map(|name| name.trim().to_ascii_lowercase());
         Some(Self {
-            bucket: Place::of(&parts.uri, &parts.headers, domains).bucket,
+            bucket: Resource::of(&parts.uri, &parts.headers, domains).bucket,
             origin: header(ORIGIN)?.to_owned(),
             method: method.to_owned(),
             headers: headers.filter(|name| !name.is_empty()).collect(),
@@ -96,12 +96,12 @@ impl Visit {
     }
 
     /// What tells the browser that it may go on.
-    fn tell(&self, rule: &CORSRule, headers: &mut HeaderMap) {
-        let anybody = rule.allowed_origins.iter().any(|allowed| allowed == "*");
+    fn add_headers(&self, rule: &CORSRule, headers: &mut HeaderMap) {
+        let any_origin = rule.allowed_origins.iter().any(|allowed| allowed == "*");
         let exposed = rule.expose_headers.as_deref().unwrap_or_default().join(", ");
         let age = rule.max_age_seconds.map(|age| age.to_string()).unwrap_or_default();
         for (name, value) in [
-            (ACCESS_CONTROL_ALLOW_ORIGIN, if anybody { "*" } else { &self.origin }),
+            (ACCESS_CONTROL_ALLOW_ORIGIN, if any_origin { "*" } else { &self.origin }),
             (ACCESS_CONTROL_ALLOW_METHODS, &rule.allowed_methods.join(", ")),
             (ACCESS_CONTROL_ALLOW_HEADERS, &self.headers.join(", ")),
             (ACCESS_CONTROL_EXPOSE_HEADERS, &exposed),
@@ -118,30 +118,30 @@ impl Visit {
 }
 
 /// Knows the rules of buckets.
-pub struct Visitors {
+pub struct CorsRules {
     client: OzoneClient,
     volume: String,
     domains: Vec<String>,
 }
 
-impl Visitors {
+impl CorsRules {
     /// Of the buckets that a gateway serves.
     pub fn new(client: OzoneClient, settings: &Settings) -> Self {
         Self { client, volume: settings.volume.clone(), domains: settings.domains.clone() }
     }
 
-    /// See [`Visit::of`].
-    pub fn visit(&self, parts: &Parts) -> Option<Visit> {
-        Visit::of(parts, &self.domains)
+    /// See [`CorsRequest::of`].
+    pub fn visit(&self, parts: &Parts) -> Option<CorsRequest> {
+        CorsRequest::of(parts, &self.domains)
     }
 
-    async fn rules(&self, visit: &Visit) -> Option<CORSConfiguration> {
+    async fn rules(&self, visit: &CorsRequest) -> Option<CORSConfiguration> {
         let bucket = self.client.bucket(&self.volume, &visit.bucket).await.ok()?;
         configuration::read(&bucket.metadata, CORS).ok()?
     }
 
     /// Answers a browser that asks whether a page may call.
-    pub async fn answer(&self, visit: Option<Visit>) -> S3Result<Response<Body>> {
+    pub async fn answer(&self, visit: Option<CorsRequest>) -> S3Result<Response<Body>> {
         let Some(visit) = visit else {
             let text = "a CORS preflight request requires the headers Origin and Access-Control-Request-Method";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
@@ -155,17 +155,17 @@ impl Visitors {
             return Err(error);
         };
         let mut answer = Response::new(Body::empty());
-        visit.tell(rule, answer.headers_mut());
+        visit.add_headers(rule, answer.headers_mut());
         Ok(answer)
     }
 
     /// Adds to an answer what the page needs to see it.
-    pub async fn tell(&self, visit: Option<Visit>, headers: &mut HeaderMap) {
+    pub async fn add_headers(&self, visit: Option<CorsRequest>, headers: &mut HeaderMap) {
         let Some(visit) = visit else { return };
         if let Some(rules) = self.rules(&visit).await
             && let Some(rule) = visit.rule(&rules)
         {
-            visit.tell(rule, headers);
+            visit.add_headers(rule, headers);
         }
     }
 }
@@ -176,12 +176,12 @@ mod tests {
 
     use super::*;
 
-    fn visit(method: &str, headers: &[(&str, &str)]) -> Option<Visit> {
+    fn visit(method: &str, headers: &[(&str, &str)]) -> Option<CorsRequest> {
         let mut request = Request::builder().method(method).uri("/photos/a%20b");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        Visit::of(&request.body(()).unwrap().into_parts().0, &["s3.example.com".to_owned()])
+        CorsRequest::of(&request.body(()).unwrap().into_parts().0, &["s3.example.com".to_owned()])
     }
 
     fn rules(origin: &str) -> CORSConfiguration {
@@ -209,7 +209,7 @@ mod tests {
         let rules = rules("https://*.example.org");
         let page = asks("https://a.example.org", "X-Amz-Date");
         let mut headers = HeaderMap::new();
-        page.tell(page.rule(&rules).unwrap(), &mut headers);
+        page.add_headers(page.rule(&rules).unwrap(), &mut headers);
         assert_eq!(headers[ACCESS_CONTROL_ALLOW_ORIGIN], "https://a.example.org");
         assert_eq!(headers[ACCESS_CONTROL_MAX_AGE], "60");
         assert!(asks("https://a.example.net", "x-amz-date").rule(&rules).is_none());
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_that_make_no_sense_are_refused() {
+    fn rules_that_make_no_sense_are_rejected() {
         assert!(check(&rules("*")).is_ok());
         assert!(check(&rules("*.*")).is_err());
         assert!(check(&CORSConfiguration { cors_rules: Vec::new() }).is_err());

@@ -20,7 +20,7 @@ use crate::http::checksum_elements;
 pub const INTERVAL: Duration = Duration::from_millis(100);
 const DECLARATION: &[u8] = br#"<?xml version="1.0" encoding="UTF-8"?>"#;
 
-type Call = BoxFuture<'static, Result<Response<Body>, HttpError>>;
+type ResponseFuture = BoxFuture<'static, Result<Response<Body>, HttpError>>;
 
 /// An extension of copy requests, with which the operation lets the response begin early.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ pub async fn call(
 }
 
 async fn respond(
-    mut call: Call,
+    mut call: ResponseFuture,
     mut started: mpsc::Receiver<(Duration, HeaderMap)>,
 ) -> Result<Response<Body>, HttpError> {
     let overdue = async {

@@ -17,7 +17,7 @@ pub const KEY: &str = "ozonide.s3.memory.max";
 /// Shares are counted in so many bytes.
 const UNIT: u64 = 1 << 10;
 /// How long a transfer waits for its share.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a narrow reader fetches at a time; it holds four such pieces at most.
 const NARROW_BYTES: NonZeroU64 = NonZeroU64::new(256 << 10).unwrap();
 
@@ -26,7 +26,7 @@ pub type Share = Option<OwnedSemaphorePermit>;
 
 /// Memory to share; clones share it.
 #[derive(Clone)]
-pub struct Room {
+pub struct MemoryBudget {
     free: Arc<Semaphore>,
     units: u32,
 }
@@ -38,7 +38,7 @@ pub fn full() -> S3Error {
     S3Error::with_message(S3ErrorCode::SlowDown, text)
 }
 
-impl Room {
+impl MemoryBudget {
     /// Of so many bytes.
     pub fn new(bytes: u64) -> Self {
         let units = u32::try_from(bytes / UNIT).unwrap_or(u32::MAX);
@@ -60,7 +60,7 @@ impl Room {
             return Ok(None);
         }
         let share = Arc::clone(&self.free).acquire_many_owned(self.units(bytes));
-        tokio::time::timeout(PATIENCE, share).await.map(Result::ok).map_err(|_| full())
+        tokio::time::timeout(WAIT_TIMEOUT, share).await.map(Result::ok).map_err(|_| full())
     }
 
     /// For an upload of this length.
@@ -134,32 +134,32 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_upload_waits_for_room_and_is_told_to_come_back_if_none_is_made() {
-        let (room, blocks) = (Room::new(40 << 20), BlockSettings::default());
-        let first = room.for_writing(&blocks, None).await.unwrap();
-        let refused = room.for_writing(&blocks, Some(8 << 20)).await.unwrap_err();
-        assert_eq!(*refused.code(), S3ErrorCode::SlowDown);
+    async fn an_upload_waits_for_memory_and_is_throttled_if_none_is_released() {
+        let (budget, blocks) = (MemoryBudget::new(40 << 20), BlockSettings::default());
+        let first = budget.for_writing(&blocks, None).await.unwrap();
+        let rejected = budget.for_writing(&blocks, Some(8 << 20)).await.unwrap_err();
+        assert_eq!(*rejected.code(), S3ErrorCode::SlowDown);
         tokio::spawn(async move {
-            tokio::time::sleep(PATIENCE / 2).await;
+            tokio::time::sleep(WAIT_TIMEOUT / 2).await;
             drop(first);
         });
-        let _all = room.for_copying(&blocks, 1 << 40).await.unwrap();
-        assert!(room.for_writing(&blocks, Some(10_000)).await.is_ok(), "small objects pass");
+        let _all = budget.for_copying(&blocks, 1 << 40).await.unwrap();
+        assert!(budget.for_writing(&blocks, Some(10_000)).await.is_ok(), "small objects pass");
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_erasure_coded_upload_is_charged_for_its_stripes_and_parity() {
-        let (room, blocks) = (Room::new(64 << 20), BlockSettings::default());
+        let (budget, blocks) = (MemoryBudget::new(64 << 20), BlockSettings::default());
         let upload = async |data, parity, length| {
             let ec = Ec { codec: EcCodec::Rs, data, parity, chunk_bytes: 4 << 20 };
-            let share = room.for_writing(&blocks, length).await?;
-            room.for_replication(share, &blocks, ReplicationConfig::Ec(ec), length).await
+            let share = budget.for_writing(&blocks, length).await?;
+            budget.for_replication(share, &blocks, ReplicationConfig::Ec(ec), length).await
         };
         let first = upload(3, 2, Some(12 << 20)).await.unwrap();
-        assert_eq!(room.free.available_permits() as u64 * UNIT, 44 << 20);
+        assert_eq!(budget.free.available_permits() as u64 * UNIT, 44 << 20);
         assert_eq!(*upload(10, 4, None).await.unwrap_err().code(), S3ErrorCode::SlowDown);
         drop(first);
         let _all = upload(10, 4, None).await.unwrap();
-        assert_eq!(room.free.available_permits(), 0);
+        assert_eq!(budget.free.available_permits(), 0);
     }
 }

@@ -58,15 +58,15 @@ pub fn not_a_form(headers: &HeaderMap) -> S3Error {
         return malformed("its Content-Type has no boundary");
     }
     let text = "a POST to a bucket must have the Content-Type multipart/form-data";
-    refusal(S3ErrorCode::PreconditionFailed, text)
+    s3_error(S3ErrorCode::PreconditionFailed, text)
 }
 
-fn refusal(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
+fn s3_error(code: S3ErrorCode, text: impl Into<String>) -> S3Error {
     S3Error::with_message(code, text.into())
 }
 
 fn malformed(error: impl std::fmt::Display) -> S3Error {
-    refusal(S3ErrorCode::MalformedPOSTRequest, format!("failed to parse the POST form: {error}"))
+    s3_error(S3ErrorCode::MalformedPOSTRequest, format!("failed to parse the POST form: {error}"))
 }
 
 /// Stores the file of a form.
@@ -112,12 +112,12 @@ where
         check(policy, &fields, &bucket, SystemTime::now())?;
     }
     let key = fields.get("key").filter(|key| !key.is_empty());
-    let key = key.ok_or_else(|| refusal(S3ErrorCode::InvalidArgument, "the form has no key"))?;
+    let key = key.ok_or_else(|| s3_error(S3ErrorCode::InvalidArgument, "the form has no key"))?;
 
-    let refused = Arc::new(OnceLock::new());
+    let body_rejection = Arc::new(OnceLock::new());
     let range = policy.as_ref().and_then(PostPolicy::content_length_range);
     let range = range.unwrap_or((0, u64::MAX));
-    let data = measured(file.map_err(io::Error::other), range, Arc::clone(&refused));
+    let data = measured(file.map_err(io::Error::other), range, Arc::clone(&body_rejection));
     let path = format!(
         "{}/{}",
         parts.uri.path().trim_end_matches('/'),
@@ -137,7 +137,7 @@ where
     *request.extensions_mut() = parts.extensions;
     RequestContext::of_mut(request.extensions_mut()).caller = caller;
     let answer = put(request).await?;
-    match refused.get() {
+    match body_rejection.get() {
         Some(code) => Err(S3Error::new(code.clone())),
         None if answer.status() != StatusCode::OK => Ok(answer),
         None => success(&fields, (&bucket, key), &location, answer.headers()),
@@ -163,10 +163,10 @@ async fn read_fields(form: &mut Multipart<'static>) -> S3Result<(Fields, Field<'
             before.extend([",", &value]);
         } else if fields.insert(name.clone(), value.clone()).is_some_and(|before| before != value) {
             let text = format!("the form has two values for the field {name}");
-            return Err(refusal(S3ErrorCode::InvalidArgument, text));
+            return Err(s3_error(S3ErrorCode::InvalidArgument, text));
         }
     }
-    Err(refusal(S3ErrorCode::InvalidArgument, "the form has no file"))
+    Err(s3_error(S3ErrorCode::InvalidArgument, "the form has no file"))
 }
 
 /// `/bucket`, or the first label of the host.
@@ -197,7 +197,7 @@ fn check_signature_fields(fields: &Fields) -> S3Result<()> {
     } else {
         return Ok(());
     };
-    Err(refusal(S3ErrorCode::InvalidArgument, text))
+    Err(s3_error(S3ErrorCode::InvalidArgument, text))
 }
 
 /// Who allows a form, and what; nobody has to where the bucket is open to all.
@@ -205,7 +205,7 @@ fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> 
     check_signature_fields(fields)?;
     let Some(policy) = fields.get("policy") else {
         if fields.contains_key("signature") || fields.contains_key("x-amz-signature") {
-            return Err(refusal(S3ErrorCode::InvalidArgument, "a signed form needs a policy"));
+            return Err(s3_error(S3ErrorCode::InvalidArgument, "a signed form needs a policy"));
         }
         return Ok((None, None));
     };
@@ -217,25 +217,25 @@ fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> 
     let is_signed = fields.contains_key("signature") || fields.contains_key("x-amz-signature");
     let Some(id) = id.filter(|_| is_signed) else {
         let text = "the policy is not signed: the form needs an access key and a signature";
-        return Err(refusal(S3ErrorCode::InvalidArgument, text));
+        return Err(s3_error(S3ErrorCode::InvalidArgument, text));
     };
     let text = STANDARD.decode(policy.trim()).unwrap_or_default();
     let expiration = serde_json::from_slice::<serde_json::Value>(&text).ok();
     let expiration = expiration.as_ref().and_then(|policy| policy.get("expiration")?.as_str());
     if expiration.is_some_and(|date| !date.contains('T')) {
         let text = "the expiration of the POST policy must be an ISO 8601 date";
-        return Err(refusal(S3ErrorCode::InvalidPolicyDocument, text));
+        return Err(s3_error(S3ErrorCode::InvalidPolicyDocument, text));
     }
     let policy = PostPolicy::from_base64(policy);
     let policy = policy.map_err(|error| {
-        refusal(S3ErrorCode::InvalidPolicyDocument, format!("the policy is malformed: {error}"))
+        s3_error(S3ErrorCode::InvalidPolicyDocument, format!("the policy is malformed: {error}"))
     })?;
     Ok((Some(Caller::new(id)), Some(policy)))
 }
 
 /// Every condition holds, and every field has one.
 fn check(policy: &PostPolicy, fields: &Fields, bucket: &str, now: SystemTime) -> S3Result<()> {
-    let denied = |text: String| Err(refusal(S3ErrorCode::AccessDenied, text));
+    let denied = |text: String| Err(s3_error(S3ErrorCode::AccessDenied, text));
     if policy.expiration < Timestamp::from(now) {
         return denied("the policy has expired".to_owned());
     }
@@ -273,10 +273,10 @@ fn check(policy: &PostPolicy, fields: &Fields, bucket: &str, now: SystemTime) ->
 fn measured(
     file: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     (least, most): (u64, u64),
-    refused: Arc<OnceLock<S3ErrorCode>>,
+    body_rejection: Arc<OnceLock<S3ErrorCode>>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-    let state = (Box::pin(file), 0_u64, refused);
-    stream::try_unfold(state, move |(mut file, before, refused)| async move {
+    let state = (Box::pin(file), 0_u64, body_rejection);
+    stream::try_unfold(state, move |(mut file, before, body_rejection)| async move {
         let piece = file.next().await.transpose()?;
         let size = before + piece.as_ref().map_or(0, |piece| piece.len() as u64);
         let code = match piece {
@@ -285,12 +285,12 @@ fn measured(
             _ => None,
         };
         if let Some(code) = code {
-            let _ = refused.set(code);
+            let _ = body_rejection.set(code);
             return Err(io::Error::other(
                 "the file size is outside the content-length-range of the POST policy",
             ));
         }
-        Ok(piece.map(|piece| (piece, (file, size, refused))))
+        Ok(piece.map(|piece| (piece, (file, size, body_rejection))))
     })
 }
 
@@ -424,10 +424,10 @@ mod tests {
         ] {
             let pieces =
                 stream::iter([Ok(Bytes::from_static(b"hello")), Ok(Bytes::from_static(b"world"))]);
-            let refused = Arc::new(OnceLock::new());
+            let body_rejection = Arc::new(OnceLock::new());
             let read: io::Result<Vec<Bytes>> =
-                measured(pieces, range, Arc::clone(&refused)).try_collect().await;
-            assert_eq!((read.is_err(), refused.get()), (code.is_some(), code.as_ref()));
+                measured(pieces, range, Arc::clone(&body_rejection)).try_collect().await;
+            assert_eq!((read.is_err(), body_rejection.get()), (code.is_some(), code.as_ref()));
         }
     }
 

@@ -24,31 +24,31 @@ use crate::authn::signing_keys::Keys;
 use crate::authn::tenants::Tenants;
 use crate::authz::condition_keys::Signing;
 use crate::http::adapter::Adapter;
-use crate::http::body_limits::Intake;
+use crate::http::body_limits::BodyLimits;
 use crate::http::body_sum::BodySum;
 use crate::http::chunked::{Trailers, decode};
 use crate::http::context::RequestContext;
-use crate::http::cors::Visitors;
+use crate::http::cors::CorsRules;
 use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, invalid_argument};
-use crate::http::memory_budget::Room;
+use crate::http::memory_budget::MemoryBudget;
 use crate::http::rate_limit::Rate;
-use crate::http::signed_body::{ChunkGuard, Refused};
+use crate::http::signed_body::{BodyRejection, ChunkGuard};
 use crate::http::unread_body::UnreadBody;
 use crate::http::{post_object, query};
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::service::Service;
 
 /// Twice what AWS takes: the token of a session carries its policy.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
 /// Everything that a request needs.
-pub struct Door {
+pub struct Server {
     adapter: Adapter,
     /// What is behind it.
     usual: Service,
     tenants: Tenants,
-    visitors: Visitors,
+    cors: CorsRules,
     pub(crate) client: OzoneClient,
     pub(crate) domains: Vec<String>,
     /// Below them buckets are web sites.
@@ -59,13 +59,13 @@ pub struct Door {
     /// Whether users have policies.
     has_policies: bool,
     /// For documents.
-    room: Room,
+    budget: MemoryBudget,
     rate: Rate,
     sha256_lanes: Lanes<Sha256State>,
     audit: Option<Arc<AuditLog>>,
 }
 
-impl Door {
+impl Server {
     /// In front of a cluster.
     ///
     /// # Errors
@@ -74,17 +74,17 @@ impl Door {
         let (client, settings) = (service.own_client().clone(), &service.settings);
         let (domains, sites) = (settings.domains.clone(), settings.sites.clone());
         let volume = settings.volume.clone();
-        let visitors = Visitors::new(client.clone(), settings);
+        let cors = CorsRules::new(client.clone(), settings);
         let has_policies = settings.access_control;
         let keys = settings.signatures.then(|| Keys::new(client.clone()));
         Ok(Self {
-            room: Room::new(settings.document_bytes),
+            budget: MemoryBudget::new(settings.document_bytes),
             rate: Rate::new(settings.rate),
             sha256_lanes: Lanes::default(),
             adapter: Adapter::new(service.clone())?,
             usual: service,
             tenants: Tenants::default(),
-            visitors,
+            cors,
             client,
             domains,
             sites,
@@ -98,8 +98,8 @@ impl Door {
     /// Answers whatever comes.
     pub fn router(self: Arc<Self>) -> Router {
         Router::new().fallback(move |request: Request<axum::body::Body>| {
-            let door = Arc::clone(&self);
-            async move { door.answer(request).await.map(axum::body::Body::new) }
+            let server = Arc::clone(&self);
+            async move { server.answer(request).await.map(axum::body::Body::new) }
         })
     }
 
@@ -142,26 +142,26 @@ impl Door {
         body: axum::body::Body,
     ) -> Response<Body> {
         let id: Arc<str> = uuid::Uuid::new_v4().simple().to_string().into();
-        if let Err(refusal) = self.check_limits(&parts) {
-            return complete(Err(refusal), &id);
+        if let Err(rejection) = self.check_limits(&parts) {
+            return complete(Err(rejection), &id);
         }
         let boundary = post_object::boundary(&parts);
-        let (intake, body) = Intake::watch(body, &self.room, boundary.is_some());
+        let (body_limits, body) = BodyLimits::watch(body, &self.budget, boundary.is_some());
         let context = RequestContext {
             id: Arc::clone(&id),
             remote: parts.extensions.get().copied(),
             is_secure: parts.extensions.get::<OverTls>().is_some(),
-            intake: intake.clone(),
+            body_limits: body_limits.clone(),
             ..RequestContext::default()
         };
         parts.extensions.insert(context);
-        if Place::is_in_host(&parts.headers, &self.sites) {
-            let place = Place::of(&parts.uri, &parts.headers, &self.sites);
-            return complete(Box::pin(self.show(place, &parts)).await, &id);
+        if Resource::is_in_host(&parts.headers, &self.sites) {
+            let resource = Resource::of(&parts.uri, &parts.headers, &self.sites);
+            return complete(Box::pin(self.show(resource, &parts)).await, &id);
         }
-        let visit = self.visitors.visit(&parts);
+        let visit = self.cors.visit(&parts);
         if parts.method == Method::OPTIONS {
-            return complete(Box::pin(self.visitors.answer(visit)).await, &id);
+            return complete(Box::pin(self.cors.answer(visit)).await, &id);
         }
         if iam::is_asked(&parts) {
             return Box::pin(self.answer_iam(parts, body, &id)).await;
@@ -173,9 +173,9 @@ impl Door {
         } else {
             self.answer_signed(parts, body).await
         };
-        let refusal = intake.and_then(|intake| intake.refusal());
-        let mut answer = complete(refusal.map_or(answered, Err), &id);
-        self.visitors.tell(visit, answer.headers_mut()).await;
+        let rejection = body_limits.and_then(|body_limits| body_limits.rejection());
+        let mut answer = complete(rejection.map_or(answered, Err), &id);
+        self.cors.add_headers(visit, answer.headers_mut()).await;
         answer
     }
 }
@@ -183,7 +183,7 @@ impl Door {
 /// What a request was signed for, and with which key its chunks are.
 type Proof = Option<(Signed, Option<SigningKey>)>;
 
-impl Door {
+impl Server {
     /// Takes the signature off a request, after it was looked at where signatures count.
     async fn prove(&self, parts: &mut http::request::Parts) -> S3Result<Proof> {
         let now = Utc::now();
@@ -216,8 +216,8 @@ impl Door {
     fn note(&self, call: &str, parts: &http::request::Parts, failure: Option<&S3Error>) {
         if let Some(audit) = &self.audit {
             let context = RequestContext::of(&parts.extensions);
-            let place = Place::of(&parts.uri, &parts.headers, &self.domains);
-            let entry = context.audit_entry(call, &[place]);
+            let resource = Resource::of(&parts.uri, &parts.headers, &self.domains);
+            let entry = context.audit_entry(call, &[resource]);
             audit.note(audit::end(entry, failure));
         }
     }
@@ -258,16 +258,17 @@ impl Door {
         let payload_hash = PayloadHash::of(&parts)?;
         let proof = match self.prove(&mut parts).await {
             Ok(proof) => proof,
-            Err(refusal) => {
-                self.note("authenticate", &parts, Some(&refusal));
-                return Err(refusal);
+            Err(rejection) => {
+                self.note("authenticate", &parts, Some(&rejection));
+                return Err(rejection);
             }
         };
         query::move_headers(&mut parts)?;
-        let refused = Refused::default();
-        let body = plain(&mut parts, body, (payload_hash, proof), &self.sha256_lanes, &refused)?;
+        let body_rejection = BodyRejection::default();
+        let body =
+            plain(&mut parts, body, (payload_hash, proof), &self.sha256_lanes, &body_rejection)?;
         let answer = self.call(Request::from_parts(parts, body)).await;
-        if let Some(code) = refused.code() {
+        if let Some(code) = body_rejection.code() {
             let status = code.status_code().unwrap_or(StatusCode::BAD_REQUEST);
             let text = "the request body does not match the signed payload hash";
             let mut error = S3Error::with_message(code, text);
@@ -322,12 +323,12 @@ fn plain(
     mut body: axum::body::Body,
     (payload_hash, proof): (PayloadHash, Proof),
     lanes: &Lanes<Sha256State>,
-    refused: &Refused,
+    body_rejection: &BodyRejection,
 ) -> S3Result<Body> {
     // `content-encoding` says it too, but objects that were never sent in chunks can have that header.
     let decoded_length = parts.headers.remove("x-amz-decoded-content-length");
     if let PayloadHash::Sha256(sum) = payload_hash {
-        let sum = BodySum::new(sum, refused.clone());
+        let sum = BodySum::new(sum, body_rejection.clone());
         body = axum::body::Body::from_stream(sum.watch(body.into_data_stream(), lanes));
         // The reader of decoded chunks does not see the end of the body.
         RequestContext::of_mut(&mut parts.extensions).body_sum =
@@ -343,7 +344,7 @@ fn plain(
     let guard = proof.and_then(|(signed, key)| {
         let is_signed = signed.payload?.starts_with("STREAMING-AWS4-HMAC-SHA256");
         let Kind::V4 { scope, time } = signed.kind else { return None };
-        let guard = ChunkGuard::new(key?, time, scope, signed.signature, refused.clone());
+        let guard = ChunkGuard::new(key?, time, scope, signed.signature, body_rejection.clone());
         is_signed.then_some(guard)
     });
     let trailers = Trailers::default();

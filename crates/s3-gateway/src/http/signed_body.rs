@@ -12,9 +12,9 @@ use crate::http::sha256::Sha256;
 
 /// Why a body was refused while it was read: whoever reads it learns of an error, but not of which.
 #[derive(Clone, Default, Debug)]
-pub struct Refused(Arc<OnceLock<S3ErrorCode>>);
+pub struct BodyRejection(Arc<OnceLock<S3ErrorCode>>);
 
-impl Refused {
+impl BodyRejection {
     /// Notes it, and ends the body.
     pub fn with(&self, code: S3ErrorCode) -> io::Error {
         let text = format!("signature verification of the request body failed: {}", code.as_str());
@@ -36,7 +36,7 @@ pub struct ChunkGuard {
     before: String,
     chunk: Sha256,
     expected: String,
-    refused: Refused,
+    body_rejection: BodyRejection,
 }
 
 impl ChunkGuard {
@@ -46,7 +46,7 @@ impl ChunkGuard {
         time: String,
         scope: Scope,
         first: String,
-        refused: Refused,
+        body_rejection: BodyRejection,
     ) -> Self {
         Self {
             key,
@@ -55,7 +55,7 @@ impl ChunkGuard {
             before: first,
             chunk: Sha256::default(),
             expected: String::new(),
-            refused,
+            body_rejection,
         }
     }
 
@@ -73,7 +73,7 @@ impl ChunkGuard {
 
     fn check(&mut self, text: &str, given: String) -> io::Result<()> {
         if hex::encode(self.key.sign(text)) != given {
-            return Err(self.refused.with(S3ErrorCode::SignatureDoesNotMatch));
+            return Err(self.body_rejection.with(S3ErrorCode::SignatureDoesNotMatch));
         }
         self.before = given;
         Ok(())

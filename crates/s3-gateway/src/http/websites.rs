@@ -15,8 +15,8 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::configuration::{self, missing, to_text};
 use crate::http::errors::{self, excerpt, invalid_argument};
-use crate::http::server::Door;
-use crate::place::Place;
+use crate::http::server::Server;
+use crate::resource::Resource;
 use crate::service::Service;
 
 const PROPERTY: &str = "s3.website";
@@ -149,10 +149,10 @@ fn redirected(
     Some((status, format!("{protocol}://{host}/{}", path_of(&key))))
 }
 
-impl Door {
+impl Server {
     /// A page of a bucket's site.
-    pub(crate) async fn show(&self, place: Place, parts: &Parts) -> S3Result<Response<Body>> {
-        let Place { bucket, key } = place;
+    pub(crate) async fn show(&self, resource: Resource, parts: &Parts) -> S3Result<Response<Body>> {
+        let Resource { bucket, key } = resource;
         if ![Method::GET, Method::HEAD].contains(&parts.method) {
             return Ok(page(StatusCode::METHOD_NOT_ALLOWED));
         }

@@ -29,7 +29,7 @@ fn covers(pattern: &str, event: &str) -> bool {
     }
 }
 
-fn refusal(text: String) -> S3Error {
+fn s3_error(text: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidArgument, text)
 }
 
@@ -67,18 +67,21 @@ fn check(configuration: &NotificationConfiguration, known: &Webhooks) -> S3Resul
     for rule in configuration.queue_configurations.iter().flatten() {
         let target = target_of(&rule.queue_arn);
         if !known.has(target) {
-            return Err(refusal(format!(
+            return Err(s3_error(format!(
                 "unknown webhook {target:?}; an administrator must add it to ozonide.s3.webhooks"
             )));
         }
         for event in &rule.events {
             if !EVENTS.iter().any(|known| covers(event.as_ref(), known)) {
-                return Err(refusal(format!("the event type {} is not supported", event.as_ref())));
+                return Err(s3_error(format!(
+                    "the event type {} is not supported",
+                    event.as_ref()
+                )));
             }
         }
         for (name, _) in rules(rule.filter.as_ref()) {
             if !["prefix", "suffix"].contains(&&*name) {
-                return Err(refusal(format!(
+                return Err(s3_error(format!(
                     "the name of a FilterRule must be prefix or suffix, got {name:?}"
                 )));
             }
@@ -156,22 +159,22 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_told_to_those_that_ask_for_it() {
+    fn an_event_is_sent_to_the_targets_that_subscribe_to_it() {
         let rule = rule(
             "arn:minio:sqs::audit:webhook",
             &["s3:ObjectCreated:*", "s3:ObjectRemoved:Delete"],
             &[("Prefix", "in/"), ("suffix", ".jpg")],
         );
-        let told = |event, key| asked(&rule, event, key).collect::<Vec<_>>();
-        assert_eq!(told("s3:ObjectCreated:Put", "in/a.jpg"), [("audit", "mine")]);
-        assert_eq!(told("s3:ObjectRemoved:Delete", "in/a.jpg"), [("audit", "mine")]);
-        assert!(told("s3:ObjectRemoved:DeleteMarkerCreated", "in/a.jpg").is_empty());
-        assert!(told("s3:ObjectCreated:Put", "out/a.jpg").is_empty());
-        assert!(told("s3:ObjectCreated:Put", "in/a.png").is_empty());
+        let reported = |event, key| asked(&rule, event, key).collect::<Vec<_>>();
+        assert_eq!(reported("s3:ObjectCreated:Put", "in/a.jpg"), [("audit", "mine")]);
+        assert_eq!(reported("s3:ObjectRemoved:Delete", "in/a.jpg"), [("audit", "mine")]);
+        assert!(reported("s3:ObjectRemoved:DeleteMarkerCreated", "in/a.jpg").is_empty());
+        assert!(reported("s3:ObjectCreated:Put", "out/a.jpg").is_empty());
+        assert!(reported("s3:ObjectCreated:Put", "in/a.png").is_empty());
     }
 
     #[test]
-    fn what_would_never_be_told_is_refused() {
+    fn a_rule_that_would_never_fire_is_rejected() {
         let known = Webhooks::named(&["audit"]);
         let arn = "arn:aws:sqs:us-east-1:1:audit";
         assert!(check(&rule(arn, &["s3:ObjectCreated:*"], &[("prefix", "a")]), &known).is_ok());

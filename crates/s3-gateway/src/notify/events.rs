@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::api::configuration;
 use crate::authn::caller::Caller;
 use crate::notify::configuration::{PROPERTY, asked};
-use crate::place::Place;
+use crate::resource::Resource;
 use crate::service::Service;
 
 /// Something that has happened to an object.
@@ -46,8 +46,8 @@ fn removed(key: String, is_marker: Option<bool>, version: Option<String>) -> Eve
 }
 
 /// Nothing for calls that leave objects as they are.
-pub fn of(places: &[Place], output: &dyn Any) -> Vec<Event> {
-    let key = places.first().map(|place| place.key.clone()).unwrap_or_default();
+pub fn of(resources: &[Resource], output: &dyn Any) -> Vec<Event> {
+    let key = resources.first().map(|resource| resource.key.clone()).unwrap_or_default();
     let one = |name, etag, version: &Option<String>| {
         vec![Event { name, key: key.clone(), etag, version: version.clone() }]
     };
@@ -75,15 +75,15 @@ pub fn of(places: &[Place], output: &dyn Any) -> Vec<Event> {
         return vec![removed(key, deleted.delete_marker, deleted.version_id.clone())];
     }
     if let Some(deleted) = output.downcast_ref::<DeleteObjectsOutput>() {
-        let told = deleted.deleted.as_deref().unwrap_or_default();
+        let reported = deleted.deleted.as_deref().unwrap_or_default();
         let errors = deleted.errors.as_deref().unwrap_or_default();
         let has_failed = |key: &str| errors.iter().any(|error| error.key.as_deref() == Some(key));
-        if told.is_empty() {
+        if reported.is_empty() {
             // Who asked wanted to hear of errors only.
-            let gone = places.iter().filter(|place| !has_failed(&place.key));
-            return gone.map(|place| removed(place.key.clone(), None, None)).collect();
+            let gone = resources.iter().filter(|resource| !has_failed(&resource.key));
+            return gone.map(|resource| removed(resource.key.clone(), None, None)).collect();
         }
-        let gone = told.iter().map(|one| {
+        let gone = reported.iter().map(|one| {
             let version = one.version_id.clone().or_else(|| one.delete_marker_version_id.clone());
             let is_marker = one.delete_marker.filter(|_| one.version_id.is_none());
             removed(one.key.clone().unwrap_or_default(), is_marker, version)
@@ -138,8 +138,13 @@ fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin
 
 impl Service {
     /// Tells webhooks what a call has done, if its bucket wants that.
-    pub(crate) async fn tell(&self, places: &[Place], events: Vec<Event>, origin: &Origin) {
-        let Some(Place { bucket, .. }) = places.first().filter(|_| !events.is_empty()) else {
+    pub(crate) async fn publish_events(
+        &self,
+        resources: &[Resource],
+        events: Vec<Event>,
+        origin: &Origin,
+    ) {
+        let Some(Resource { bucket, .. }) = resources.first().filter(|_| !events.is_empty()) else {
             return;
         };
         let found = match self.bucket_for_all(bucket).await {
@@ -173,9 +178,9 @@ impl Service {
 mod tests {
     use super::*;
 
-    fn places(keys: &[&str]) -> Vec<Place> {
-        let place = |key: &&str| Place { bucket: "b".into(), key: (*key).into() };
-        keys.iter().map(place).collect()
+    fn resources(keys: &[&str]) -> Vec<Resource> {
+        let resource = |key: &&str| Resource { bucket: "b".into(), key: (*key).into() };
+        keys.iter().map(resource).collect()
     }
 
     #[test]
@@ -185,11 +190,11 @@ mod tests {
             version_id: Some("v1".to_owned()),
             ..PutObjectOutput::default()
         };
-        let events = of(&places(&["a b/ü"]), &put);
+        let events = of(&resources(&["a b/ü"]), &put);
         let origin = Origin { length: Some(7), ..Origin::default() };
         let text = message(&events[0], "mine", "b", "alice", &origin);
-        let told: serde_json::Value = serde_json::from_str(&text).unwrap();
-        for (place, value) in [
+        let reported: serde_json::Value = serde_json::from_str(&text).unwrap();
+        for (resource, value) in [
             ("/EventName", json!("s3:ObjectCreated:Put")),
             ("/Key", json!("b/a b/ü")),
             ("/Records/0/eventName", json!("ObjectCreated:Put")),
@@ -200,15 +205,15 @@ mod tests {
             ("/Records/0/s3/object/eTag", json!("abc")),
             ("/Records/0/s3/object/versionId", json!("v1")),
         ] {
-            assert_eq!(told.pointer(place), Some(&value), "{place}: {text}");
+            assert_eq!(reported.pointer(resource), Some(&value), "{resource}: {text}");
         }
     }
 
     #[test]
-    fn each_object_of_a_batch_is_told_but_those_that_stay() {
+    fn each_object_of_a_batch_is_reported_but_those_that_stay() {
         let error = Error { key: Some("stays".to_owned()), ..Error::default() };
         let quiet = DeleteObjectsOutput { errors: Some(vec![error]), ..Default::default() };
-        let events = of(&places(&["goes", "stays"]), &quiet);
+        let events = of(&resources(&["goes", "stays"]), &quiet);
         assert_eq!(events, [removed("goes".to_owned(), None, None)]);
         let marked = DeletedObject {
             key: Some("k".to_owned()),
@@ -217,9 +222,9 @@ mod tests {
             ..DeletedObject::default()
         };
         let loud = DeleteObjectsOutput { deleted: Some(vec![marked]), ..Default::default() };
-        let events = of(&places(&["k"]), &loud);
+        let events = of(&resources(&["k"]), &loud);
         assert_eq!(events[0].name, "s3:ObjectRemoved:DeleteMarkerCreated");
         assert_eq!(events[0].version.as_deref(), Some("v"));
-        assert!(of(&places(&["k"]), &HeadObjectOutput::default()).is_empty());
+        assert!(of(&resources(&["k"]), &HeadObjectOutput::default()).is_empty());
     }
 }

@@ -101,7 +101,7 @@ struct Target {
 /// Why a message did not arrive.
 enum Failure {
     /// It never will.
-    Refused(StatusCode),
+    Rejected(StatusCode),
     /// It may later.
     Away(anyhow::Error),
 }
@@ -115,7 +115,7 @@ impl Target {
             loop {
                 match self.post(&message).await {
                     Ok(()) => break,
-                    Err(Failure::Refused(status)) => {
+                    Err(Failure::Rejected(status)) => {
                         tracing::warn!(webhook = self.name, %status, "failed to deliver an event notification: the webhook rejected it; not retrying");
                         break;
                     }
@@ -146,7 +146,7 @@ impl Target {
         let is_final = status.is_client_error()
             && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
         if is_final {
-            return Err(Failure::Refused(status));
+            return Err(Failure::Rejected(status));
         }
         let taken = || {
             ensure!(status.is_success(), "the webhook returned {status}");

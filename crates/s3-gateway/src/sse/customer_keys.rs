@@ -36,7 +36,7 @@ pub struct CustomerKey {
     pub md5: String,
 }
 
-fn refusal(code: S3ErrorCode, text: &str) -> S3Error {
+fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
     S3Error::with_message(code, text.to_owned())
 }
 
@@ -53,23 +53,23 @@ impl CustomerKey {
             [Some(algorithm), Some(key), Some(md5)] => [algorithm, key, md5],
             _ => {
                 let text = "SSE-C requires the customer algorithm, key and key MD5 headers";
-                return Err(refusal(S3ErrorCode::InvalidArgument, text));
+                return Err(s3_error(S3ErrorCode::InvalidArgument, text));
             }
         };
         if algorithm != ALGORITHM {
             let text = "the SSE-C algorithm must be AES256";
-            return Err(refusal(S3ErrorCode::InvalidEncryptionAlgorithmError, text));
+            return Err(s3_error(S3ErrorCode::InvalidEncryptionAlgorithmError, text));
         }
         let key = STANDARD.decode(key).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
         let wrong = || {
-            refusal(
+            s3_error(
                 S3ErrorCode::InvalidArgument,
                 "the SSE-C key must be 256 bits, encoded in Base64",
             )
         };
         let key = key.ok_or_else(wrong)?;
         if STANDARD.encode(Md5::digest(key)) != md5 {
-            return Err(refusal(
+            return Err(s3_error(
                 S3ErrorCode::InvalidArgument,
                 "the SSE-C key does not match its MD5 header",
             ));
@@ -111,12 +111,12 @@ pub fn open(
         (Some(known), Some(key)) => (known, key),
         (None, Some(_)) => {
             let text = "the object is not encrypted with SSE-C";
-            return Err(refusal(S3ErrorCode::InvalidRequest, text));
+            return Err(s3_error(S3ErrorCode::InvalidRequest, text));
         }
         (Some(_), None) => {
             let text =
                 "the object is encrypted with SSE-C; the request must provide the customer key";
-            return Err(refusal(S3ErrorCode::InvalidRequest, text));
+            return Err(s3_error(S3ErrorCode::InvalidRequest, text));
         }
     };
     let secret = if let Some(salt) = segmented_salt(properties)? {
@@ -128,7 +128,7 @@ pub fn open(
         (*known == key.md5).then_some(secret)
     };
     let wrong = || {
-        refusal(
+        s3_error(
             S3ErrorCode::InvalidRequest,
             "the SSE-C key does not match the key that encrypted the object",
         )

@@ -85,7 +85,7 @@ pub fn check_read(headers: &HeaderMap) -> S3Result<()> {
 }
 
 /// What an answer about an object says of its encryption.
-pub fn told(
+pub fn response_headers(
     properties: &BTreeMap<String, String>,
 ) -> (Option<ServerSideEncryption>, Option<String>) {
     let Some(algorithm) = properties.get(ALGORITHM) else { return (None, None) };
@@ -100,7 +100,7 @@ pub fn bucket_key_enabled(properties: &BTreeMap<String, String>) -> Option<bool>
 
 /// Both as headers.
 pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
-    let (algorithm, master) = told(properties);
+    let (algorithm, master) = response_headers(properties);
     let mut headers = HeaderMap::new();
     let texts = [
         (HEADER, algorithm.map(|algorithm| algorithm.as_str().to_owned())),
@@ -170,7 +170,9 @@ impl Service {
     async fn wanted_by<T>(&self, request: &S3Request<T>, bucket: &str) -> S3Result<Option<Wanted>> {
         let bucket = match self.bucket_of_request(request, bucket).await {
             // Who may only write is not kept from it where nothing can be encrypted.
-            Err(error) if *error.code() == S3ErrorCode::AccessDenied && self.masters.is_none() => {
+            Err(error)
+                if *error.code() == S3ErrorCode::AccessDenied && self.key_provider.is_none() =>
+            {
                 return Ok(None);
             }
             bucket => bucket?,
@@ -206,7 +208,7 @@ impl Service {
             },
         };
         let salt = new_salt()?;
-        let made = self.masters.make(wanted.master.as_deref(), &salt).await?;
+        let made = self.key_provider.make(wanted.master.as_deref(), &salt).await?;
         properties.insert(ALGORITHM.to_owned(), wanted.algorithm.to_owned());
         properties.insert(MASTER.to_owned(), made.master);
         if wanted.algorithm == KMS && self.wants_bucket_key(request, bucket).await {
@@ -236,10 +238,11 @@ impl Service {
         let sealed = properties.get(SEALED).map(String::as_str);
         let Some(salt) = segmented_salt(properties)? else {
             let beginning = hex_property(properties, BEGINNING)?;
-            let key = self.masters.find(master, sealed, &beginning).await?;
+            let key = self.key_provider.find(master, sealed, &beginning).await?;
             return Ok(Some(Secret::CounterMode(counter_mode::Key { key, beginning })));
         };
-        let key = Box::new(ObjectKey::new(&self.masters.find(master, sealed, &salt).await?, &salt));
+        let key =
+            Box::new(ObjectKey::new(&self.key_provider.find(master, sealed, &salt).await?, &salt));
         if !key.belongs_to(properties) {
             return Err(master_keys::incorrect(master));
         }
@@ -262,7 +265,7 @@ impl Service {
         })?;
         let wanted = Wanted::new(rule.sse_algorithm.as_str(), rule.kms_master_key_id.as_deref())?;
         // A key that is not there would keep all objects out.
-        self.masters.make(wanted.master.as_deref(), &[0; 16]).await?;
+        self.key_provider.make(wanted.master.as_deref(), &[0; 16]).await?;
         let text = to_text(server_side_encryption_configuration)?;
         self.configure(&request, bucket, ENCRYPTION, text).await?;
         Ok(S3Response::new(PutBucketEncryptionOutput::default()))
@@ -295,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_asked_for_makes_sense_or_is_refused() {
+    fn what_is_asked_for_makes_sense_or_is_rejected() {
         let wanted = |pairs: &[(&'static str, &'static str)]| {
             let headers = pairs.iter().map(|(name, value)| {
                 (http::HeaderName::from_static(name), HeaderValue::from_static(value))

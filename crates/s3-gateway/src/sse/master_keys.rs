@@ -12,7 +12,7 @@ use sha2::Sha256;
 const FILE: &str = "ozonide.s3.encryption.keys.file";
 
 /// Where master keys are.
-pub enum Masters {
+pub enum KeyProvider {
     /// Nowhere: nothing can be encrypted by the server.
     None,
     /// Here, by their names; one is for who names none.
@@ -22,7 +22,7 @@ pub enum Masters {
 }
 
 /// The key of a new object, and what has to be kept to find it again.
-pub struct Made {
+pub struct NewObjectKey {
     /// The key.
     pub key: [u8; 32],
     /// The name of its master key.
@@ -31,7 +31,7 @@ pub struct Made {
     pub sealed: Option<String>,
 }
 
-fn refusal(code: &'static str, text: impl Into<String>) -> S3Error {
+fn s3_error(code: &'static str, text: impl Into<String>) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), text.into());
     error.set_status_code(http::StatusCode::BAD_REQUEST);
     error
@@ -44,7 +44,7 @@ pub fn incorrect(master: &str) -> S3Error {
         "failed to decrypt object: it was encrypted under another master key of this name"
     );
     let text = format!("the object was encrypted under another master key with the name {master}");
-    refusal("KMS.IncorrectKeyException", text)
+    s3_error("KMS.IncorrectKeyException", text)
 }
 
 fn derive(master: &[u8], beginning: &[u8; 16]) -> [u8; 32] {
@@ -54,13 +54,13 @@ fn derive(master: &[u8], beginning: &[u8; 16]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-impl From<MasterKeys> for Masters {
+impl From<MasterKeys> for KeyProvider {
     fn from(MasterKeys { keys, usual }: MasterKeys) -> Self {
         Self::File { keys, usual }
     }
 }
 
-impl Masters {
+impl KeyProvider {
     /// As the configuration says.
     ///
     /// # Errors
@@ -91,25 +91,29 @@ impl Masters {
     ///
     /// # Errors
     /// There is no such master key.
-    pub async fn make(&self, master: Option<&str>, beginning: &[u8; 16]) -> S3Result<Made> {
+    pub async fn make(&self, master: Option<&str>, beginning: &[u8; 16]) -> S3Result<NewObjectKey> {
         match self {
             Self::None => Err(Self::missing()),
             Self::File { keys, usual } => {
                 let master = master.unwrap_or(usual);
                 let key = keys.get(master).ok_or_else(|| {
-                    refusal("KMS.NotFoundException", format!("master key {master} does not exist"))
+                    s3_error("KMS.NotFoundException", format!("master key {master} does not exist"))
                 })?;
-                Ok(Made { key: derive(key, beginning), master: master.to_owned(), sealed: None })
+                Ok(NewObjectKey {
+                    key: derive(key, beginning),
+                    master: master.to_owned(),
+                    sealed: None,
+                })
             }
             Self::Kms(kms) => {
                 let master = master.ok_or_else(|| {
-                    refusal("KMS.NotFoundException", "the request must specify a KMS key ID")
+                    s3_error("KMS.NotFoundException", "the request must specify a KMS key ID")
                 })?;
                 let made = kms.generate(master, 1).await.map_err(kms_failure)?;
                 let made = made.into_iter().next().ok_or_else(Self::missing)?;
                 let key = derive(&kms.decrypt(&made).await.map_err(kms_failure)?.0, beginning);
                 let sealed = [made.version_name, hex::encode(made.iv), hex::encode(made.material)];
-                Ok(Made { key, master: master.to_owned(), sealed: Some(sealed.join(" ")) })
+                Ok(NewObjectKey { key, master: master.to_owned(), sealed: Some(sealed.join(" ")) })
             }
         }
     }
@@ -125,7 +129,7 @@ impl Masters {
         beginning: &[u8; 16],
     ) -> S3Result<[u8; 32]> {
         let gone = || {
-            refusal(
+            s3_error(
                 "KMS.NotFoundException",
                 format!(
                     "failed to decrypt the object: master key {master} is no longer configured"
@@ -164,8 +168,8 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &str) -> anyhow::Result<Masters> {
-        MasterKeys::read(text).map(Masters::from)
+    fn read(text: &str) -> anyhow::Result<KeyProvider> {
+        MasterKeys::read(text).map(KeyProvider::from)
     }
 
     #[tokio::test]
@@ -175,14 +179,14 @@ mod tests {
             "\u{feff}# keys of 2026\r\n\r\nfirst = {key}\r\nsecond={}\r\n",
             STANDARD.encode([6; 32])
         );
-        let masters = read(&text).unwrap();
-        let made = masters.make(None, &[1; 16]).await.unwrap();
+        let key_provider = read(&text).unwrap();
+        let made = key_provider.make(None, &[1; 16]).await.unwrap();
         assert_eq!((made.master.as_str(), &made.sealed), ("first", &None));
-        assert_eq!(masters.find("first", None, &[1; 16]).await.unwrap(), made.key);
-        assert_ne!(masters.find("first", None, &[2; 16]).await.unwrap(), made.key);
-        assert_ne!(masters.find("second", None, &[1; 16]).await.unwrap(), made.key);
-        assert!(masters.find("third", None, &[1; 16]).await.is_err());
-        assert!(masters.make(Some("third"), &[1; 16]).await.is_err());
+        assert_eq!(key_provider.find("first", None, &[1; 16]).await.unwrap(), made.key);
+        assert_ne!(key_provider.find("first", None, &[2; 16]).await.unwrap(), made.key);
+        assert_ne!(key_provider.find("second", None, &[1; 16]).await.unwrap(), made.key);
+        assert!(key_provider.find("third", None, &[1; 16]).await.is_err());
+        assert!(key_provider.make(Some("third"), &[1; 16]).await.is_err());
         for wrong in ["", "# none", "first", "first = short", &format!("a={key}\na={key}")] {
             assert!(read(wrong).is_err(), "{wrong}");
         }

@@ -13,7 +13,7 @@ use super::{Balancing, Ending, Iteration};
 use crate::ledger::{Container, ReplicaState};
 use crate::node::{Node, NodeIndex, Rack};
 use crate::replication::Health;
-use crate::{Call, Core, Millis, placement};
+use crate::{Core, Millis, ReplicatedCall, placement};
 
 /// The row that says what is to run.
 const SERVICE: &str = "ContainerBalancer";
@@ -132,7 +132,7 @@ impl Core {
 
     fn save_balancing(&mut self, rules: &Balancing, runs: bool, next: u32) {
         let value = Bytes::from(rules.to_proto(runs, next).encode_to_vec());
-        self.propose(Call::SaveConfiguration { service: SERVICE.to_owned(), value });
+        self.propose(ReplicatedCall::SaveConfiguration { service: SERVICE.to_owned(), value });
     }
 
     fn begin_run(&mut self, rules: Balancing, before: u32, now: Millis) {
@@ -292,11 +292,11 @@ impl Core {
         let some_are_empty = nodes.iter().any(|node| node.with(0) < low);
         let gives = |node: &&Fullness| node.with(0) > high || some_are_empty && node.with(0) > all;
         let container_bytes = self.rules.container_bytes;
-        if run.room(None) < container_bytes {
+        if run.bytes_left(None) < container_bytes {
             return None;
         }
         for source in nodes.iter().filter(gives) {
-            while run.room(Some(source.node)) >= container_bytes {
+            while run.bytes_left(Some(source.node)) >= container_bytes {
                 if *offers == 0 {
                     return None;
                 }
@@ -317,7 +317,7 @@ impl Core {
                 let way =
                     Move { from: source.node, to, bytes, until: now + run.rules.move_timeout_ms };
                 let until = now + run.rules.copy_timeout_ms;
-                if self.order_move(id, (way.from, way.to), until, now) {
+                if self.schedule_move(id, (way.from, way.to), until, now) {
                     self.replication.moved_away(id, way.from);
                     return Some((id, way));
                 }
@@ -385,7 +385,10 @@ impl Core {
                 && target.with(change) < source.with(0)
                 && entered + bytes <= run.rules.entering_bytes_max
                 && run.may_involve(target.node, self.nodes.len())
-                && self.nodes.at(target.node).is_some_and(|node| node.largest_room() > 2 * bytes)
+                && self
+                    .nodes
+                    .at(target.node)
+                    .is_some_and(|node| node.largest_free_bytes() > 2 * bytes)
                 && self.stays_spread(container, source.node, target.rack)
         };
         let mut targets = nodes.iter().rev().take(TARGETS_MAX).filter(fits);
@@ -446,7 +449,7 @@ impl Run {
     }
 
     /// Bytes that may still move in this iteration, or away from one datanode: less than a full container needs is nothing.
-    fn room(&self, from: Option<NodeIndex>) -> u64 {
+    fn bytes_left(&self, from: Option<NodeIndex>) -> u64 {
         let Some(iteration) = self.iterations.front() else { return 0 };
         match from {
             None => self.rules.bytes_max.saturating_sub(iteration.bytes_scheduled),

@@ -4,7 +4,7 @@ use hdds_types::ContainerId;
 
 use super::{Balancing, Ending};
 use crate::test_world::{World, details, node_id, node_report, replica};
-use crate::{Call, Rules};
+use crate::{ReplicatedCall, Rules};
 
 const GB: u64 = 1 << 30;
 
@@ -20,7 +20,7 @@ impl World {
             number_of_keys: 10,
             ..ContainerInfoProto::default()
         };
-        self.apply(Call::AddContainer(Box::new(info)));
+        self.apply(ReplicatedCall::AddContainer(Box::new(info)));
         for holder in holders {
             self.report(*holder, replica(id, State::Closed, 0, bytes.cast_signed()));
         }
@@ -152,7 +152,7 @@ fn a_balanced_cluster_is_left_alone_and_a_run_outlives_its_leader() {
 }
 
 #[test]
-fn senseless_rules_are_refused_with_what_is_wrong() {
+fn senseless_rules_are_rejected_with_what_is_wrong() {
     let (mut world, _) = lopsided();
     let cases = [
         (Balancing { threshold: 100.0, ..rules() }, "Threshold"),

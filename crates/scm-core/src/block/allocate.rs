@@ -62,7 +62,7 @@ pub enum Allocation {
     /// No pipeline takes blocks, and none can be created until the cause in the error is removed.
     NoPipeline(ScmError),
     /// Trying again does not help.
-    Refused(ScmError),
+    Rejected(ScmError),
 }
 
 impl Core {
@@ -73,19 +73,19 @@ impl Core {
         blocks: &mut Vec<AllocatedBlock>,
         now: Millis,
     ) -> Allocation {
-        if let Some(text) = self.safe_mode.refuses("allocateBlock") {
-            return Allocation::Refused(ScmError::new(Status::SafeModeException, text));
+        if let Some(text) = self.safe_mode.rejection_for("allocateBlock") {
+            return Allocation::Rejected(ScmError::new(Status::SafeModeException, text));
         }
         if request.size > self.rules.container_bytes {
             let text = format!(
                 "Unsupported block size: {}; it must be at most the container size {}",
                 request.size, self.rules.container_bytes
             );
-            return Allocation::Refused(ScmError::new(Status::InvalidBlockSize, text));
+            return Allocation::Rejected(ScmError::new(Status::InvalidBlockSize, text));
         }
         let is_striped = matches!(request.replication, ReplicationConfig::Ec(_));
         if is_striped && let Err(error) = self.add_ec_pipeline_below_limit(request, now) {
-            return Allocation::Refused(error);
+            return Allocation::Rejected(error);
         }
         while blocks.len() < request.count {
             let found = match is_striped {
@@ -106,7 +106,7 @@ impl Core {
             let Some(record) = self.ledger.pipeline(pipeline) else { continue };
             for member in &record.members {
                 if let Some(node) = self.nodes.get_mut(*member) {
-                    node.intake.add(now);
+                    node.recent_blocks.add(now);
                 }
             }
             let mut view = self.pipeline_view_for_io(record);
@@ -146,7 +146,7 @@ impl Core {
         if coming {
             return Err(Allocation::Wait("creating a container".to_owned()));
         }
-        Err(self.order_pipeline(request, now))
+        Err(self.request_pipeline(request, now))
     }
 
     /// The first pipeline that comes to hand nearly always has room: no list is made for it.
@@ -165,7 +165,8 @@ impl Core {
         // Small differences come and go: they would only make everybody run to the same one.
         let is_slower = |one, than| delay(one) > SLOWER * delay(than) + SLOWER_MS;
         if is_slower(pipeline, other)
-            || !is_slower(other, pipeline) && self.intake(other, now) < self.intake(pipeline, now)
+            || !is_slower(other, pipeline)
+                && self.recent_blocks(other, now) < self.recent_blocks(pipeline, now)
         {
             pipeline = other;
         }
@@ -180,10 +181,10 @@ impl Core {
     }
 
     /// Blocks that a disk of each member was given lately, added up.
-    fn intake(&self, pipeline: PipelineId, now: Millis) -> u64 {
+    fn recent_blocks(&self, pipeline: PipelineId, now: Millis) -> u64 {
         let members = self.ledger.pipeline(pipeline).into_iter().flat_map(|record| &record.members);
         let nodes = members.filter_map(|id| self.nodes.get(*id));
-        nodes.map(|node| node.intake.at(now) / node.healthy_volumes().max(1) as u64).sum()
+        nodes.map(|node| node.recent_blocks.at(now) / node.healthy_volumes().max(1) as u64).sum()
     }
 
     /// Whether a member would reject writes to any container, or soon will.
@@ -206,7 +207,7 @@ impl Core {
     }
 
     /// No pipeline is open: one that is being made will do, else make one.
-    fn order_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
+    fn request_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
         let replication = request.replication;
         if let Some(shortage) = self.datanode_shortage(replication, now) {
             return Allocation::NoPipeline(no_container(request, shortage));
@@ -220,7 +221,7 @@ impl Core {
         }
         match self.create_pipeline(replication, now) {
             Ok(_) => Allocation::Wait(format!("creating a {replication} pipeline")),
-            Err(error @ PlacementError::Unsupported(_)) => Allocation::Refused((&error).into()),
+            Err(error @ PlacementError::Unsupported(_)) => Allocation::Rejected((&error).into()),
             Err(error) => Allocation::NoPipeline(no_container(request, (&error).into())),
         }
     }

@@ -23,7 +23,7 @@ use super::reclaim::Reclaim;
 use crate::ledger::{Container, DeletedBlocks, Replica, ReplicaState, sequence};
 use crate::node::{Command, Node};
 use crate::recovery::is_protected;
-use crate::{Call, Core, Millis};
+use crate::{Core, Millis, ReplicatedCall};
 
 /// From this layout on transactions carry the sizes of their blocks (`STORAGE_SPACE_DISTRIBUTION`).
 const SIZES_LAYOUT: u32 = 10;
@@ -101,7 +101,11 @@ impl Deletion {
 impl Core {
     /// Groups blocks into one transaction per container and set of backups that protect them. `None` when ids must come first: try again
     /// when the state has changed. The call is to be replicated by the caller, who answers then.
-    pub fn plan_deletion(&mut self, blocks: &[DeletedKeyBlock], now: Millis) -> Option<Call> {
+    pub fn plan_deletion(
+        &mut self,
+        blocks: &[DeletedKeyBlock],
+        now: Millis,
+    ) -> Option<ReplicatedCall> {
         // Software of an older layout cannot take over what has sizes.
         let sized = self.ledger.layout_version() >= SIZES_LAYOUT;
         let protections = self.ledger.recovery(now).protections;
@@ -150,11 +154,11 @@ impl Core {
             .collect();
         self.deletion.stats.created += transactions.len() as u64;
         let summary = *self.deletion.totals.insert(DeletedBlocks::with(&totals, &transactions));
-        Some(Call::AddTransactions { transactions, summary: sized.then_some(summary) })
+        Some(ReplicatedCall::AddTransactions { transactions, summary: sized.then_some(summary) })
     }
 
     /// Removes blocks from their transactions. The rest of a transaction keeps its id, by which protections cover it.
-    pub(crate) fn plan_cancellation(&mut self, kept: &[KeptBlocks]) -> Vec<Call> {
+    pub(crate) fn plan_cancellation(&mut self, kept: &[KeptBlocks]) -> Vec<ReplicatedCall> {
         let (mut totals, mut rests, mut ids) = (self.deletion_totals(), Vec::new(), Vec::new());
         for KeptBlocks { transaction: id, local_ids } in kept {
             let Some(whole) = self.ledger.deleted.get(*id) else { continue };
@@ -178,9 +182,10 @@ impl Core {
         }
         self.deletion.totals = Some(totals);
         let summary = (self.ledger.layout_version() >= SIZES_LAYOUT).then_some(totals);
-        let remove = (!ids.is_empty()).then_some(Call::RemoveTransactions { ids, summary });
+        let remove =
+            (!ids.is_empty()).then_some(ReplicatedCall::RemoveTransactions { ids, summary });
         let add = Some(rests).filter(|rests| !rests.is_empty());
-        let add = add.map(|transactions| Call::AddTransactions { transactions, summary });
+        let add = add.map(|transactions| ReplicatedCall::AddTransactions { transactions, summary });
         remove.into_iter().chain(add).collect()
     }
 
@@ -411,7 +416,7 @@ impl Core {
         let summary = DeletedBlocks::without(&self.deletion_totals(), gone);
         self.deletion.totals = Some(summary);
         let sized = self.ledger.layout_version() >= SIZES_LAYOUT;
-        self.propose(Call::RemoveTransactions { ids, summary: sized.then_some(summary) });
+        self.propose(ReplicatedCall::RemoveTransactions { ids, summary: sized.then_some(summary) });
     }
 }
 

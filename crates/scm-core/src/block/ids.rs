@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use hdds_types::ContainerId;
 
 use crate::ledger::sequence;
-use crate::{Call, Core};
+use crate::{Core, ReplicatedCall};
 
 /// Batches of ids that this leader owns. A new leader starts with none.
 #[derive(Default)]
@@ -90,7 +90,11 @@ impl Core {
             let expected = self.ledger.last_id(name);
             let first = expected.max(self.ids.passed(name));
             if let Some(last) = first.checked_add(self.rules.id_batch) {
-                self.propose(Call::AllocateBatch { name: name.to_owned(), expected, last });
+                self.propose(ReplicatedCall::AllocateBatch {
+                    name: name.to_owned(),
+                    expected,
+                    last,
+                });
             }
         }
         id

@@ -114,7 +114,7 @@ impl Core {
                 }
                 Choice::Container(container)
             }
-            None if is_new && self.order_containers(id, &request.owner, 1, now) => Choice::Coming,
+            None if is_new && self.propose_containers(id, &request.owner, 1, now) => Choice::Coming,
             _ => Choice::None,
         }
     }

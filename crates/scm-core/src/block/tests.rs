@@ -8,7 +8,7 @@ use hdds_types::{ContainerId, PipelineState, ReplicationConfig};
 
 use super::*;
 use crate::test_world::{World, block_request, confirm_deletions, kinds, replica};
-use crate::{Call, Rules};
+use crate::{ReplicatedCall, Rules};
 
 #[test]
 fn blocks_are_handed_out_without_a_log_entry_each() {
@@ -123,24 +123,24 @@ fn excluded_pipelines_are_avoided_unless_nothing_else_is_there() {
 }
 
 #[test]
-fn safe_mode_and_oversized_blocks_are_refused() {
+fn safe_mode_and_oversized_blocks_are_rejected() {
     let mut world = World::new(Rules::default());
     let mut blocks = Vec::new();
-    let refuse = |world: &mut World, request: &BlockRequest, blocks: &mut Vec<_>| match world
+    let reject = |world: &mut World, request: &BlockRequest, blocks: &mut Vec<_>| match world
         .core
         .allocate_blocks(request, blocks, world.now)
     {
-        Allocation::Refused(error) | Allocation::NoPipeline(error) => error,
+        Allocation::Rejected(error) | Allocation::NoPipeline(error) => error,
         other => panic!("{other:?}"),
     };
-    let error = refuse(&mut world, &block_request(1), &mut blocks);
+    let error = reject(&mut world, &block_request(1), &mut blocks);
     assert_eq!(error.code, Status::SafeModeException);
     assert_eq!(error.message, "SafeModePrecheck failed for allocateBlock");
     world.core.force_exit_safe_mode(world.now);
     let mut request = block_request(1);
     request.size = world.core.rules.container_bytes + 1;
-    assert_eq!(refuse(&mut world, &request, &mut blocks).code, Status::InvalidBlockSize);
-    let error = refuse(&mut world, &block_request(1), &mut blocks);
+    assert_eq!(reject(&mut world, &request, &mut blocks).code, Status::InvalidBlockSize);
+    let error = reject(&mut world, &block_request(1), &mut blocks);
     assert!(error.message.starts_with("Unable to allocate a container to the block of size: "));
 }
 
@@ -172,8 +172,8 @@ fn deletion(world: &mut World, blocks: &[DeletedKeyBlock]) {
 }
 
 fn acknowledge(world: &mut World, number: u8, commands: &[ScmCommandProto]) {
-    let told: Vec<_> = commands.iter().map(|command| (number, command.clone())).collect();
-    confirm_deletions(world, number, &told);
+    let sent: Vec<_> = commands.iter().map(|command| (number, command.clone())).collect();
+    confirm_deletions(world, number, &sent);
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn deleted_blocks_are_forgotten_when_every_copy_has_confirmed() {
 
     world.core.delete_blocks(world.now);
     assert!(world.beat_plain(1).is_empty(), "the container is still open");
-    world.apply(Call::UpdateContainerState {
+    world.apply(ReplicatedCall::UpdateContainerState {
         id,
         event: hdds_types::ContainerEvent::Finalize,
         sequence: 0,
@@ -437,7 +437,8 @@ fn deletions_have_no_sizes_before_the_upgrade_is_final() {
     world.core.ledger.set_layout_version(9);
     world.allocate(1);
     deletion(&mut world, &blocks_of(id, 3, 10));
-    let Some(Call::AddTransactions { transactions, summary }) = world.applied.last() else {
+    let Some(ReplicatedCall::AddTransactions { transactions, summary }) = world.applied.last()
+    else {
         panic!("{:?}", world.applied.last());
     };
     assert_eq!((transactions[0].total_block_size, summary), (None, &None));

@@ -6,7 +6,7 @@ use hdds_types::{ContainerId, PipelineId, PipelineState, ReplicationConfig};
 
 use crate::ledger::{Container, Pipeline, sequence};
 use crate::pipeline::PlacementError;
-use crate::{Call, Core, Millis, ScmError, convert};
+use crate::{Core, Millis, ReplicatedCall, ScmError, convert};
 
 /// The outcome of looking for a container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,8 +58,8 @@ impl Core {
         // One for each of its disks at once: else all writers that begin together would share the first, and one disk.
         let disks = limit.div_ceil(self.rules.containers_per_owner.max(1));
         let (below_limit, wanted) = (count < limit, disks.saturating_sub(count).max(1));
-        let ordered = (below_limit || chosen.is_none())
-            && self.order_containers(pipeline, owner, wanted, now);
+        let proposed = (below_limit || chosen.is_none())
+            && self.propose_containers(pipeline, owner, wanted, now);
         match chosen {
             Some(id) => {
                 if let Some(record) = self.ledger.pipeline_mut(pipeline) {
@@ -67,7 +67,7 @@ impl Core {
                 }
                 Choice::Container(id)
             }
-            None if ordered => Choice::Coming,
+            None if proposed => Choice::Coming,
             None => Choice::None,
         }
     }
@@ -85,12 +85,12 @@ impl Core {
             && (container.replicas.len() >= pipeline.members.len()
                 || members().all(|node| {
                     container.replica(node.index).is_some()
-                        || node.largest_room() > self.rules.container_bytes
+                        || node.largest_free_bytes() > self.rules.container_bytes
                 }))
     }
 
     /// Proposes up to so many new containers on a pipeline. True when one is on its way.
-    pub(crate) fn order_containers(
+    pub(crate) fn propose_containers(
         &mut self,
         pipeline: PipelineId,
         owner: &str,
@@ -100,34 +100,34 @@ impl Core {
         if self.leader_term.is_none() || self.is_container_coming(pipeline, owner) {
             return self.leader_term.is_some();
         }
-        if !self.has_room_for_container(pipeline, now) {
+        if !self.has_space_for_container(pipeline, now) {
             return false;
         }
         // Without an id in stock the batch that was just ordered brings the caller back.
-        let mut ordered = 0;
-        while ordered < count
-            && self.has_room_for_container(pipeline, now)
+        let mut proposed = 0;
+        while proposed < count
+            && self.has_space_for_container(pipeline, now)
             && let Some(id) = self.next_id(sequence::CONTAINER_ID)
             && let Some(call) = self.container_call(id, pipeline, owner, now)
         {
             self.reserve(pipeline, id, now);
-            if ordered == 0 {
+            if proposed == 0 {
                 self.propose(call)
             } else {
                 self.propose_along(call)
             }
-            ordered += 1;
+            proposed += 1;
         }
         true
     }
 
     /// Every member has room for one more container.
-    fn has_room_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
+    fn has_space_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
         let Some(record) = self.ledger.pipeline(pipeline) else { return false };
         let forget_before = now.saturating_sub(self.rules.pending_container_ms);
         record.members.iter().all(|id| {
             self.nodes.get(*id).is_some_and(|node| {
-                node.has_room_for_container(self.rules.container_bytes, forget_before)
+                node.has_space_for_container(self.rules.container_bytes, forget_before)
             })
         })
     }
@@ -165,8 +165,8 @@ impl Core {
         replication: ReplicationConfig,
         owner: &str,
         now: Millis,
-    ) -> Result<Option<(ContainerId, Call)>, ScmError> {
-        if let Some(text) = self.safe_mode.refuses("allocateContainer") {
+    ) -> Result<Option<(ContainerId, ReplicatedCall)>, ScmError> {
+        if let Some(text) = self.safe_mode.rejection_for("allocateContainer") {
             return Err(ScmError::new(Status::SafeModeException, text));
         }
         if let ReplicationConfig::Ec(_) = replication {
@@ -177,7 +177,7 @@ impl Core {
             .ledger
             .open_pipelines(replication)
             .iter()
-            .filter(|id| self.has_room_for_container(**id, now))
+            .filter(|id| self.has_space_for_container(**id, now))
             .copied()
             .collect();
         let Some(pipeline) = self.rng.pick(&open).copied() else {
@@ -203,10 +203,10 @@ impl Core {
         pipeline: PipelineId,
         owner: &str,
         now: Millis,
-    ) -> Option<Call> {
+    ) -> Option<ReplicatedCall> {
         let record = self.ledger.pipeline(pipeline)?;
         let (kind, factor, ec) = convert::replication_proto(record.replication);
-        Some(Call::AddContainer(Box::new(ContainerInfoProto {
+        Some(ReplicatedCall::AddContainer(Box::new(ContainerInfoProto {
             container_id: id,
             state: hdds_proto::hdds::LifeCycleState::Open.into(),
             pipeline_id: Some(convert::pipeline_id_proto(pipeline)),

@@ -7,7 +7,7 @@ use hdds_types::{ContainerEvent, ContainerId, ContainerState, PipelineId, Replic
 
 use crate::ledger::{Container, ReplicaState};
 use crate::node::{Command, NodeIndex};
-use crate::{Call, Core, Millis};
+use crate::{Core, Millis, ReplicatedCall};
 
 /// Containers told to close in one turn of the service; the rest in the next.
 const CLOSES_PER_TURN_MAX: usize = 10_000;
@@ -39,7 +39,7 @@ impl Core {
         match container.state {
             ContainerState::Open => {
                 let (event, sequence) = (ContainerEvent::Finalize, container.sequence);
-                self.propose(Call::UpdateContainerState { id, event, sequence });
+                self.propose(ReplicatedCall::UpdateContainerState { id, event, sequence });
             }
             ContainerState::Closing => self.lease(id, now),
             _ => {}
@@ -133,16 +133,16 @@ impl Core {
     fn close_phantom(&mut self, id: ContainerId, now: Millis) -> bool {
         let Some(container) = self.ledger.container(id) else { return false };
         let age = self.time_in_state(container, now);
-        let patience = PHANTOM_TURNS * self.rules.close_resend_ms;
+        let timeout = PHANTOM_TURNS * self.rules.close_resend_ms;
         let was_made = match planted!(self, StaleReplicasCount) {
             true => !container.replicas.is_empty() || container.keys > 0,
             false => container.was_reported(),
         };
-        if was_made || age < patience {
+        if was_made || age < timeout {
             return false;
         }
         let (event, sequence) = (ContainerEvent::Close, container.sequence);
-        self.propose(Call::UpdateContainerState { id, event, sequence });
+        self.propose(ReplicatedCall::UpdateContainerState { id, event, sequence });
         true
     }
 

@@ -68,29 +68,29 @@ mod tests {
     use hdds_types::{ContainerEvent, ContainerId};
 
     use super::NotComparable;
-    use crate::Call;
+    use crate::ReplicatedCall;
     use crate::test_world::{World, replica};
 
     #[test]
-    fn each_holder_of_a_closed_container_is_told_of_the_others() {
+    fn each_holder_of_a_closed_container_gets_the_others_as_peers() {
         let mut world = World::ready(3);
         let id = world.container();
         assert_eq!(world.core.reconcile_container(ContainerId(77)), Err(NotComparable::Unknown));
-        let refused = world.core.reconcile_container(id);
+        let rejected = world.core.reconcile_container(id);
         assert!(
-            matches!(refused, Err(NotComparable::Because(text)) if text.contains("in state OPEN"))
+            matches!(rejected, Err(NotComparable::Because(text)) if text.contains("in state OPEN"))
         );
         for event in [ContainerEvent::Finalize, ContainerEvent::Close] {
-            world.apply(Call::UpdateContainerState { id, event, sequence: 0 });
+            world.apply(ReplicatedCall::UpdateContainerState { id, event, sequence: 0 });
         }
         (1..=3).for_each(|number| drop(world.report(number, replica(id.0, State::Closed, 0, 100))));
         world.core.reconcile_container(id).unwrap();
         for number in 1..=3 {
             let commands = world.beat_plain(number);
-            let told = commands
+            let sent = commands
                 .iter()
                 .find_map(|command| command.reconcile_container_command_proto.as_ref());
-            assert_eq!(told.unwrap().peers.len(), 2);
+            assert_eq!(sent.unwrap().peers.len(), 2);
         }
     }
 }

@@ -9,7 +9,7 @@ use rustc_hash::FxHashSet;
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::NodeIndex;
 use crate::replication::DeleteReason;
-use crate::{Call, Core, Millis};
+use crate::{Core, Millis, ReplicatedCall};
 
 /// Replicas of a full report taken in under one lock, so that allocations get their turn in between.
 pub const REPLICAS_PER_STEP: usize = 64;
@@ -61,9 +61,12 @@ impl Core {
         if container.state == ContainerState::Open && self.leader_term.is_some() {
             let (event, sequence) = (ContainerEvent::Finalize, container.sequence);
             let pipeline = container.pipeline.filter(|id| self.ledger.pipeline(*id).is_some());
-            self.propose(Call::UpdateContainerState { id, event, sequence });
+            self.propose(ReplicatedCall::UpdateContainerState { id, event, sequence });
             if let Some(id) = pipeline {
-                self.propose(Call::UpdatePipelineState { id, state: PipelineState::Closed });
+                self.propose(ReplicatedCall::UpdatePipelineState {
+                    id,
+                    state: PipelineState::Closed,
+                });
             }
         }
     }
@@ -98,7 +101,7 @@ impl Core {
     ) {
         let Some(container) = container_id(report) else { return };
         if self.ledger.container(container).is_none() {
-            self.take_stranger((node, index), container, report, now);
+            self.take_unknown_container((node, index), container, report, now);
             return;
         }
         // A state that only newer datanodes know: the copy is there, and nothing follows from it.
@@ -113,7 +116,7 @@ impl Core {
         let Some(known) = self.ledger.container_mut(container) else { return };
         let is_at_rest = known.state == ContainerState::Open
             || known.state == ContainerState::Closed && replica.state == ReplicaState::Closed;
-        let is_damage = state == ReplicaState::Unhealthy
+        let is_corruption = state == ReplicaState::Unhealthy
             && known.replica(index).is_some_and(|before| before.state != state);
         // It was reconciled, or its datanode serves a second replica in its place.
         let may_have_deleted_blocks = known.replica(index).is_some_and(|before| {
@@ -130,7 +133,8 @@ impl Core {
         {
             known.update_sequence();
         }
-        let (event, sequence) = (known_state.and_then(|_| judge(known, &replica)), known.sequence);
+        let (event, sequence) =
+            (known_state.and_then(|_| event_for(known, &replica)), known.sequence);
         // The next leader must know both, even if these datanodes never report to it.
         let must_persist = match known.state {
             ContainerState::Open | ContainerState::Closing => !was_reported,
@@ -145,13 +149,17 @@ impl Core {
         match (event, record) {
             (Some(ContainerEvent::Finalize), _) => self.close_container(container, now),
             (Some(event), _) => {
-                self.propose(Call::UpdateContainerState { id: container, event, sequence });
+                self.propose(ReplicatedCall::UpdateContainerState {
+                    id: container,
+                    event,
+                    sequence,
+                });
             }
-            (None, Some(record)) => self.propose(Call::UpdateContainerInfo(record)),
+            (None, Some(record)) => self.propose(ReplicatedCall::UpdateContainerInfo(record)),
             (None, None) => {}
         }
         self.copy_is_there(container, index, has_changed, now);
-        if is_damage {
+        if is_corruption {
             self.cannot_send(container, index);
             self.forget_repair(container, index);
         }
@@ -165,7 +173,7 @@ impl Core {
     /// A copy of a container that the tables do not know. Its id is in use, whatever the tables say: they may
     /// be lost, or older than the datanodes. So it is not given out again, and the copy stays unless the
     /// operator wants such copies deleted and this cluster has older containers on record.
-    fn take_stranger(
+    fn take_unknown_container(
         &mut self,
         (node, index): (DatanodeId, NodeIndex),
         container: ContainerId,
@@ -233,7 +241,7 @@ impl Core {
 }
 
 /// What a replica's state means for the container (`updateContainerState`). One that is behind moves nothing on.
-fn judge(container: &Container, replica: &Replica) -> Option<ContainerEvent> {
+fn event_for(container: &Container, replica: &Replica) -> Option<ContainerEvent> {
     use ContainerState as S;
     let is_partial = match container.replication {
         ReplicationConfig::Ec(ec) => replica.index != 1 && u32::from(replica.index) <= ec.data,

@@ -7,7 +7,7 @@ use hdds_types::{ContainerEvent, ContainerId, ContainerState};
 
 use crate::rules::UnknownContainer;
 use crate::test_world::{World, kinds, node_id, replica};
-use crate::{Call, convert};
+use crate::{ReplicatedCall, convert};
 
 fn state(world: &World, id: ContainerId) -> ContainerState {
     world.core.ledger.container(id).unwrap().state
@@ -111,7 +111,7 @@ fn a_copy_that_was_left_open_is_closed_when_it_is_reported() {
     let (mut world, id) = ready_with_container();
     world.core.close_container(id, world.now);
     world.settle();
-    let told = |commands: &[ScmCommandProto]| -> Vec<Option<bool>> {
+    let sent = |commands: &[ScmCommandProto]| -> Vec<Option<bool>> {
         let close = commands.iter().filter_map(|c| c.close_container_command_proto.as_ref());
         close.map(|close| close.force).collect()
     };
@@ -119,9 +119,9 @@ fn a_copy_that_was_left_open_is_closed_when_it_is_reported() {
     world.report(2, replica(id.0, State::Closed, 4, 100));
     assert_eq!(state(&world, id), ContainerState::Closed);
     // Its pipeline may still close it as it should; if there is none, it becomes quasi-closed…
-    assert_eq!(told(&world.report(1, replica(id.0, State::Open, 4, 100))), [Some(false)]);
+    assert_eq!(sent(&world.report(1, replica(id.0, State::Open, 4, 100))), [Some(false)]);
     // …and is closed for good if it has everything.
-    assert_eq!(told(&world.report(1, replica(id.0, State::QuasiClosed, 4, 100))), [Some(true)]);
+    assert_eq!(sent(&world.report(1, replica(id.0, State::QuasiClosed, 4, 100))), [Some(true)]);
     assert!(world.report(1, replica(id.0, State::Closed, 4, 100)).is_empty());
     assert!(world.report(3, replica(id.0, State::QuasiClosed, 3, 100)).is_empty());
 }
@@ -146,7 +146,7 @@ fn copies_of_deleted_containers_are_removed_and_fresher_data_comes_back() {
         ContainerEvent::Cleanup,
     ];
     for event in events {
-        world.apply(Call::UpdateContainerState { id, event, sequence: 10 });
+        world.apply(ReplicatedCall::UpdateContainerState { id, event, sequence: 10 });
     }
     let mut empty = replica(id.0, State::Closed, 10, 0);
     empty.is_empty = Some(true);
@@ -161,10 +161,10 @@ fn copies_of_deleted_containers_are_removed_and_fresher_data_comes_back() {
 #[test]
 fn unknown_containers_are_deleted_only_where_the_operator_says_so() {
     let (mut world, _) = ready_with_container();
-    let stranger = || replica(500, State::Closed, 1, 10);
-    assert!(world.report(1, stranger()).is_empty());
+    let unknown = || replica(500, State::Closed, 1, 10);
+    assert!(world.report(1, unknown()).is_empty());
     world.core.rules.unknown_container = UnknownContainer::Delete;
-    assert_eq!(kinds(&world.report(1, stranger())), [Type::DeleteContainerCommand]);
+    assert_eq!(kinds(&world.report(1, unknown())), [Type::DeleteContainerCommand]);
     let beyond = replica(1_000_000, State::Open, 1, 10);
     assert!(world.report(1, beyond).is_empty(), "it may be on its way through the log");
 }
@@ -185,7 +185,7 @@ fn a_closed_container_is_read_through_its_copies() {
 }
 
 #[test]
-fn no_more_containers_are_made_than_datanodes_have_room_for() {
+fn no_more_containers_are_made_than_datanodes_have_space_for() {
     let mut world = World::ready(3);
     // 100 GB per datanode hold two containers of 40 GB.
     world.core.rules.container_bytes = 40 << 30;
@@ -220,7 +220,7 @@ fn an_open_container_whose_pipeline_is_closed_closes_too() {
     let pipeline = world.core.ledger.container(id).unwrap().pipeline.unwrap();
     // As a leader leaves it that dies half way.
     let closed = hdds_types::PipelineState::Closed;
-    world.apply(Call::UpdatePipelineState { id: pipeline, state: closed });
+    world.apply(ReplicatedCall::UpdatePipelineState { id: pipeline, state: closed });
     assert_eq!(state(&world, id), ContainerState::Open);
     world.core.close_expired_containers(world.now);
     world.settle();
@@ -279,7 +279,7 @@ fn parts_of_a_deleted_erasure_coded_container_stay_while_they_hold_data() {
         }),
         ..Default::default()
     };
-    world.apply(Call::AddContainer(Box::new(info)));
+    world.apply(ReplicatedCall::AddContainer(Box::new(info)));
     world.beat_plain(1);
     let mut part = replica(900, State::Closed, 0, 100);
     part.replica_index = Some(2);
@@ -287,7 +287,7 @@ fn parts_of_a_deleted_erasure_coded_container_stay_while_they_hold_data() {
 }
 
 #[test]
-fn orders_about_a_copy_are_void_after_a_while() {
+fn commands_about_a_replica_expire() {
     let (mut world, id) = ready_with_container();
     world.core.close_container(id, world.now);
     world.settle();

@@ -13,9 +13,9 @@ use hdds_types::{ContainerEvent, ContainerId, ContainerState, PipelineId, Pipeli
 use ozone_db::Batch;
 use prost::Message;
 
-use super::{Container, Ledger, Pipeline, Refusal};
+use super::{Container, Ledger, Pipeline, Rejection};
 use crate::log::Answer;
-use crate::{Call, Millis, tables};
+use crate::{Millis, ReplicatedCall, tables};
 
 impl Ledger {
     /// Applies a committed call.
@@ -24,30 +24,32 @@ impl Ledger {
     /// The state does not allow it; nothing has changed then.
     pub fn apply(
         &mut self,
-        call: &Call,
+        call: &ReplicatedCall,
         now: Millis,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, Rejection> {
         self.version += 1;
         match call {
-            Call::AddContainer(info) => self.add_container(info, batch),
-            Call::RemoveContainer(id) => self.remove_container(*id, batch),
-            Call::UpdateContainerInfo(info) => self.replace_container(info, batch),
-            Call::UpdateContainerState { id, event, sequence } => {
+            ReplicatedCall::AddContainer(info) => self.add_container(info, batch),
+            ReplicatedCall::RemoveContainer(id) => self.remove_container(*id, batch),
+            ReplicatedCall::UpdateContainerInfo(info) => self.replace_container(info, batch),
+            ReplicatedCall::UpdateContainerState { id, event, sequence } => {
                 self.update_container(*id, *event, *sequence, now, batch)
             }
-            Call::RestoreContainer { id, to } => self.restore_container(*id, *to, now, batch),
-            Call::AddPipeline(wire) => self.add_pipeline(wire, now, batch),
-            Call::RemovePipeline(id) => self.remove_pipeline(*id, batch),
-            Call::UpdatePipelineState { id, state } => {
+            ReplicatedCall::RestoreContainer { id, to } => {
+                self.restore_container(*id, *to, now, batch)
+            }
+            ReplicatedCall::AddPipeline(wire) => self.add_pipeline(wire, now, batch),
+            ReplicatedCall::RemovePipeline(id) => self.remove_pipeline(*id, batch),
+            ReplicatedCall::UpdatePipelineState { id, state } => {
                 self.update_pipeline(*id, *state, now, batch)
             }
-            Call::AddTransactions { transactions, summary } => {
+            ReplicatedCall::AddTransactions { transactions, summary } => {
                 self.add_transactions(transactions, batch);
                 self.put_summary(summary.as_ref(), batch);
                 Ok(Answer::Void)
             }
-            Call::RemoveTransactions { ids, summary } => {
+            ReplicatedCall::RemoveTransactions { ids, summary } => {
                 for id in ids {
                     tables::DELETED_BLOCKS.delete(batch, id);
                     self.deleted.transactions.remove(id);
@@ -55,7 +57,7 @@ impl Ledger {
                 self.put_summary(summary.as_ref(), batch);
                 Ok(Answer::Void)
             }
-            Call::AllocateBatch { name, expected, last } => {
+            ReplicatedCall::AllocateBatch { name, expected, last } => {
                 if self.last_id(name) != *expected {
                     return Ok(Answer::Boolean(false));
                 }
@@ -63,33 +65,33 @@ impl Ledger {
                 tables::SEQUENCE_IDS.put(batch, name, last);
                 Ok(Answer::Boolean(true))
             }
-            Call::SaveConfiguration { service, value } => {
+            ReplicatedCall::SaveConfiguration { service, value } => {
                 tables::SERVICE_SETTINGS.put(batch, service, &value.to_vec());
                 self.settings.insert(service.clone(), value.clone());
                 Ok(Answer::Void)
             }
-            Call::DeleteConfiguration { service } => {
+            ReplicatedCall::DeleteConfiguration { service } => {
                 tables::SERVICE_SETTINGS.delete(batch, service);
                 self.settings.remove(service);
                 Ok(Answer::Void)
             }
-            Call::AddFinalizingMark => {
+            ReplicatedCall::AddFinalizingMark => {
                 self.finalizing = true;
                 tables::META.put(batch, &tables::FINALIZING_KEY.to_owned(), &String::new());
                 Ok(Answer::Void)
             }
-            Call::RemoveFinalizingMark => {
+            ReplicatedCall::RemoveFinalizingMark => {
                 self.finalizing = false;
                 tables::META.delete(batch, &tables::FINALIZING_KEY.to_owned());
                 Ok(Answer::Void)
             }
-            Call::FinalizeLayoutFeature(version) => {
+            ReplicatedCall::FinalizeLayoutFeature(version) => {
                 let key = tables::LAYOUT_VERSION_KEY.to_owned();
                 tables::META.put(batch, &key, &version.to_string());
                 self.layout = Some(self.layout_version().max(version.max(&0).cast_unsigned()));
                 Ok(Answer::Void)
             }
-            Call::StoreCertificate { serial, certificate, role } => {
+            ReplicatedCall::StoreCertificate { serial, certificate, role } => {
                 let (serial, certificate) = (serial.to_vec(), certificate.to_vec());
                 tables::VALID_CERTIFICATES.put(batch, &serial, &certificate);
                 if *role == i32::from(NodeType::Scm) {
@@ -97,7 +99,7 @@ impl Ledger {
                 }
                 Ok(Answer::Void)
             }
-            Call::RemoveCertificates(serials) => {
+            ReplicatedCall::RemoveCertificates(serials) => {
                 for serial in serials.iter().map(|serial| serial.to_vec()) {
                     tables::VALID_CERTIFICATES.delete(batch, &serial);
                     tables::SCM_CERTIFICATES.delete(batch, &serial);
@@ -105,7 +107,7 @@ impl Ledger {
                 Ok(Answer::Void)
             }
             // Keys are in no table.
-            Call::UpdateKeys(_) | Call::WithoutEffect(_) => Ok(Answer::Void),
+            ReplicatedCall::UpdateKeys(_) | ReplicatedCall::WithoutEffect(_) => Ok(Answer::Void),
         }
     }
 
@@ -113,9 +115,10 @@ impl Ledger {
         &mut self,
         info: &ContainerInfoProto,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
-        let container = Container::from_proto(info, self)
-            .ok_or_else(|| Refusal::scm(format!("container {} is malformed", info.container_id)))?;
+    ) -> Result<Answer, Rejection> {
+        let container = Container::from_proto(info, self).ok_or_else(|| {
+            Rejection::scm(format!("container {} is malformed", info.container_id))
+        })?;
         if !self.containers.contains_key(&container.id) {
             put_container(&container, batch);
             self.insert_container(container);
@@ -123,13 +126,17 @@ impl Ledger {
         Ok(Answer::Void)
     }
 
-    fn remove_container(&mut self, id: ContainerId, batch: &mut Batch) -> Result<Answer, Refusal> {
+    fn remove_container(
+        &mut self,
+        id: ContainerId,
+        batch: &mut Batch,
+    ) -> Result<Answer, Rejection> {
         if self.kept.containers.remove(&id) {
             tables::CONTAINERS.delete(batch, &id.0.cast_signed());
             return Ok(Answer::Void);
         }
         let container =
-            self.containers.remove(&id).ok_or_else(|| Refusal::container_not_found(id))?;
+            self.containers.remove(&id).ok_or_else(|| Rejection::container_not_found(id))?;
         self.count(container.state, container.replication, false);
         self.leave_pipeline(id, container.pipeline);
         tables::CONTAINERS.delete(batch, &id.0.cast_signed());
@@ -142,13 +149,14 @@ impl Ledger {
         &mut self,
         info: &ContainerInfoProto,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
-        let sent = Container::from_proto(info, self)
-            .ok_or_else(|| Refusal::scm(format!("container {} is malformed", info.container_id)))?;
+    ) -> Result<Answer, Rejection> {
+        let sent = Container::from_proto(info, self).ok_or_else(|| {
+            Rejection::scm(format!("container {} is malformed", info.container_id))
+        })?;
         let container = self
             .containers
             .get_mut(&sent.id)
-            .ok_or_else(|| Refusal::container_not_found(sent.id))?;
+            .ok_or_else(|| Rejection::container_not_found(sent.id))?;
         container.suppressed = sent.suppressed;
         container.reported |= sent.was_reported();
         container.delete_transaction = container.delete_transaction.max(sent.delete_transaction);
@@ -175,10 +183,10 @@ impl Ledger {
         sequence: i64,
         now: Millis,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, Rejection> {
         let Some(container) = self.containers.get_mut(&id) else { return Ok(Answer::Void) };
         let from = container.state;
-        let to = from.on(event).map_err(|error| Refusal {
+        let to = from.on(event).map_err(|error| Rejection {
             class: "org.apache.hadoop.ozone.common.statemachine.InvalidStateTransitionException",
             message: format!("container {id}: {error}"),
         })?;
@@ -193,11 +201,11 @@ impl Ledger {
         to: ContainerState,
         now: Millis,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
-        let container = self.container(id).ok_or_else(|| Refusal::container_not_found(id))?;
+    ) -> Result<Answer, Rejection> {
+        let container = self.container(id).ok_or_else(|| Rejection::container_not_found(id))?;
         let is_gone = matches!(container.state, ContainerState::Deleting | ContainerState::Deleted);
         if !is_gone || !matches!(to, ContainerState::Closed | ContainerState::QuasiClosed) {
-            return Err(Refusal::scm(format!(
+            return Err(Rejection::scm(format!(
                 "container {id} cannot be restored from {} to {to}",
                 container.state
             )));
@@ -271,21 +279,21 @@ impl Ledger {
         wire: &hdds_proto::hdds::Pipeline,
         now: Millis,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, Rejection> {
         let pipeline = Pipeline::from_proto(wire, now)
-            .ok_or_else(|| Refusal::scm("the pipeline is malformed".to_owned()))?;
+            .ok_or_else(|| Rejection::scm("the pipeline is malformed".to_owned()))?;
         if self.pipelines.contains_key(&pipeline.id) {
-            return Err(Refusal::scm(format!("Duplicate pipeline ID {} detected.", pipeline.id)));
+            return Err(Rejection::scm(format!("Duplicate pipeline ID {} detected.", pipeline.id)));
         }
         tables::PIPELINES.put(batch, &pipeline.id, wire);
         self.insert_pipeline(pipeline);
         Ok(Answer::Void)
     }
 
-    fn remove_pipeline(&mut self, id: PipelineId, batch: &mut Batch) -> Result<Answer, Refusal> {
-        let pipeline = self.pipeline(id).ok_or_else(|| Refusal::pipeline_not_found(id))?;
+    fn remove_pipeline(&mut self, id: PipelineId, batch: &mut Batch) -> Result<Answer, Rejection> {
+        let pipeline = self.pipeline(id).ok_or_else(|| Rejection::pipeline_not_found(id))?;
         if pipeline.state != PipelineState::Closed {
-            return Err(Refusal {
+            return Err(Rejection {
                 class: "org.apache.hadoop.hdds.scm.pipeline.InvalidPipelineStateException",
                 message: format!("Pipeline with {id} is not yet closed"),
             });
@@ -307,9 +315,9 @@ impl Ledger {
         state: PipelineState,
         now: Millis,
         batch: &mut Batch,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, Rejection> {
         let pipeline =
-            self.pipelines.get_mut(&id).ok_or_else(|| Refusal::pipeline_not_found(id))?;
+            self.pipelines.get_mut(&id).ok_or_else(|| Rejection::pipeline_not_found(id))?;
         // A pipeline that is closed stays closed, even if an "open" was under way.
         if pipeline.state != PipelineState::Closed && pipeline.state != state {
             if state == PipelineState::Closed {

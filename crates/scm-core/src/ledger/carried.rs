@@ -7,7 +7,7 @@ use super::Pipeline;
 
 /// Pipelines that are not closed.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Carried {
+pub struct PipelineCounts {
     /// Of RATIS/THREE.
     pub threes: u64,
     /// Of RATIS/ONE.
@@ -16,7 +16,7 @@ pub struct Carried {
     pub led: u64,
 }
 
-impl Carried {
+impl PipelineCounts {
     /// Counts one pipeline more.
     pub fn add(&mut self, replication: ReplicationConfig, leads: bool) {
         match replication {
@@ -46,12 +46,12 @@ impl Carried {
 /// Of every datanode.
 #[derive(Default)]
 pub(super) struct Loads {
-    pub(super) in_all: Carried,
-    by_node: FxHashMap<DatanodeId, Carried>,
+    pub(super) in_all: PipelineCounts,
+    by_node: FxHashMap<DatanodeId, PipelineCounts>,
 }
 
 impl Loads {
-    pub(super) fn of(&self, node: DatanodeId) -> Carried {
+    pub(super) fn of(&self, node: DatanodeId) -> PipelineCounts {
         self.by_node.get(&node).copied().unwrap_or_default()
     }
 
@@ -64,15 +64,15 @@ impl Loads {
     }
 
     pub(super) fn remove(&mut self, pipeline: &Pipeline) {
-        let mut one = Carried::default();
+        let mut one = PipelineCounts::default();
         one.add(pipeline.replication, false);
         self.in_all = self.in_all.without(one);
         for member in &pipeline.members {
-            let mut one = Carried::default();
+            let mut one = PipelineCounts::default();
             one.add(pipeline.replication, pipeline.is_led_by(*member));
             if let Some(carried) = self.by_node.get_mut(member) {
                 *carried = carried.without(one);
-                if *carried == Carried::default() {
+                if *carried == PipelineCounts::default() {
                     self.by_node.remove(member);
                 }
             }

@@ -12,7 +12,7 @@ use ratis_proto::common::{LogEntryProto, StateMachineLogEntryProto};
 use super::load::local_id_start;
 use super::{Ledger, sequence};
 use crate::test_world::START;
-use crate::{Call, tables};
+use crate::{ReplicatedCall, tables};
 
 const SEGMENTS: [&[u8]; 2] = [
     include_bytes!("../../../../golden/ratis/scm/log_0-0"),
@@ -43,7 +43,7 @@ fn entries() -> Vec<(u64, u64, Bytes)> {
     entries
 }
 
-fn genuine_rows(table: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
+fn java_rows(table: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
     ROWS.lines()
         .filter_map(|line| {
             let mut fields = line.split('\t');
@@ -66,23 +66,24 @@ fn our_rows(store: &MemoryStore, table: &'static str) -> BTreeMap<Vec<u8>, Vec<u
 }
 
 #[test]
-fn every_entry_of_a_genuine_log_is_understood_and_written_back_alike() {
+fn every_entry_of_a_java_log_is_understood_and_written_back_alike() {
     let entries = entries();
     assert_eq!(entries.len(), 30);
     for (_, index, data) in entries {
-        let call = Call::decode(&data).unwrap_or_else(|error| panic!("entry {index}: {error}"));
+        let call =
+            ReplicatedCall::decode(&data).unwrap_or_else(|error| panic!("entry {index}: {error}"));
         assert_eq!(hex::encode(call.encode()), hex::encode(&data), "entry {index}: {call:?}");
     }
 }
 
 #[test]
-fn replaying_a_genuine_log_gives_the_genuine_tables() {
+fn replaying_a_java_log_gives_the_java_tables() {
     let store = MemoryStore::default();
     let mut ledger = Ledger::default();
     ledger.start_sequences(&store, local_id_start(START)).unwrap();
     // The log went on after the tables were recorded.
     for (term, index, data) in entries().into_iter().filter(|(_, index, _)| *index <= 60) {
-        let call = Call::decode(&data).unwrap();
+        let call = ReplicatedCall::decode(&data).unwrap();
         let mut batch = Batch::default();
         ledger.apply(&call, START, &mut batch).unwrap();
         tables::put_transaction_info(&mut batch, term, index);
@@ -90,10 +91,10 @@ fn replaying_a_genuine_log_gives_the_genuine_tables() {
     }
 
     for table in ["sequenceId", "deletedBlocks", "statefulServiceConfig"] {
-        assert_eq!(our_rows(&store, table), genuine_rows(table), "{table}");
+        assert_eq!(our_rows(&store, table), java_rows(table), "{table}");
     }
     let ours = our_rows(&store, "containers");
-    for (key, row) in genuine_rows("containers") {
+    for (key, row) in java_rows("containers") {
         let theirs = ContainerInfoProto::decode(row.as_slice()).unwrap();
         let mut row = ContainerInfoProto::decode(ours[&key].as_slice()).unwrap();
         if theirs.state != i32::from(hdds_proto::hdds::LifeCycleState::Open) {
@@ -103,24 +104,24 @@ fn replaying_a_genuine_log_gives_the_genuine_tables() {
         assert_eq!(row, theirs);
         assert_eq!(row.encode_to_vec().len(), theirs.encode_to_vec().len());
     }
-    assert_eq!(ours.len(), genuine_rows("containers").len());
+    assert_eq!(ours.len(), java_rows("containers").len());
     let ours = our_rows(&store, "pipelines");
-    for (key, row) in genuine_rows("pipelines") {
+    for (key, row) in java_rows("pipelines") {
         let mut theirs = Pipeline::decode(row.as_slice()).unwrap();
         // Who leads is what that SCM was told by datanodes.
         theirs.leader_id = Some(String::new());
         theirs.leader_datanode_id = None;
         assert_eq!(Pipeline::decode(ours[&key].as_slice()).unwrap(), theirs);
     }
-    assert_eq!(ours.len(), genuine_rows("pipelines").len());
+    assert_eq!(ours.len(), java_rows("pipelines").len());
 }
 
 #[test]
-fn genuine_tables_load() {
+fn java_tables_load() {
     let store = MemoryStore::default();
     for table in tables::ALL {
         let mut batch = Batch::default();
-        for (key, value) in genuine_rows(table) {
+        for (key, value) in java_rows(table) {
             batch.put(table, key, value);
         }
         store.write(batch, Durability::Memory).unwrap();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use hdds_types::{ContainerId, PipelineId};
 
 use super::{Container, Ledger, Pipeline};
-use crate::Call;
+use crate::ReplicatedCall;
 use crate::node::LAYOUT_VERSION;
 
 /// What the rows that were not understood are about.
@@ -20,29 +20,29 @@ pub struct Kept {
 
 impl Ledger {
     /// Why a committed call cannot be carried out by this version; an SCM that meets one must stop there.
-    pub fn obstacle(&self, call: &Call) -> Option<String> {
+    pub fn obstacle(&self, call: &ReplicatedCall) -> Option<String> {
         let kept = |id: &ContainerId| {
             let text = || format!("container {id} has a record that this version does not support");
             self.kept.containers.contains(id).then(text)
         };
         match call {
-            Call::AddContainer(info) => (!Container::is_understood(info)).then(|| {
+            ReplicatedCall::AddContainer(info) => (!Container::is_understood(info)).then(|| {
                 format!(
                     "container {} has a state or replication config that this version does not support",
                     info.container_id
                 )
             }),
-            Call::AddPipeline(wire) => Pipeline::from_proto(wire, 0)
+            ReplicatedCall::AddPipeline(wire) => Pipeline::from_proto(wire, 0)
                 .is_none()
                 .then(|| "a pipeline has a type that this version does not support".to_owned()),
-            Call::UpdateContainerState { id, .. } | Call::RestoreContainer { id, .. } => kept(id),
-            Call::UpdateContainerInfo(info) => kept(&Container::id_of(info)?),
-            Call::UpdatePipelineState { id, .. } | Call::RemovePipeline(id) => {
+            ReplicatedCall::UpdateContainerState { id, .. } | ReplicatedCall::RestoreContainer { id, .. } => kept(id),
+            ReplicatedCall::UpdateContainerInfo(info) => kept(&Container::id_of(info)?),
+            ReplicatedCall::UpdatePipelineState { id, .. } | ReplicatedCall::RemovePipeline(id) => {
                 self.kept.pipelines.contains(id).then(|| {
                     format!("pipeline {id} has a record that this version does not support")
                 })
             }
-            Call::FinalizeLayoutFeature(version) => {
+            ReplicatedCall::FinalizeLayoutFeature(version) => {
                 let newest = LAYOUT_VERSION.cast_signed();
                 (*version > newest).then(|| {
                     format!(

@@ -28,7 +28,7 @@ use thiserror::Error;
 
 use crate::Millis;
 
-pub use carried::Carried;
+pub use carried::PipelineCounts;
 pub use container::{Container, Replica, ReplicaState};
 pub use deleted::DeletedBlocks;
 pub use kept::Kept;
@@ -49,14 +49,14 @@ pub mod sequence {
 /// A call that the state does not allow. Every SCM refuses it alike.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct Rejection {
     /// Java class of the exception.
     pub class: &'static str,
     /// What is wrong.
     pub message: String,
 }
 
-impl Refusal {
+impl Rejection {
     fn container_not_found(id: ContainerId) -> Self {
         Self {
             class: "org.apache.hadoop.hdds.scm.container.ContainerNotFoundException",
@@ -222,12 +222,12 @@ impl Ledger {
     }
 
     /// What a datanode carries of pipelines that are not closed.
-    pub fn carried_by(&self, node: DatanodeId) -> Carried {
+    pub fn carried_by(&self, node: DatanodeId) -> PipelineCounts {
         self.carried.of(node)
     }
 
     /// The same for the whole cluster, each pipeline counted once.
-    pub fn carried(&self) -> Carried {
+    pub fn carried(&self) -> PipelineCounts {
         self.carried.in_all
     }
 

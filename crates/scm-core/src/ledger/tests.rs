@@ -5,7 +5,7 @@ use ozone_db::{Batch, MemoryStore};
 use super::load::local_id_start;
 use super::*;
 use crate::test_world::{START, World, node_id, replica};
-use crate::{Call, tables};
+use crate::{ReplicatedCall, tables};
 
 #[test]
 fn local_ids_start_at_the_turn_of_the_year() {
@@ -47,7 +47,7 @@ fn the_ledger_of_another_scm_takes_no_observation_away() {
 }
 
 #[test]
-fn a_datanode_that_told_of_a_container_too_early_is_asked_again() {
+fn a_datanode_that_reported_a_container_too_early_is_asked_again() {
     let mut world = World::ready(3);
     let old = Ledger::load(&world.store, world.now).unwrap();
     let new = world.container();
@@ -77,8 +77,15 @@ fn scms_that_observed_different_things_still_agree_on_their_rows() {
         let id_of_pipeline = pipeline.id;
         let mut batch = Batch::default();
         for call in [
-            Call::UpdateContainerState { id, event: ContainerEvent::Finalize, sequence: 5 },
-            Call::UpdatePipelineState { id: id_of_pipeline, state: PipelineState::Closed },
+            ReplicatedCall::UpdateContainerState {
+                id,
+                event: ContainerEvent::Finalize,
+                sequence: 5,
+            },
+            ReplicatedCall::UpdatePipelineState {
+                id: id_of_pipeline,
+                state: PipelineState::Closed,
+            },
         ] {
             ledger.apply(&call, START + observed, &mut batch).unwrap();
         }
@@ -92,10 +99,14 @@ fn scms_that_observed_different_things_still_agree_on_their_rows() {
 }
 
 #[test]
-fn a_batch_of_ids_goes_to_whoever_knows_the_last_one() {
+fn a_batch_of_ids_goes_to_the_caller_that_knows_the_last_one() {
     let mut ledger = Ledger::default();
     let mut batch = Batch::default();
-    let call = |expected, last| Call::AllocateBatch { name: "localId".to_owned(), expected, last };
+    let call = |expected, last| ReplicatedCall::AllocateBatch {
+        name: "localId".to_owned(),
+        expected,
+        last,
+    };
     let mut apply = |call| ledger.apply(&call, START, &mut batch).unwrap();
     assert_eq!(apply(call(0, 1000)), crate::log::Answer::Boolean(true));
     assert_eq!(apply(call(0, 1000)), crate::log::Answer::Boolean(false));
@@ -118,38 +129,39 @@ fn a_new_leader_skips_what_the_old_one_had_in_stock() {
 fn a_container_that_is_gone_comes_back_only_from_deletion() {
     let mut world = World::ready(3);
     let id = world.container();
-    let refused = Call::RestoreContainer { id, to: ContainerState::Closed };
+    let rejected = ReplicatedCall::RestoreContainer { id, to: ContainerState::Closed };
     let mut batch = Batch::default();
     let ledger = &mut world.core.ledger;
-    assert!(ledger.apply(&refused, START, &mut batch).is_err());
+    assert!(ledger.apply(&rejected, START, &mut batch).is_err());
     for event in [
         ContainerEvent::Finalize,
         ContainerEvent::Close,
         ContainerEvent::Delete,
         ContainerEvent::Cleanup,
     ] {
-        let call = Call::UpdateContainerState { id, event, sequence: 9 };
+        let call = ReplicatedCall::UpdateContainerState { id, event, sequence: 9 };
         ledger.apply(&call, START, &mut batch).unwrap();
     }
     assert_eq!(ledger.container(id).unwrap().state, ContainerState::Deleted);
-    ledger.apply(&refused, START, &mut batch).unwrap();
+    ledger.apply(&rejected, START, &mut batch).unwrap();
     assert_eq!(ledger.container(id).unwrap().state, ContainerState::Closed);
     assert_eq!(ledger.container_count(ContainerState::Closed), 1);
     assert_eq!(ledger.container_count(ContainerState::Deleted), 0);
 }
 
 #[test]
-fn calls_that_the_state_does_not_allow_are_refused_alike() {
+fn calls_that_the_state_does_not_allow_are_rejected_alike() {
     let mut world = World::ready(3);
     let open = world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Open)[0];
     let mut batch = Batch::default();
     let ledger = &mut world.core.ledger;
-    let error = ledger.apply(&Call::RemovePipeline(open), START, &mut batch).unwrap_err();
+    let error = ledger.apply(&ReplicatedCall::RemovePipeline(open), START, &mut batch).unwrap_err();
     assert!(error.class.ends_with("InvalidPipelineStateException"), "{}", error.class);
-    let error =
-        ledger.apply(&Call::RemoveContainer(ContainerId(999)), START, &mut batch).unwrap_err();
+    let error = ledger
+        .apply(&ReplicatedCall::RemoveContainer(ContainerId(999)), START, &mut batch)
+        .unwrap_err();
     assert!(error.class.ends_with("ContainerNotFoundException"), "{}", error.class);
-    let missing = Call::UpdateContainerState {
+    let missing = ReplicatedCall::UpdateContainerState {
         id: ContainerId(999),
         event: ContainerEvent::Finalize,
         sequence: 0,
@@ -238,7 +250,7 @@ fn a_row_that_is_not_understood_stays_and_so_do_its_copies_and_deletions() {
     world.settle();
     assert_eq!(world.core.ledger.deleted.len(), 1, "its deletion must wait");
     let event = ContainerEvent::Finalize;
-    let touch = |id| Call::UpdateContainerState { id, event, sequence: 0 };
+    let touch = |id| ReplicatedCall::UpdateContainerState { id, event, sequence: 0 };
     assert!(world.core.ledger.obstacle(&touch(ContainerId(700))).is_some());
     assert_eq!(world.core.ledger.obstacle(&touch(known)), None);
     let row = world.store.get("containers", &700_i64.to_be_bytes()).unwrap();
@@ -277,7 +289,7 @@ fn certificates_of_the_log_get_to_the_tables() {
     let (mut ledger, mut batch) = (Ledger::default(), Batch::default());
     for role in [1, 2] {
         let serial = bytes::Bytes::from(vec![role as u8]);
-        let call = Call::StoreCertificate { serial, certificate: "pem".into(), role };
+        let call = ReplicatedCall::StoreCertificate { serial, certificate: "pem".into(), role };
         ledger.apply(&call, START, &mut batch).unwrap();
     }
     let store = MemoryStore::default();

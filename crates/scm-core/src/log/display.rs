@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use super::Call;
+use super::ReplicatedCall;
 use crate::convert;
 
-impl Call {
+impl ReplicatedCall {
     /// Something an operator wants to see once: a pipeline or container comes, moves on, or goes.
     pub fn is_notable(&self) -> bool {
         !matches!(
@@ -18,7 +18,7 @@ impl Call {
     }
 }
 
-impl fmt::Display for Call {
+impl fmt::Display for ReplicatedCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name())?;
         match self {

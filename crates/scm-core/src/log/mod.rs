@@ -28,7 +28,7 @@ use codec::{Arguments, class};
 
 /// One change of the replicated state.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Call {
+pub enum ReplicatedCall {
     /// A new container.
     AddContainer(Box<ContainerInfoProto>),
     /// Forget a container.
@@ -189,7 +189,7 @@ impl Answer {
     }
 }
 
-impl Call {
+impl ReplicatedCall {
     /// The log entry.
     pub fn encode(&self) -> Bytes {
         if let Self::WithoutEffect(request) = self {
@@ -360,18 +360,20 @@ impl Call {
     }
 }
 
-fn container_call(name: &str, args: &Arguments<'_>) -> Result<Option<Call>, LogError> {
+fn container_call(name: &str, args: &Arguments<'_>) -> Result<Option<ReplicatedCall>, LogError> {
     Ok(Some(match (name, args.args.len()) {
-        ("addContainer", 1) => Call::AddContainer(Box::new(args.message(0)?)),
-        ("removeContainer", 1) => Call::RemoveContainer(container(args, 0)?),
-        ("updateContainerInfo", 1) => Call::UpdateContainerInfo(Box::new(args.message(0)?)),
-        ("updateContainerStateWithSequenceId", 3) => Call::UpdateContainerState {
+        ("addContainer", 1) => ReplicatedCall::AddContainer(Box::new(args.message(0)?)),
+        ("removeContainer", 1) => ReplicatedCall::RemoveContainer(container(args, 0)?),
+        ("updateContainerInfo", 1) => {
+            ReplicatedCall::UpdateContainerInfo(Box::new(args.message(0)?))
+        }
+        ("updateContainerStateWithSequenceId", 3) => ReplicatedCall::UpdateContainerState {
             id: container(args, 0)?,
             event: convert::container_event(args.integer(1)?)
                 .ok_or_else(|| args.wrong(1, "no such event"))?,
             sequence: args.long(2)?,
         },
-        ("transitionDeletingOrDeletedToTargetState", 2) => Call::RestoreContainer {
+        ("transitionDeletingOrDeletedToTargetState", 2) => ReplicatedCall::RestoreContainer {
             id: container(args, 0)?,
             to: convert::container_state(args.integer(1)?)
                 .ok_or_else(|| args.wrong(1, "no such state"))?,
@@ -380,11 +382,11 @@ fn container_call(name: &str, args: &Arguments<'_>) -> Result<Option<Call>, LogE
     }))
 }
 
-fn pipeline_call(name: &str, args: &Arguments<'_>) -> Result<Option<Call>, LogError> {
+fn pipeline_call(name: &str, args: &Arguments<'_>) -> Result<Option<ReplicatedCall>, LogError> {
     Ok(Some(match (name, args.args.len()) {
-        ("addPipeline", 1) => Call::AddPipeline(Box::new(args.message(0)?)),
-        ("removePipeline", 1) => Call::RemovePipeline(pipeline(args, 0)?),
-        ("updatePipelineState", 2) => Call::UpdatePipelineState {
+        ("addPipeline", 1) => ReplicatedCall::AddPipeline(Box::new(args.message(0)?)),
+        ("removePipeline", 1) => ReplicatedCall::RemovePipeline(pipeline(args, 0)?),
+        ("updatePipelineState", 2) => ReplicatedCall::UpdatePipelineState {
             id: pipeline(args, 0)?,
             state: convert::pipeline_state(args.integer(1)?)
                 .ok_or_else(|| args.wrong(1, "no such state"))?,
@@ -393,17 +395,18 @@ fn pipeline_call(name: &str, args: &Arguments<'_>) -> Result<Option<Call>, LogEr
     }))
 }
 
-fn block_call(name: &str, args: &Arguments<'_>) -> Result<Option<Call>, LogError> {
+fn block_call(name: &str, args: &Arguments<'_>) -> Result<Option<ReplicatedCall>, LogError> {
     let summary = |args: &Arguments<'_>| match args.args.len() {
         2 => args.message(1).map(Some),
         _ => Ok(None),
     };
     Ok(Some(match (name, args.args.len()) {
-        ("addTransactionsToDB", 1 | 2) => {
-            Call::AddTransactions { transactions: args.messages(0)?, summary: summary(args)? }
-        }
+        ("addTransactionsToDB", 1 | 2) => ReplicatedCall::AddTransactions {
+            transactions: args.messages(0)?,
+            summary: summary(args)?,
+        },
         ("removeTransactionsFromDB", 1 | 2) => {
-            Call::RemoveTransactions { ids: args.longs(0)?, summary: summary(args)? }
+            ReplicatedCall::RemoveTransactions { ids: args.longs(0)?, summary: summary(args)? }
         }
         _ => return Ok(None),
     }))

@@ -5,7 +5,7 @@ use hdds_proto::scm_log::{RequestType, ScmRatisRequestProto};
 use prost::Message;
 
 use super::codec::Arguments;
-use super::{Call, LogError, container, expired};
+use super::{LogError, ReplicatedCall, container, expired};
 use crate::convert;
 use hdds_types::ContainerState;
 
@@ -42,7 +42,7 @@ pub(super) fn decode(
     kind: RequestType,
     args: &Arguments<'_>,
     bytes: &[u8],
-) -> Result<Option<Call>, LogError> {
+) -> Result<Option<ReplicatedCall>, LogError> {
     let (name, count) = (args.method, args.args.len());
     if let Some((.., feature)) = NOT_YET.iter().find(|(of, call, _)| (*of, *call) == (kind, name)) {
         return Err(LogError::NotYet { method: name.to_owned(), feature });
@@ -51,33 +51,37 @@ pub(super) fn decode(
         let expired = expired::Expired::decode(bytes);
         let serials = expired.map_err(|error| LogError::Malformed(error.to_string()))?.serials;
         if !serials.is_empty() {
-            return Ok(Some(Call::RemoveCertificates(serials)));
+            return Ok(Some(ReplicatedCall::RemoveCertificates(serials)));
         }
     }
     if WITHOUT_EFFECT.contains(&(kind, name, count)) {
         let request = ScmRatisRequestProto::decode(bytes);
         let request = request.map_err(|error| LogError::Malformed(error.to_string()))?;
-        return Ok(Some(Call::WithoutEffect(Box::new(request))));
+        return Ok(Some(ReplicatedCall::WithoutEffect(Box::new(request))));
     }
     Ok(Some(match (kind, name, count) {
         // Until 2.1 each SCM went by the sequence id that it had seen itself.
-        (RequestType::Container, "updateContainerState", 2) => Call::UpdateContainerState {
-            id: container(args, 0)?,
-            event: convert::container_event(args.integer(1)?)
-                .ok_or_else(|| args.wrong(1, "no such event"))?,
-            sequence: 0,
-        },
+        (RequestType::Container, "updateContainerState", 2) => {
+            ReplicatedCall::UpdateContainerState {
+                id: container(args, 0)?,
+                event: convert::container_event(args.integer(1)?)
+                    .ok_or_else(|| args.wrong(1, "no such event"))?,
+                sequence: 0,
+            }
+        }
         (
             RequestType::Container,
             "transitionDeletingToClosedState" | "transitionDeletingOrDeletedToClosedState",
             1,
-        ) => Call::RestoreContainer { id: container(args, 0)?, to: ContainerState::Closed },
-        (RequestType::CertStore, "storeValidCertificate", 3) => Call::StoreCertificate {
+        ) => {
+            ReplicatedCall::RestoreContainer { id: container(args, 0)?, to: ContainerState::Closed }
+        }
+        (RequestType::CertStore, "storeValidCertificate", 3) => ReplicatedCall::StoreCertificate {
             serial: args.bytes(0)?,
             certificate: args.bytes(1)?,
             role: args.integer(2)?,
         },
-        (RequestType::SecretKey, "updateKeys", 1) => Call::UpdateKeys(args.messages(0)?),
+        (RequestType::SecretKey, "updateKeys", 1) => ReplicatedCall::UpdateKeys(args.messages(0)?),
         _ => return Ok(None),
     }))
 }

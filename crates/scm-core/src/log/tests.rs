@@ -16,7 +16,7 @@ fn pipeline() -> Pipeline {
 fn an_entry_has_the_bytes_that_java_writes() {
     let pipeline = pipeline();
     let body = pipeline.encode_to_vec();
-    let entry = Call::AddPipeline(Box::new(pipeline)).encode();
+    let entry = ReplicatedCall::AddPipeline(Box::new(pipeline)).encode();
 
     // Recorded shape: 08 01, 12 <method>{ 0a 0b "addPipeline", 12 <arg>{ 0a 39 <class>, 12 <body> } }
     let mut arg = vec![0x0a, 0x39];
@@ -48,45 +48,48 @@ fn every_call_survives_the_log() {
     };
     let container = ContainerInfoProto { container_id: 9, state: 1, ..Default::default() };
     let calls = [
-        Call::AddContainer(Box::new(container.clone())),
-        Call::RemoveContainer(ContainerId(9)),
-        Call::UpdateContainerInfo(Box::new(container)),
-        Call::UpdateContainerState {
+        ReplicatedCall::AddContainer(Box::new(container.clone())),
+        ReplicatedCall::RemoveContainer(ContainerId(9)),
+        ReplicatedCall::UpdateContainerInfo(Box::new(container)),
+        ReplicatedCall::UpdateContainerState {
             id: ContainerId(9),
             event: ContainerEvent::QuasiClose,
             sequence: -1,
         },
-        Call::RestoreContainer { id: ContainerId(9), to: ContainerState::Closed },
-        Call::AddPipeline(Box::new(pipeline())),
-        Call::RemovePipeline(PIPELINE_ID.parse().unwrap()),
-        Call::UpdatePipelineState {
+        ReplicatedCall::RestoreContainer { id: ContainerId(9), to: ContainerState::Closed },
+        ReplicatedCall::AddPipeline(Box::new(pipeline())),
+        ReplicatedCall::RemovePipeline(PIPELINE_ID.parse().unwrap()),
+        ReplicatedCall::UpdatePipelineState {
             id: PIPELINE_ID.parse().unwrap(),
             state: PipelineState::Closed,
         },
-        Call::AddTransactions { transactions: vec![transaction], summary: Some(summary) },
-        Call::RemoveTransactions { ids: vec![5], summary: None },
-        Call::RemoveTransactions { ids: vec![], summary: None },
-        Call::AllocateBatch { name: "localId".to_owned(), expected: 0, last: 1000 },
-        Call::SaveConfiguration { service: "s".to_owned(), value: Bytes::from_static(b"v") },
-        Call::DeleteConfiguration { service: "s".to_owned() },
-        Call::AddFinalizingMark,
-        Call::RemoveFinalizingMark,
-        Call::FinalizeLayoutFeature(10),
-        Call::RemoveCertificates(vec![Bytes::from_static(&[0, 200])]),
-        Call::StoreCertificate {
+        ReplicatedCall::AddTransactions { transactions: vec![transaction], summary: Some(summary) },
+        ReplicatedCall::RemoveTransactions { ids: vec![5], summary: None },
+        ReplicatedCall::RemoveTransactions { ids: vec![], summary: None },
+        ReplicatedCall::AllocateBatch { name: "localId".to_owned(), expected: 0, last: 1000 },
+        ReplicatedCall::SaveConfiguration {
+            service: "s".to_owned(),
+            value: Bytes::from_static(b"v"),
+        },
+        ReplicatedCall::DeleteConfiguration { service: "s".to_owned() },
+        ReplicatedCall::AddFinalizingMark,
+        ReplicatedCall::RemoveFinalizingMark,
+        ReplicatedCall::FinalizeLayoutFeature(10),
+        ReplicatedCall::RemoveCertificates(vec![Bytes::from_static(&[0, 200])]),
+        ReplicatedCall::StoreCertificate {
             serial: Bytes::from_static(&[0, 200]),
             certificate: Bytes::from_static(b"-----BEGIN"),
             role: 2,
         },
     ];
     for call in calls {
-        assert_eq!(Call::decode(&call.encode()).unwrap(), call);
+        assert_eq!(ReplicatedCall::decode(&call.encode()).unwrap(), call);
     }
 }
 
 #[test]
 fn enums_travel_as_four_byte_numbers_and_empty_lists_as_objects() {
-    let call = Call::UpdatePipelineState {
+    let call = ReplicatedCall::UpdatePipelineState {
         id: PIPELINE_ID.parse().unwrap(),
         state: PipelineState::Closed,
     };
@@ -95,7 +98,7 @@ fn enums_travel_as_four_byte_numbers_and_empty_lists_as_objects() {
     assert_eq!(args[1].value.as_deref(), Some(&[0, 0, 0, 4][..]));
     assert_eq!(args[1].r#type.as_deref(), Some(class::PIPELINE_STATE));
 
-    let call = Call::RemoveTransactions { ids: vec![], summary: None };
+    let call = ReplicatedCall::RemoveTransactions { ids: vec![], summary: None };
     let request = ScmRatisRequestProto::decode(call.encode()).unwrap();
     let args = request.method.unwrap().args;
     let list = hdds_proto::scm_log::ListArgument::decode(args[0].value.clone().unwrap()).unwrap();
@@ -108,9 +111,9 @@ fn an_unknown_call_is_an_error_and_not_skipped() {
         r#type: Some(RequestType::Container.into()),
         method: Some(Method { name: Some("meltContainer".to_owned()), args: Vec::new() }),
     };
-    let error = Call::decode(&request.encode_to_vec()).unwrap_err();
+    let error = ReplicatedCall::decode(&request.encode_to_vec()).unwrap_err();
     assert!(matches!(error, LogError::Unknown { .. }), "{error}");
-    assert!(Call::decode(b"\xff\xff").is_err());
+    assert!(ReplicatedCall::decode(b"\xff\xff").is_err());
     let request = ScmRatisRequestProto {
         r#type: Some(RequestType::SequenceId.into()),
         method: Some(Method {
@@ -118,7 +121,10 @@ fn an_unknown_call_is_an_error_and_not_skipped() {
             args: vec![codec::string("localId"), codec::string("x"), codec::long(1)],
         }),
     };
-    assert!(matches!(Call::decode(&request.encode_to_vec()), Err(LogError::Argument { .. })));
+    assert!(matches!(
+        ReplicatedCall::decode(&request.encode_to_vec()),
+        Err(LogError::Argument { .. })
+    ));
 }
 
 fn entry(kind: RequestType, name: &str, args: Vec<MethodArgument>) -> Vec<u8> {
@@ -132,12 +138,12 @@ fn calls_of_older_versions_mean_what_they_meant() {
     let event = codec::enumeration(class::LIFE_CYCLE_EVENT, 1);
     let close = entry(RequestType::Container, "updateContainerState", vec![id(), event]);
     let (id_9, event) = (ContainerId(9), ContainerEvent::Finalize);
-    let expected = Call::UpdateContainerState { id: id_9, event, sequence: 0 };
-    assert_eq!(Call::decode(&close).unwrap(), expected);
+    let expected = ReplicatedCall::UpdateContainerState { id: id_9, event, sequence: 0 };
+    assert_eq!(ReplicatedCall::decode(&close).unwrap(), expected);
     for name in ["transitionDeletingToClosedState", "transitionDeletingOrDeletedToClosedState"] {
         let restore = entry(RequestType::Container, name, vec![id()]);
-        let expected = Call::RestoreContainer { id: id_9, to: ContainerState::Closed };
-        assert_eq!(Call::decode(&restore).unwrap(), expected);
+        let expected = ReplicatedCall::RestoreContainer { id: id_9, to: ContainerState::Closed };
+        assert_eq!(ReplicatedCall::decode(&restore).unwrap(), expected);
     }
 }
 
@@ -153,8 +159,8 @@ fn calls_without_effect_are_passed_over_as_they_were_written() {
         entry(RequestType::CertStore, "removeAllExpiredCertificates", Vec::new()),
     ];
     for bytes in calls {
-        let call = Call::decode(&bytes).unwrap();
-        assert!(matches!(call, Call::WithoutEffect(_)), "{call}");
+        let call = ReplicatedCall::decode(&bytes).unwrap();
+        assert!(matches!(call, ReplicatedCall::WithoutEffect(_)), "{call}");
         assert_eq!(call.encode(), bytes);
     }
 }
@@ -166,7 +172,7 @@ fn calls_that_others_rely_on_are_never_passed_over() {
         (RequestType::CertRotate, "rotationCommit"),
         (RequestType::CertStore, "revokeCertificates"),
     ] {
-        let error = Call::decode(&entry(kind, name, Vec::new())).unwrap_err();
+        let error = ReplicatedCall::decode(&entry(kind, name, Vec::new())).unwrap_err();
         assert!(matches!(error, LogError::NotYet { .. }), "{error}");
     }
 }

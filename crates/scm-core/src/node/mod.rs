@@ -2,12 +2,12 @@
 //!
 //! Nothing here is replicated: every SCM learns it from registrations and heartbeats.
 
+mod decommission;
 mod forecast;
 mod health;
 mod heartbeat;
-mod intake;
-mod leaving;
 mod queue;
+mod recent_blocks;
 mod register;
 #[cfg(test)]
 mod tests;
@@ -21,11 +21,11 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::{Millis, Rules, convert};
 
+pub use decommission::{DecommissionProgress, HostFailure, HostName, Task};
 pub use hdds_types::network::DEFAULT_RACK;
 pub use heartbeat::HeartbeatAnswer;
-pub use intake::Intake;
-pub use leaving::{HostFailure, HostName, Leaving, Task};
 pub use queue::{Command, CommandQueue};
+pub use recent_blocks::RecentBlocks;
 pub use register::Registration;
 
 /// Layout version of this software (`HDDSLayoutFeature`, newest): datanodes must have the same.
@@ -73,7 +73,7 @@ pub struct Node {
     /// How busy its Raft logs are.
     pub logs: LogWork,
     /// Blocks that it was given lately.
-    pub intake: Intake,
+    pub recent_blocks: RecentBlocks,
     /// What to tell it.
     pub queue: CommandQueue,
     /// Containers it holds copies of.
@@ -173,7 +173,7 @@ impl Node {
     }
 
     /// The most that one of its data volumes can still take.
-    pub fn largest_room(&self) -> u64 {
+    pub fn largest_free_bytes(&self) -> u64 {
         self.storage.iter().map(usable_bytes).max().unwrap_or(0)
     }
 
@@ -192,11 +192,11 @@ impl Node {
 
     /// Its volumes hold another container of `bytes` besides those that it was given and has not
     /// reported since `forget_before` (`PendingContainerTracker`).
-    pub fn has_room_for_container(&self, bytes: u64, forget_before: Millis) -> bool {
+    pub fn has_space_for_container(&self, bytes: u64, forget_before: Millis) -> bool {
         let pending = self.pending.values().filter(|since| **since >= forget_before).count();
         let volumes = self.storage.iter();
-        let room: u64 = volumes.map(|volume| usable_bytes(volume) / bytes.max(1)).sum();
-        room > pending as u64
+        let slots: u64 = volumes.map(|volume| usable_bytes(volume) / bytes.max(1)).sum();
+        slots > pending as u64
     }
 
     /// Rack.

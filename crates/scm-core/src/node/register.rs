@@ -15,7 +15,7 @@ pub struct Registration {
     /// For the datanode.
     pub response: ScmRegisteredResponseProto,
     /// Why it was refused, for the log.
-    pub refused: Option<String>,
+    pub rejection: Option<String>,
 }
 
 impl Core {
@@ -40,12 +40,12 @@ impl Core {
         let layout = request.data_node_layout_version.unwrap_or_default();
         if layout.software_layout_version != LAYOUT_VERSION {
             response.error_code = ErrorCode::ErrorNodeNotPermitted.into();
-            let refused = Some(format!(
+            let rejection = Some(format!(
                 "datanode {id} has software layout version {}, this SCM {LAYOUT_VERSION}; \
                  run the same version on both",
                 layout.software_layout_version
             ));
-            return Some(Registration { response, refused });
+            return Some(Registration { response, rejection });
         }
 
         let mut details = complete(sent.clone(), id);
@@ -71,7 +71,7 @@ impl Core {
         if self.safe_mode.is_active() || self.lacks_pipelines(id) {
             self.want_pipelines();
         }
-        Some(Registration { response, refused: None })
+        Some(Registration { response, rejection: None })
     }
 
     fn admit(
@@ -131,7 +131,7 @@ impl Core {
             sent: None,
             repairs_cells: false,
             logs: LogWork::default(),
-            intake: super::Intake::default(),
+            recent_blocks: super::RecentBlocks::default(),
             queue: CommandQueue::default(),
             containers: Default::default(),
             pending: Default::default(),

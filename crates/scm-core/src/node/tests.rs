@@ -59,7 +59,7 @@ fn the_copies_of_a_dead_datanode_are_written_off() {
 }
 
 #[test]
-fn a_datanode_that_is_not_registered_is_told_to() {
+fn an_unregistered_datanode_is_asked_to_register() {
     let mut world = World::new(Rules::default());
     let commands = world.beat_plain(1);
     assert_eq!(kinds(&commands), [Type::ReregisterCommand]);
@@ -68,7 +68,7 @@ fn a_datanode_that_is_not_registered_is_told_to() {
 }
 
 #[test]
-fn another_software_layout_is_refused_and_an_older_data_layout_is_read_only() {
+fn another_software_layout_is_rejected_and_an_older_data_layout_is_read_only() {
     let mut world = World::new(Rules::default());
     let mut request = hdds_proto::hdds::ScmRegisterRequestProto::default();
     request.extended_datanode_details.datanode_details = details(1);
@@ -81,12 +81,12 @@ fn another_software_layout_is_refused_and_an_older_data_layout_is_read_only() {
     for software in [9, 11] {
         request.data_node_layout_version = layout(9, software);
         let answer = world.core.register(&request, None, None, world.now).unwrap();
-        assert!(answer.refused.is_some());
+        assert!(answer.rejection.is_some());
         assert_eq!(answer.response.error_code, 2);
     }
     request.data_node_layout_version = layout(9, 10);
     let answer = world.core.register(&request, Some("10.9.9.9"), None, world.now).unwrap();
-    assert_eq!(answer.refused, None);
+    assert_eq!(answer.rejection, None);
     assert_eq!(answer.response.ip_address.as_deref(), Some("10.9.9.9"));
     assert_eq!(answer.response.network_location.as_deref(), Some("/default-rack"));
     assert_eq!(health(&world, 1), NodeHealth::HealthyReadonly);
@@ -98,7 +98,7 @@ fn another_software_layout_is_refused_and_an_older_data_layout_is_read_only() {
 }
 
 #[test]
-fn a_follower_takes_reports_but_gives_no_orders() {
+fn a_follower_takes_reports_but_sends_no_commands() {
     let mut world = World::new(Rules::default());
     world.core.become_follower();
     for number in 1..=3 {
@@ -112,7 +112,7 @@ fn a_follower_takes_reports_but_gives_no_orders() {
 }
 
 #[test]
-fn nobody_is_silent_while_this_scm_does_not_run() {
+fn no_datanode_becomes_stale_while_this_scm_does_not_run() {
     let mut world = World::ready(3);
     let away = 10 * world.core.rules.dead_after_ms;
     world.pass(away);
@@ -140,7 +140,7 @@ fn datanodes_of_an_older_layout_work_and_are_upgraded_only_when_the_operator_say
     assert!(world.beat(&heartbeat).is_empty());
 
     for version in 6..=10 {
-        world.apply(crate::Call::FinalizeLayoutFeature(version));
+        world.apply(crate::ReplicatedCall::FinalizeLayoutFeature(version));
     }
     let commands = world.beat(&heartbeat);
     assert_eq!(kinds(&commands), [Type::FinalizeNewLayoutVersionCommand]);

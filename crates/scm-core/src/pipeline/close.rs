@@ -8,7 +8,7 @@ use rustc_hash::FxHashSet;
 
 use crate::ledger::Pipeline;
 use crate::node::Command;
-use crate::{Call, Core, Millis, Rules, convert};
+use crate::{Core, Millis, ReplicatedCall, Rules, convert};
 
 impl Core {
     /// Closes a pipeline: its containers take no more blocks, and it gets no more containers. It is
@@ -24,7 +24,7 @@ impl Core {
             self.close_container(container, now);
         }
         if state != PipelineState::Closed {
-            self.propose(Call::UpdatePipelineState { id, state: PipelineState::Closed });
+            self.propose(ReplicatedCall::UpdatePipelineState { id, state: PipelineState::Closed });
         }
         true
     }
@@ -37,7 +37,7 @@ impl Core {
         }
         let state = if dormant { PipelineState::Dormant } else { PipelineState::Open };
         if pipeline.state != state {
-            self.propose(Call::UpdatePipelineState { id, state });
+            self.propose(ReplicatedCall::UpdatePipelineState { id, state });
         }
         true
     }
@@ -95,16 +95,16 @@ impl Core {
             return;
         }
         let since = |then: Millis| now.saturating_sub(then);
-        let mut given_up = Vec::new();
+        let mut timed_out = Vec::new();
         for pipeline in self.ledger.pipelines() {
             if pipeline.state == PipelineState::Allocated
                 && since(pipeline.state_entered_ms) >= self.rules.pipeline_allocated_timeout_ms
                 || self.lacks_ec_member(pipeline, now)
             {
-                given_up.push(pipeline.id);
+                timed_out.push(pipeline.id);
             }
         }
-        for id in given_up {
+        for id in timed_out {
             self.close_pipeline(id, now);
         }
         for id in self.spent_pipelines(self.ledger.pipelines(), now) {
@@ -152,7 +152,7 @@ impl Core {
     /// Removes a closed pipeline; its members are told once that is agreed.
     pub(crate) fn remove_pipeline(&mut self, id: PipelineId) {
         self.remember_members(id);
-        self.propose(Call::RemovePipeline(id));
+        self.propose(ReplicatedCall::RemovePipeline(id));
     }
 
     /// Tells former members to leave the Raft group, once the pipeline is removed.

@@ -7,18 +7,18 @@ use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, Repli
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use super::census::Census;
+use super::load::ClusterLoad;
 use crate::ledger::Pipeline;
 use crate::node::{Command, Node, NodeIndex};
-use crate::{Call, Core, Millis, ScmError, convert};
+use crate::{Core, Millis, ReplicatedCall, ScmError, convert};
 
 /// Pipelines asked for in one step; more come with the next, so that nobody waits long.
 const PIPELINES_PER_STEP_MAX: usize = 40;
 /// Pipelines for newcomers in one turn.
-const NEWCOMERS_PER_TURN_MAX: usize = 10;
+const NEW_NODE_PIPELINES_PER_TURN_MAX: usize = 10;
 /// For each so many datanodes that register, the next census at the end of a step waits so much longer.
-const CENSUS_NODES: usize = 100;
-const CENSUS_MS: Millis = 20;
+const LOAD_SCAN_NODES: usize = 100;
+const LOAD_SCAN_DELAY_MS: Millis = 20;
 /// Raft priority of the datanode that should lead.
 const LEADER_PRIORITY: i32 = 1;
 /// A member that has not reported a new pipeline is told again after this long: the heartbeat's answer that
@@ -92,16 +92,17 @@ impl Core {
     }
 
     /// Gives the census that it took, if no further pipeline fits the limits.
-    pub(super) fn fill_limits(&mut self, now: Millis) -> Option<Census> {
+    pub(super) fn fill_limits(&mut self, now: Millis) -> Option<ClusterLoad> {
         self.pipelines_wanted = false;
-        self.census_after = now + (self.nodes.len() / CENSUS_NODES) as Millis * CENSUS_MS;
+        self.next_load_scan =
+            now + (self.nodes.len() / LOAD_SCAN_NODES) as Millis * LOAD_SCAN_DELAY_MS;
         let allowed = self.safe_mode.allows_pipelines(self.rules.pipelines_in_safe_mode);
         if self.leader_term.is_none() || !allowed {
             return None;
         }
-        let (mut census, mut made) = (self.take_census(), 0);
+        let (mut cluster_load, mut made) = (self.measure_load(), 0);
         for replication in self.kinds_made_ahead() {
-            while let Ok((members, leader)) = self.place(&mut census, replication) {
+            while let Ok((members, leader)) = self.place(&mut cluster_load, replication) {
                 if self.limits().have_grown() {
                     self.close_surplus_containers(&members, now);
                 }
@@ -113,13 +114,13 @@ impl Core {
                 }
             }
         }
-        Some(census)
+        Some(cluster_load)
     }
 
     /// Makes pipelines for datanodes that came when the others had theirs: one or two cannot form any by themselves.
-    pub(super) fn take_in_newcomers(&mut self, mut census: Census, now: Millis) {
-        for _ in 0..NEWCOMERS_PER_TURN_MAX {
-            let Some((members, leader)) = self.place_newcomer(&mut census) else { return };
+    pub(super) fn create_for_new_nodes(&mut self, mut cluster_load: ClusterLoad, now: Millis) {
+        for _ in 0..NEW_NODE_PIPELINES_PER_TURN_MAX {
+            let Some((members, leader)) = self.place_on_new_node(&mut cluster_load) else { return };
             self.propose_pipeline(
                 ReplicationConfig::Ratis(ReplicationFactor::Three),
                 &members,
@@ -163,7 +164,8 @@ impl Core {
         pipeline.announced_ms = now;
         if pipeline.is_healthy() {
             // The entry that opens it was not applied.
-            return self.propose(Call::UpdatePipelineState { id, state: PipelineState::Open });
+            return self
+                .propose(ReplicatedCall::UpdatePipelineState { id, state: PipelineState::Open });
         }
         let Some(command) = create_command(pipeline) else { return };
         let (members, reported) = (pipeline.members.clone(), pipeline.reported.clone());
@@ -191,8 +193,8 @@ impl Core {
                 (members, leader)
             }
             _ => {
-                let mut census = self.take_census();
-                self.place(&mut census, replication)?
+                let mut cluster_load = self.measure_load();
+                self.place(&mut cluster_load, replication)?
             }
         };
         Ok(self.propose_pipeline(replication, &members, leader, now))
@@ -231,7 +233,7 @@ impl Core {
             suggested_leader_datanode_id: leader.map(convert::datanode_id_proto),
             ..hdds::Pipeline::default()
         };
-        self.propose(Call::AddPipeline(Box::new(wire)));
+        self.propose(ReplicatedCall::AddPipeline(Box::new(wire)));
         id
     }
 

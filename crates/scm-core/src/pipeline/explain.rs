@@ -10,12 +10,12 @@ impl Core {
     pub fn explain_pipelines(&mut self) -> Vec<String> {
         let three = ReplicationConfig::Ratis(ReplicationFactor::Three);
         let one = ReplicationConfig::Ratis(ReplicationFactor::One);
-        let mut census = self.take_census();
-        let (threes, ones) = census.totals();
+        let mut cluster_load = self.measure_load();
+        let (threes, ones) = cluster_load.totals();
         let mut lines = vec![format!("{threes} pipelines of {three} and {ones} of {one}")];
         lines.push(self.explain_limit());
         for node in self.nodes.iter() {
-            let (carried, limit, led) = census.of_node(node.index);
+            let (carried, limit, led) = cluster_load.of_node(node.index);
             let why = if !node.is_usable() {
                 format!(
                     " pipelines; no more, because it is {} and {}",
@@ -44,7 +44,7 @@ impl Core {
                 hosts.join(", ")
             ));
         }
-        if let Err(error) = self.place(&mut census, three) {
+        if let Err(error) = self.place(&mut cluster_load, three) {
             let why = match error {
                 // Its text is Java Ozone's, and blames the health of datanodes that only carry enough.
                 PlacementError::Nodes { required, found } if found < required => format!(

@@ -4,12 +4,12 @@
 //!  create ─► AddPipeline ─► createPipeline to members ─► reports ─► OPEN
 //!  close  ─► containers CLOSING, state CLOSED ─(destroy timeout)─► removed, closePipeline to members
 //! ```
-//! How many there are is in `tuning.rs`, whom they connect in `census.rs`.
+//! How many there are is in `tuning.rs`, whom they connect in `load.rs`.
 
-mod census;
 mod close;
 mod create;
 mod explain;
+mod load;
 mod report;
 mod shortage;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use hdds_proto::hdds::PipelineReportsProto;
 use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
 
 use crate::node::Command;
-use crate::{Call, Core, Millis, convert};
+use crate::{Core, Millis, ReplicatedCall, convert};
 
 impl Core {
     pub(crate) fn take_pipeline_reports(
@@ -36,7 +36,10 @@ impl Core {
             }
             let (state, healthy) = (pipeline.state, pipeline.is_healthy());
             if state == PipelineState::Allocated && healthy {
-                self.propose(Call::UpdatePipelineState { id, state: PipelineState::Open });
+                self.propose(ReplicatedCall::UpdatePipelineState {
+                    id,
+                    state: PipelineState::Open,
+                });
             }
             self.safe_mode_pipeline_reported(id);
         }

@@ -100,7 +100,7 @@ impl Core {
         } else if node.healthy_volumes() == 0 || node.healthy_log_volumes() == 0 {
             Some(Cause::FailedVolumes)
         } else if !node.has_space(bytes, log_bytes)
-            || !node.has_room_for_container(bytes, forget_before)
+            || !node.has_space_for_container(bytes, forget_before)
         {
             Some(Cause::OutOfSpace)
         } else {
@@ -193,8 +193,8 @@ mod tests {
     fn containers_that_close_before_their_first_write_reserve_no_space() {
         let mut world = World::ready(3);
         world.allocate(20);
-        let room = node_report(world.core.rules.container_bytes + 1);
-        report(&mut world, 2, room);
+        let with_space = node_report(world.core.rules.container_bytes + 1);
+        report(&mut world, 2, with_space);
         close_pipelines(&mut world);
         world.open_pipelines();
         assert_eq!(world.allocate(1).len(), 1);

@@ -7,7 +7,7 @@ use hdds_proto::hdds::{
 use hdds_types::{ContainerId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
 
 use crate::test_world::{World, details, kinds, node_id};
-use crate::{Call, Rules, convert};
+use crate::{ReplicatedCall, Rules, convert};
 
 const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Three);
 const ONE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::One);
@@ -138,7 +138,7 @@ fn a_pipeline_whose_containers_are_closed_or_cannot_close_goes_after_its_time() 
                 world.core.ledger.containers_from(ContainerId(0)).map(|c| c.id).collect();
             for id in all {
                 let event = hdds_types::ContainerEvent::Close;
-                world.apply(Call::UpdateContainerState { id, event, sequence: 0 });
+                world.apply(ReplicatedCall::UpdateContainerState { id, event, sequence: 0 });
             }
         } else {
             world.pass(world.core.rules.dead_after_ms);
@@ -166,7 +166,7 @@ fn an_administrator_opens_a_pipeline_that_no_member_has_reported() {
 }
 
 #[test]
-fn a_pipeline_that_never_opens_is_given_up() {
+fn a_pipeline_that_never_opens_times_out() {
     let mut world = World::new(Rules::default());
     for number in 1..=3 {
         world.register(number);
@@ -180,7 +180,7 @@ fn a_pipeline_that_never_opens_is_given_up() {
 }
 
 #[test]
-fn members_that_never_heard_of_a_pipeline_are_told_again() {
+fn members_that_never_heard_of_a_pipeline_get_the_command_again() {
     let mut world = World::new(Rules::default());
     for number in 1..=3 {
         world.register(number);
@@ -230,7 +230,7 @@ fn a_cluster_whose_first_pipelines_could_not_be_made_gets_them_when_it_can() {
 }
 
 #[test]
-fn a_pipeline_that_nobody_knows_is_left() {
+fn a_datanode_leaves_an_unknown_pipeline() {
     let mut world = World::ready(3);
     let unknown: PipelineId = "00000000-0000-4000-8000-000000000009".parse().unwrap();
     world.beat_plain(1);
@@ -301,7 +301,7 @@ fn two_racks_share_a_pipeline_two_and_one() {
 }
 
 #[test]
-fn datanodes_without_room_get_no_pipeline() {
+fn datanodes_without_space_get_no_pipeline() {
     let mut world = World::new(Rules { container_bytes: 200 << 30, ..Rules::default() });
     for number in 1..=3 {
         world.register(number);

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 use super::create::create_command;
 use crate::ledger::{Pipeline, sequence};
 use crate::node::{Command, Node};
-use crate::{Call, Core, Millis};
+use crate::{Core, Millis, ReplicatedCall};
 
 /// The row that a cluster has which began with Ozonide.
 const BEGAN_HERE: &str = "BeganWithOzonide";
@@ -138,13 +138,16 @@ impl Core {
         let is_new = self.is_new();
         if is_new && self.ledger.setting(BEGAN_HERE).is_none() {
             let value = bytes::Bytes::from_static(b"1");
-            self.propose(Call::SaveConfiguration { service: BEGAN_HERE.to_owned(), value });
+            self.propose(ReplicatedCall::SaveConfiguration {
+                service: BEGAN_HERE.to_owned(),
+                value,
+            });
         }
         if self.rules.pipeline_limit == PipelineLimit::Usual && !self.tuning.is_automatic && is_new
         {
             self.tuning.is_automatic = true;
             let value = bytes::Bytes::from_static(b"1");
-            self.propose(Call::SaveConfiguration { service: SERVICE.to_owned(), value });
+            self.propose(ReplicatedCall::SaveConfiguration { service: SERVICE.to_owned(), value });
         }
     }
 
@@ -155,11 +158,11 @@ impl Core {
             self.allow_more(now);
             self.spread_leaders();
         }
-        if let Some(census) = self.fill_limits(now)
+        if let Some(cluster_load) = self.fill_limits(now)
             && decides
             && self.limits().rule == PipelineLimit::Automatic
         {
-            self.take_in_newcomers(census, now);
+            self.create_for_new_nodes(cluster_load, now);
         }
     }
 
@@ -458,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_more_than_its_share_is_told_to_hand_over() {
+    fn a_datanode_that_leads_more_than_its_share_is_asked_to_transfer_leadership() {
         let mut world = World::ready(3);
         // The first member of each leads: it is the same one for both.
         let of_three: Vec<_> = world.pipelines(THREE, PipelineState::Open);
@@ -469,10 +472,10 @@ mod tests {
         world.core.tend_pipelines(world.now);
         let commands = world.beat_plain(1);
         assert_eq!(kinds(&commands), [Type::CreatePipelineCommand]);
-        let order = commands[0].create_pipeline_command_proto.as_ref().unwrap();
+        let create = commands[0].create_pipeline_command_proto.as_ref().unwrap();
         let members = &world.core.ledger.pipeline(of_three[0]).unwrap().members;
         let own = members.iter().position(|id| *id == node_id(1)).unwrap();
-        assert_eq!((order.priority[own], order.priority.iter().sum::<i32>()), (0, 1));
+        assert_eq!((create.priority[own], create.priority.iter().sum::<i32>()), (0, 1));
         let lines = world.core.explain_pipelines();
         assert_eq!(lines.iter().filter(|line| line.contains("leads 1")).count(), 2, "{lines:?}");
     }

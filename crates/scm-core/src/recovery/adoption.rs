@@ -22,7 +22,7 @@ use super::OWN_HOLD;
 use crate::ledger::load::local_id_start;
 use crate::ledger::{Container, sequence};
 use crate::node::Command;
-use crate::{Call, Core, Ledger, Millis, Refusal, convert};
+use crate::{Core, Ledger, Millis, Rejection, ReplicatedCall, convert};
 
 /// Key among the settings of services; the value is `FIRST LAST OWNER`. Earlier releases adopt only up to `LAST`, and presume
 /// `OWNER`; this one writes [`ANY_LAST`].
@@ -77,28 +77,28 @@ impl Ledger {
     ///
     /// # Errors
     /// A row does not allow its change.
-    pub fn skip_lost_history(&mut self, now: Millis, batch: &mut Batch) -> Result<(), Refusal> {
+    pub fn skip_lost_history(&mut self, now: Millis, batch: &mut Batch) -> Result<(), Rejection> {
         let mut calls =
             self.lost_history_calls(self.last_container().map_or(1, |id| id.0 + 1), now);
         let open =
             self.containers_from(ContainerId(0)).filter(|it| it.state == ContainerState::Open);
-        calls.extend(open.map(|it| Call::UpdateContainerState {
+        calls.extend(open.map(|it| ReplicatedCall::UpdateContainerState {
             id: it.id,
             event: ContainerEvent::Finalize,
             sequence: 0,
         }));
         for id in self.pipelines().map(|pipeline| pipeline.id) {
-            calls.push(Call::UpdatePipelineState { id, state: PipelineState::Closed });
-            calls.push(Call::RemovePipeline(id));
+            calls.push(ReplicatedCall::UpdatePipelineState { id, state: PipelineState::Closed });
+            calls.push(ReplicatedCall::RemovePipeline(id));
         }
         calls.iter().try_for_each(|call| self.apply(call, now, batch).map(drop))
     }
 
     /// Puts deletions on hold, has containers from `first` on adopted, and moves every sequence beyond the ids that may be in use.
-    fn lost_history_calls(&self, first: u64, now: Millis) -> Vec<Call> {
+    fn lost_history_calls(&self, first: u64, now: Millis) -> Vec<ReplicatedCall> {
         let since_ms = self.wall(now);
         let first = self.lost_containers().map_or(first, |(known, _)| known.min(first));
-        let save = |key: &str, value: Vec<u8>| Call::SaveConfiguration {
+        let save = |key: &str, value: Vec<u8>| ReplicatedCall::SaveConfiguration {
             service: key.to_owned(),
             value: value.into(),
         };
@@ -112,7 +112,7 @@ impl Ledger {
             let last =
                 lost_ids::skip(expected.cast_unsigned(), base.cast_unsigned(), rate, since_ms);
             let last = i64::try_from(last).unwrap_or(i64::MAX);
-            calls.push(Call::AllocateBatch { name: name.to_owned(), expected, last });
+            calls.push(ReplicatedCall::AllocateBatch { name: name.to_owned(), expected, last });
         }
         calls
     }
@@ -197,12 +197,12 @@ impl Core {
         replication: ReplicationConfig,
         owner: &str,
         now: Millis,
-    ) -> Option<Call> {
+    ) -> Option<ReplicatedCall> {
         self.adoption.proposed.insert(id).then_some(())?;
         self.note(format!("adopting container {id} as {replication}: it is newer than scm.db"));
         let (kind, replication_factor, ec_replication_config) =
             convert::replication_proto(replication);
-        Some(Call::AddContainer(Box::new(ContainerInfoProto {
+        Some(ReplicatedCall::AddContainer(Box::new(ContainerInfoProto {
             container_id: id.0.cast_signed(),
             state: convert::container_state_proto(ContainerState::Closing).into(),
             state_enter_time: Some(self.ledger.wall(now).cast_signed()),
@@ -261,7 +261,11 @@ impl Core {
         all.filter(|id| !is_examined(id)).map(|id| id.0).collect()
     }
 
-    pub(super) fn plan_adoption(&mut self, describe: &Describe, now: Millis) -> Vec<Call> {
+    pub(super) fn plan_adoption(
+        &mut self,
+        describe: &Describe,
+        now: Millis,
+    ) -> Vec<ReplicatedCall> {
         let Describe { owner, containers, adopts_unreferenced } = describe;
         let has_one_owner = *adopts_unreferenced
             && (self.ledger.containers_from(ContainerId(0)))
@@ -279,7 +283,7 @@ impl Core {
                 && self.ledger.may_be_deleted(gone)
             {
                 let hidden = ContainerInfoProto { suppressed: Some(true), ..gone.to_proto() };
-                calls.push(Call::UpdateContainerInfo(Box::new(hidden)));
+                calls.push(ReplicatedCall::UpdateContainerInfo(Box::new(hidden)));
                 continue;
             }
             let Some(indexes) = self.replica_indexes(id) else { continue };
@@ -303,7 +307,7 @@ impl Core {
                 Some(known) => {
                     let corrected =
                         Container { replication, owner: owner.as_str().into(), ..known.clone() };
-                    calls.push(Call::UpdateContainerInfo(Box::new(corrected.to_proto())));
+                    calls.push(ReplicatedCall::UpdateContainerInfo(Box::new(corrected.to_proto())));
                 }
                 None => {
                     if stated.is_some() && !self.ledger.is_lost(id) {
@@ -320,7 +324,7 @@ impl Core {
         let first = if self.ledger.first_container().is_none() { 1 } else { first };
         let lost = self.ledger.lost_history_calls(first, now);
         for call in &lost {
-            if let Call::AllocateBatch { name, last, .. } = call {
+            if let ReplicatedCall::AllocateBatch { name, last, .. } = call {
                 self.ids.pass(name, *last);
             }
         }

@@ -22,7 +22,7 @@ pub(crate) use adoption::Adoption;
 pub(crate) use epochs::Announcements;
 pub(crate) use protection::is_protected;
 
-use crate::{Call, Core, Ledger, Millis, ScmError};
+use crate::{Core, Ledger, Millis, ReplicatedCall, ScmError};
 
 /// Key of the [`State`].
 const STATE: &str = "OzonideRecovery";
@@ -36,7 +36,7 @@ const RECORDS_MAX: usize = 1_000;
 #[non_exhaustive]
 pub struct RecoveryPlan {
     /// To be replicated in this order, before the next command is planned.
-    pub calls: Vec<Call>,
+    pub calls: Vec<ReplicatedCall>,
     /// The protection that they add.
     pub protection: Option<u64>,
 }
@@ -96,9 +96,10 @@ impl Core {
             let keeps_own_hold = state.holds.iter().any(|hold| hold.epoch.is_none());
             state.holds.retain(|hold| hold.epoch.is_some());
             let value = state.encode_to_vec().into();
-            plan.calls.push(Call::SaveConfiguration { service: STATE.to_owned(), value });
+            plan.calls.push(ReplicatedCall::SaveConfiguration { service: STATE.to_owned(), value });
             if !keeps_own_hold && self.ledger.setting(OWN_HOLD).is_some() {
-                plan.calls.push(Call::DeleteConfiguration { service: OWN_HOLD.to_owned() });
+                plan.calls
+                    .push(ReplicatedCall::DeleteConfiguration { service: OWN_HOLD.to_owned() });
             }
         }
         Ok(plan)

@@ -26,7 +26,7 @@ impl Core {
             return;
         }
         // Where nothing better is left, corrupt and stale replicas are kept in number.
-        let only_damaged = !copies.iter().any(|copy| copy.good);
+        let only_corrupt = !copies.iter().any(|copy| copy.good);
         let counts = |copy: &&Held<'_>| copy.counts && !copy.doomed;
         let wanted = container.replication.required_nodes();
         let serving = copies.iter().filter(counts).filter(|copy| copy.serves()).count();
@@ -39,7 +39,7 @@ impl Core {
         plan.urgency = u8::try_from(reachable.saturating_sub(1)).unwrap_or(SURPLUS - 1);
 
         if lacking > 0 {
-            plan.health = match only_damaged {
+            plan.health = match only_corrupt {
                 true => Health::UnhealthyUnderReplicated,
                 false => Health::UnderReplicated,
             };
@@ -66,7 +66,7 @@ impl Core {
             let count = usize::from(coming.is_empty());
             self.copy(container, copies, (count, racks), "all replicas are in one rack", plan);
         } else {
-            if only_damaged {
+            if only_corrupt {
                 plan.health = Health::Unhealthy;
                 plan.obstacle =
                     Some("every replica is corrupt or behind the container's sequence id");
@@ -86,8 +86,9 @@ impl Core {
                 is_its_replica || other.supersedes(own, container)
             })
         };
-        let mut leaving = copies.iter().filter(|copy| !stays(copy) && copy.can_send());
-        let found = leaving.find(|copy| copy.replica.is_settled() && !is_replaced(copy.replica));
+        let mut out_of_service = copies.iter().filter(|copy| !stays(copy) && copy.can_send());
+        let found =
+            out_of_service.find(|copy| copy.replica.is_settled() && !is_replaced(copy.replica));
         found.filter(|_| !planted!(self, StaleReplicasCount)).map(|copy| copy.replica.node)
     }
 
@@ -148,9 +149,9 @@ impl Core {
             _ => Health::OverReplicated,
         };
         plan.urgency = SURPLUS;
-        let only_damaged = !copies.iter().any(|copy| copy.good);
+        let only_corrupt = !copies.iter().any(|copy| copy.good);
         let is_right = |copy: &Held<'_>| {
-            copy.counts && (only_damaged || matches_state(container.state, copy.replica.state))
+            copy.counts && (only_corrupt || matches_state(container.state, copy.replica.state))
         };
         let can_go = |copy: &Held<'_>| {
             copy.can_go() || planted!(self, SilentCopiesCount) && copy.serves() && !copy.doomed
@@ -161,7 +162,7 @@ impl Core {
         let wanted = wanted - usize::from(planted!(self, OneTooManyGoes));
         let mut surplus = candidates.len().saturating_sub(wanted);
         candidates.sort_by_key(|copy| {
-            let sequence = if only_damaged { copy.replica.sequence } else { 0 };
+            let sequence = if only_corrupt { copy.replica.sequence } else { 0 };
             // The one that a balancer has moved away.
             let is_moved = self.replication.is_moved(container.id, copy.replica.node);
             let rank = victim_rank(container, copy.node);

@@ -5,11 +5,11 @@ use hdds_types::{ContainerEvent, ContainerId, ContainerState, ReplicationConfig}
 
 use super::examine::{Copies, Held, matches_state};
 use super::manager::Outcome;
-use super::{Kind, Order};
+use super::{Kind, PendingOp};
 use crate::ledger::{Container, Replica};
 use crate::node::{Command, NodeIndex};
 use crate::rules::UnknownContainer;
-use crate::{Call, Core, Millis};
+use crate::{Core, Millis, ReplicatedCall};
 
 /// Replicas in service that stay when one is deleted to make room.
 const KEPT_WHILE_MAKING_ROOM: usize = 2;
@@ -61,7 +61,7 @@ impl Core {
                 if event == ContainerEvent::Delete {
                     self.note(format!("deleting container {id}: it is empty"));
                 }
-                self.propose(Call::UpdateContainerState { id, event, sequence });
+                self.propose(ReplicatedCall::UpdateContainerState { id, event, sequence });
                 Outcome::Done
             }
             Ok(Permit::Replica { node, index, force, kept }) => {
@@ -89,17 +89,17 @@ impl Core {
             let is_sent = self.nodes.id(node).is_some_and(|to| self.send_timely(to, command, now));
             return if is_sent { Outcome::Done } else { Outcome::Later };
         }
-        if self.is_ordered(id, node, Kind::Delete) {
+        if self.is_pending(id, node, Kind::Delete) {
             return Outcome::Done;
         }
         if self.replication.pending.deleting(node) >= self.rules.deletions_per_node_max {
             self.replication.totals.deletions_deferred += 1;
             return Outcome::Later;
         }
-        let until = now + self.rules.order_timeout_ms;
-        let order = Order { index, ..Order::on(node, Kind::Delete, now, until) };
-        let outcome = self.order(id, order, node, command, now);
-        self.replication.totals.deletions_ordered += u64::from(outcome == Outcome::Done);
+        let until = now + self.rules.command_timeout_ms;
+        let op = PendingOp { index, ..PendingOp::on(node, Kind::Delete, now, until) };
+        let outcome = self.send_command(id, op, node, command, now);
+        self.replication.totals.deletions_sent += u64::from(outcome == Outcome::Done);
         outcome
     }
 

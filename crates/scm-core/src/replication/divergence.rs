@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::examine::{Copies, Held};
 use super::manager::Outcome;
-use super::{Health, Kind, Order, Plan, Step};
+use super::{Health, Kind, PendingOp, Plan, Step};
 use crate::ledger::Container;
 use crate::node::{Command, NodeIndex};
 use crate::{Core, Millis};
@@ -105,7 +105,7 @@ impl Core {
     }
 
     /// Datanodes do not report the end of a reconciliation: it is pending until the replicas agree or it times out.
-    pub(super) fn order_reconciliation(
+    pub(super) fn schedule_reconciliation(
         &mut self,
         id: ContainerId,
         Reconciliation { targets, peers }: &Reconciliation,
@@ -119,15 +119,15 @@ impl Core {
         if targets.iter().any(|node| pending.reconciling(*node) >= RECONCILIATIONS_PER_NODE_MAX) {
             return Outcome::Later;
         }
-        let timeout = self.rules.order_timeout_ms;
+        let timeout = self.rules.command_timeout_ms;
         for target in targets {
             let others = peers.iter().filter(|peer| *peer != target);
             let others = others.filter_map(|peer| Some((*self.nodes.at(*peer)?.details).clone()));
             let peers: Vec<_> = others.collect();
             if !peers.is_empty() {
-                let order = Order::on(*target, Kind::Reconcile, now, now + timeout);
+                let op = PendingOp::on(*target, Kind::Reconcile, now, now + timeout);
                 let command = Command::ReconcileContainer { container: id, peers };
-                self.order(id, order, *target, command, now);
+                self.send_command(id, op, *target, command, now);
             }
         }
         let not_before = now + timeout.saturating_mul(1 << attempts.count.min(DOUBLINGS_MAX));
@@ -139,7 +139,7 @@ impl Core {
     /// The replicas of a container need no reconciliation, or no more.
     pub(super) fn end_reconciliation(&mut self, id: ContainerId) {
         if self.replication.reconciled.remove(&id).is_some() {
-            self.replication.pending.end(id, |order| order.kind == Kind::Reconcile);
+            self.replication.pending.end(id, |op| op.kind == Kind::Reconcile);
         }
     }
 }

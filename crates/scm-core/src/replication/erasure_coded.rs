@@ -38,7 +38,7 @@ type Unverified = Vec<NodeIndex>;
 
 /// The replica indexes of a container, by where their best replica is.
 #[derive(Default)]
-struct Census {
+struct IndexStates {
     in_service: usize,
     in_maintenance: Indexes,
     decommissioning: Indexes,
@@ -49,24 +49,24 @@ struct Census {
     racks: SmallVec<[Rack; 4]>,
 }
 
-impl Census {
+impl IndexStates {
     fn of(ec: Ec, copies: &Copies<'_>) -> Self {
-        let mut census = Self::default();
+        let mut states = Self::default();
         for index in indexes(ec) {
             let best = healthy(copies, index).max_by_key(|copy| (copy.serves(), copy.rests()));
             match best {
-                Some(copy) if copy.serves() => census.in_service += 1,
-                Some(copy) if copy.rests() => census.in_maintenance.push(index),
-                Some(_) => census.decommissioning.push(index),
+                Some(copy) if copy.serves() => states.in_service += 1,
+                Some(copy) if copy.rests() => states.in_maintenance.push(index),
+                Some(_) => states.decommissioning.push(index),
                 None => {
-                    census.lost.push(index);
-                    census.corrupt +=
+                    states.lost.push(index);
+                    states.corrupt +=
                         usize::from(copies.iter().any(|it| it.replica.index == index));
                 }
             }
-            census.racks.extend(best.filter(|it| it.serves() || it.rests()).map(|it| it.node.rack));
+            states.racks.extend(best.filter(|it| it.serves() || it.rests()).map(|it| it.node.rack));
         }
-        census
+        states
     }
 }
 
@@ -101,31 +101,32 @@ impl Core {
             plan.health = Health::Empty;
             return;
         }
-        let census = Census::of(ec, copies);
-        let (data, readable) = (ec.data as usize, indexes(ec).count() - census.lost.len());
+        let states = IndexStates::of(ec, copies);
+        let (data, readable) = (ec.data as usize, indexes(ec).count() - states.lost.len());
         // Enough stay in service to read the container while the others are in maintenance, and some to spare.
         let least = data + self.rules.maintenance_parts_spare.min(ec.parity) as usize;
-        let needed = census.in_maintenance.iter().take(least.saturating_sub(census.in_service));
-        let leaving: Indexes = census.decommissioning.iter().chain(needed).copied().collect();
-        for index in &leaving {
+        let needed = states.in_maintenance.iter().take(least.saturating_sub(states.in_service));
+        let out_of_service: Indexes =
+            states.decommissioning.iter().chain(needed).copied().collect();
+        for index in &out_of_service {
             let because =
                 "the datanode with this replica index is decommissioning or entering maintenance";
-            self.replicate_index(container, copies, (*index, &census), because, plan);
+            self.replicate_index(container, copies, (*index, &states), because, plan);
         }
         plan.urgency = u8::try_from(readable.saturating_sub(data)).unwrap_or(SURPLUS - 1);
         let mut to_verify = Unverified::new();
         let has_surplus = readable >= data
-            && self.remove_duplicates(container, ec, copies, &census, &mut to_verify, plan);
-        if readable + census.corrupt >= data {
-            self.plan_reconstruction(container, ec, copies, &census, &mut to_verify, plan);
+            && self.remove_duplicates(container, ec, copies, &states, &mut to_verify, plan);
+        if readable + states.corrupt >= data {
+            self.plan_reconstruction(container, ec, copies, &states, &mut to_verify, plan);
         }
         // A deletion changes what the replicas are compared with.
         if !plan.steps.iter().any(|it| matches!(it.step, Step::Delete(_))) {
             self.plan_repairs(container, (ec, copies), &to_verify, now, plan);
         }
         let is_undecodable =
-            |it: &Held<'_>| it.replica.undecodable > 0 && census.lost.contains(&it.replica.index);
-        if readable + census.corrupt < data {
+            |it: &Held<'_>| it.replica.undecodable > 0 && states.lost.contains(&it.replica.index);
+        if readable + states.corrupt < data {
             plan.health = Health::Missing;
             plan.obstacle = Some("fewer replica indexes are left than it has data blocks");
         } else if copies.iter().any(is_undecodable) {
@@ -136,15 +137,15 @@ impl Core {
             });
         } else if readable < data {
             plan.health = Health::Unhealthy;
-        } else if !census.lost.is_empty() || !leaving.is_empty() {
+        } else if !states.lost.is_empty() || !out_of_service.is_empty() {
             plan.health = Health::UnderReplicated;
         } else if has_surplus {
             (plan.health, plan.urgency) = (Health::OverReplicated, SURPLUS);
-        } else if let Some(index) = self.crowded_index(copies, &census) {
+        } else if let Some(index) = self.crowded_index(copies, &states) {
             plan.health = Health::MisReplicated;
             if !self.is_being_copied(container.id) {
                 let because = "its replicas can be scattered more evenly over the racks";
-                self.replicate_index(container, copies, (index, &census), because, plan);
+                self.replicate_index(container, copies, (index, &states), because, plan);
             }
         }
     }
@@ -171,8 +172,8 @@ impl Core {
     }
 
     fn is_index_coming(&self, container: &Container, index: u8) -> bool {
-        let orders = self.replication.pending.of(container.id);
-        orders.iter().any(|order| order.kind == Kind::Copy && order.index == index)
+        let ops = self.replication.pending.of(container.id);
+        ops.iter().any(|op| op.kind == Kind::Copy && op.index == index)
     }
 
     /// The replicas that can be read, except the one on `without`.
@@ -201,11 +202,11 @@ impl Core {
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
-        census: &Census,
+        states: &IndexStates,
         to_verify: &mut Unverified,
         plan: &mut Plan,
     ) {
-        let mut missing = census.lost.clone();
+        let mut missing = states.lost.clone();
         missing.retain(|index| {
             let is_repaired =
                 |it: &Held<'_>| it.replica.index == *index && self.awaits_repair(container, it);
@@ -235,7 +236,7 @@ impl Core {
             plan.obstacle = Some(NO_FREE_DATANODE);
         }
         let needs_other_sources = sources.healthy.len() < ec.data as usize;
-        let beside = census.racks.clone();
+        let beside = states.racks.clone();
         let step = Reconstruction { sources, needs_other_sources, missing, beside, spare };
         plan.add(Step::Reconstruct(step), "these replica indexes are lost or corrupt");
     }
@@ -244,7 +245,7 @@ impl Core {
         &self,
         container: &Container,
         copies: &Copies<'_>,
-        (index, census): (u8, &Census),
+        (index, states): (u8, &IndexStates),
         because: &'static str,
         plan: &mut Plan,
     ) {
@@ -256,21 +257,21 @@ impl Core {
                 Some("the replica to replicate is not closed yet, or its datanode is unreachable");
             return;
         };
-        let (sources, beside) = ([source].into_iter().collect(), census.racks.clone());
+        let (sources, beside) = ([source].into_iter().collect(), states.racks.clone());
         plan.add(Step::Copy(Copying { sources, index, count: 1, beside, spare: None }), because);
     }
 
     /// An index in the most crowded rack, if a rack with a free datanode has at least two replicas less.
-    fn crowded_index(&self, copies: &Copies<'_>, census: &Census) -> Option<u8> {
-        let most = most_in_one_rack(&census.racks);
+    fn crowded_index(&self, copies: &Copies<'_>, states: &IndexStates) -> Option<u8> {
+        let most = most_in_one_rack(&states.racks);
         let has_place = |(rack, usable): (Rack, usize)| {
             let taken = copies.iter().filter(|it| it.node.rack == rack && it.node.is_usable());
-            replicas_in(&census.racks, rack) + 1 < most && taken.count() < usable
+            replicas_in(&states.racks, rack) + 1 < most && taken.count() < usable
         };
         if most < 2 || !self.nodes.usable_by_rack().any(has_place) {
             return None;
         }
-        let is_crowded = |it: &&Held<'_>| replicas_in(&census.racks, it.node.rack) == most;
+        let is_crowded = |it: &&Held<'_>| replicas_in(&states.racks, it.node.rack) == most;
         let movable = copies.iter().filter(|copy| copy.good && copy.can_go());
         movable.filter(is_crowded).map(|copy| copy.replica.index).min()
     }
@@ -281,7 +282,7 @@ impl Core {
         container: &Container,
         ec: Ec,
         copies: &Copies<'_>,
-        census: &Census,
+        states: &IndexStates,
         to_verify: &mut Unverified,
         plan: &mut Plan,
     ) -> bool {
@@ -311,7 +312,7 @@ impl Core {
                 plan.add(Step::Delete(reason), "another datanode has its replica index");
             }
             Some((_, unverified)) => to_verify.extend(unverified),
-            None if census.lost.is_empty() => {
+            None if states.lost.is_empty() => {
                 plan.obstacle = Some("no duplicate is known to be complete, so all are kept");
             }
             None => {}

@@ -13,7 +13,7 @@ use crate::block::{AllocatedBlock, Allocation, BlockRequest};
 use crate::node::Task;
 use crate::rng::Rng;
 use crate::test_world::{World, block_request, node_id, node_report, replica};
-use crate::{Call, ScmError, convert};
+use crate::{ReplicatedCall, ScmError, convert};
 
 const ID: ContainerId = ContainerId(900);
 
@@ -33,7 +33,7 @@ fn allocate(world: &mut World, request: &BlockRequest) -> Result<AllocatedBlock,
         match outcome {
             Allocation::Done => return Ok(blocks.remove(0)),
             Allocation::Wait(_) => {}
-            Allocation::Refused(error) | Allocation::NoPipeline(error) => return Err(error),
+            Allocation::Rejected(error) | Allocation::NoPipeline(error) => return Err(error),
         }
     }
     panic!("still waiting");
@@ -51,7 +51,7 @@ fn unit(index: u8, state: State) -> ContainerReplicaProto {
 fn with_container(racks: &[&str]) -> World {
     let mut world = cluster(racks);
     let (kind, _, config) = convert::replication_proto(request().replication);
-    world.apply(Call::AddContainer(Box::new(hdds::ContainerInfoProto {
+    world.apply(ReplicatedCall::AddContainer(Box::new(hdds::ContainerInfoProto {
         container_id: ID.0.cast_signed(),
         state: hdds::LifeCycleState::Closed.into(),
         owner: "om".to_owned(),
@@ -264,7 +264,7 @@ fn an_orphan_costs_one_comparison_and_pending_deletions_none() {
     assert_eq!((repairs(&mut world), world.core.replication.health(ID)), (vec![], Health::Healthy));
     report_blocks(&mut world, [20, 20, 21, 20, 20]);
     assert_eq!(repairs(&mut world).len(), 5);
-    world.pass(world.core.rules.order_timeout_ms);
+    world.pass(world.core.rules.command_timeout_ms);
     assert_eq!((repairs(&mut world), world.core.replication.health(ID)), (vec![], Health::Healthy));
 }
 
@@ -460,7 +460,7 @@ fn no_command_destroys_an_index_and_the_container_ends_complete_and_scattered() 
                 "seed {seed}: {disks:?}"
             );
             if queued.is_empty() {
-                world.pass(world.core.rules.order_timeout_ms);
+                world.pass(world.core.rules.command_timeout_ms);
             }
         }
         let in_rack = |rack| disks.keys().filter(|it| RACKS[usize::from(**it) - 1] == rack).count();

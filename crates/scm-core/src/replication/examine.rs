@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::compare::matches_closed;
 use super::life_cycle::has_closed_replica;
-use super::{DeleteReason, Health, Kind, Order, Reconciliation, Reconstruction, Repair};
+use super::{DeleteReason, Health, Kind, PendingOp, Reconciliation, Reconstruction, Repair};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Node, NodeIndex, Rack};
 use crate::{Core, Millis};
@@ -239,17 +239,17 @@ impl Core {
     }
 
     pub(super) fn copies_of<'a>(&'a self, container: &'a Container, now: Millis) -> Copies<'a> {
-        let orders = self.replication.pending.of(container.id);
+        let ops = self.replication.pending.of(container.id);
         let held = |replica: &'a Replica| {
             let node = self.nodes.at(replica.node)?;
             let is_lost = node.health == NodeHealth::Dead
                 && node.operational != OperationalState::InMaintenance;
-            let doomed = |order: &Order| order.kind == Kind::Delete && order.node == replica.node;
+            let doomed = |op: &PendingOp| op.kind == Kind::Delete && op.node == replica.node;
             (!is_lost || planted!(self, DeadCopiesCount)).then(|| Held {
                 replica,
                 node,
-                doomed: orders.iter().any(doomed) && !planted!(self, DoomedCopiesCount),
-                good: self.is_good(container, replica, now) || planted!(self, DamagedCopiesCount),
+                doomed: ops.iter().any(doomed) && !planted!(self, DoomedCopiesCount),
+                good: self.is_good(container, replica, now) || planted!(self, CorruptReplicasCount),
                 counts: false,
             })
         };
@@ -292,12 +292,12 @@ impl Core {
         now: Millis,
         plan: &mut Plan,
     ) {
-        let everybody_knows = self.had_time_to_report(container, now);
+        let all_have_reported = self.had_time_to_report(container, now);
         for copy in copies {
             let node = copy.replica.node;
             match copy.replica.state {
                 ReplicaState::Open | ReplicaState::Closing
-                    if everybody_knows || fresh.contains(&node) =>
+                    if all_have_reported || fresh.contains(&node) =>
                 {
                     let force = !matches!(container.replication, ReplicationConfig::Ratis(_));
                     plan.add_at_once(Step::Close { node, force }, "the replica is still open");
@@ -360,7 +360,7 @@ impl Core {
     /// Datanodes in service that have no replica of the container, and get none.
     pub(super) fn free_datanodes(&self, container: &Container) -> usize {
         let pending = self.replication.pending.of(container.id).iter();
-        let coming = pending.filter(|order| order.kind == Kind::Copy).map(|order| order.node);
+        let coming = pending.filter(|op| op.kind == Kind::Copy).map(|op| op.node);
         let taken = container.replicas.iter().map(|replica| replica.node).chain(coming);
         let taken = taken.filter(|node| self.nodes.at(*node).is_some_and(Node::is_usable));
         self.nodes.usable().saturating_sub(taken.count())
@@ -377,9 +377,9 @@ impl Core {
 
     /// Racks that copies are on their way to.
     pub(super) fn coming_racks(&self, container: &Container) -> SmallVec<[Rack; 4]> {
-        let orders = self.replication.pending.of(container.id).iter();
-        let copies = orders.filter(|order| order.kind == Kind::Copy);
-        copies.filter_map(|order| Some(self.nodes.at(order.node)?.rack)).collect()
+        let ops = self.replication.pending.of(container.id).iter();
+        let copies = ops.filter(|op| op.kind == Kind::Copy);
+        copies.filter_map(|op| Some(self.nodes.at(op.node)?.rack)).collect()
     }
 
     /// Racks with datanodes that take data.

@@ -28,14 +28,14 @@ impl Core {
             _ => format!("It is {}", plan.health.name()),
         });
         lines.extend(plan.obstacle.map(|obstacle| format!("Blocked: {obstacle}")));
-        for order in self.replication.pending.of(id) {
-            let (node, seconds) = (self.name(order.node), now.saturating_sub(order.since) / 1000);
-            let rest = order.until.saturating_sub(now) / 1000;
-            let what = match (order.kind, order.source) {
+        for op in self.replication.pending.of(id) {
+            let (node, seconds) = (self.name(op.node), now.saturating_sub(op.since) / 1000);
+            let rest = op.until.saturating_sub(now) / 1000;
+            let what = match (op.kind, op.source) {
                 (Kind::Copy, Some(source))
-                    if order.index > 0 && container.replica(source).is_none() =>
+                    if op.index > 0 && container.replica(source).is_none() =>
                 {
-                    format!("reconstructing replica index {} on {node}", order.index)
+                    format!("reconstructing replica index {} on {node}", op.index)
                 }
                 (Kind::Copy, Some(source)) => {
                     format!("replicating from {} to {node}", self.name(source))

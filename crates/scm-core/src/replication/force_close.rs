@@ -45,9 +45,8 @@ impl Core {
         let winners = self.winners(container, copies, are_lost);
         // Two different replicas must not both be closed because a third origin reported in between.
         let mut pending = self.replication.pending.of(container.id).iter();
-        let is_another_closing = pending.any(|order| {
-            order.kind == Kind::Close { force: true } && !winners.contains(&order.node)
-        });
+        let is_another_closing =
+            pending.any(|op| op.kind == Kind::Close { force: true } && !winners.contains(&op.node));
         if is_another_closing {
             return false;
         }

@@ -100,12 +100,12 @@ impl Health {
 
 /// The containers that are not healthy.
 #[derive(Default, Debug)]
-pub(crate) struct Book {
+pub(crate) struct HealthIndex {
     by_container: FxHashMap<ContainerId, Health>,
     by_health: FxHashMap<Health, BTreeSet<ContainerId>>,
 }
 
-impl Book {
+impl HealthIndex {
     pub(crate) fn note(&mut self, id: ContainerId, health: Health) {
         let before = if health == Health::Healthy {
             self.by_container.remove(&id)

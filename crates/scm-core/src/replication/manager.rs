@@ -8,15 +8,15 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
 use super::divergence::Attempts;
-use super::health::Book;
+use super::health::HealthIndex;
 use super::pending::Pending;
 use super::repair::RepairAttempts;
 use super::retry::Failures;
-use super::{Copying, DeleteReason, Health, Kind, Order, Plan, Planned, Step};
+use super::{Copying, DeleteReason, Health, Kind, PendingOp, Plan, Planned, Step};
 use crate::ledger::Replica;
 use crate::node::{Command, Node, NodeIndex};
 use crate::placement::{Candidate, Wanted, choose, scatter};
-use crate::{Call, Core, Millis};
+use crate::{Core, Millis, ReplicatedCall};
 
 /// Containers looked at under one lock: well below a millisecond.
 const EXAMINED_PER_STEP_MAX: usize = 200;
@@ -25,7 +25,7 @@ const REVIEWED_PER_STEP_MAX: usize = 64;
 /// A datanode that leaves is near its end with so many full queues of copies left.
 const LAST_ROUNDS: usize = 8;
 /// Containers for which orders are given under one lock.
-const MENDED_PER_STEP_MAX: usize = 20;
+const PROCESSED_PER_STEP_MAX: usize = 20;
 /// Containers that are asked in vain for an order in one turn, when datanodes have enough to do.
 const VAIN_MAX: usize = 2_000;
 /// How long a list of datanodes with room is good.
@@ -50,7 +50,7 @@ pub struct Manager {
     pub(super) reconciled: FxHashMap<ContainerId, Attempts>,
     pub(super) failures: FxHashMap<ContainerId, Failures>,
     pub(super) repairs: FxHashMap<ContainerId, Vec<RepairAttempts>>,
-    book: Book,
+    book: HealthIndex,
     /// To be looked at soon, with the datanodes that have just reported.
     suspects: BTreeMap<ContainerId, SmallVec<[NodeIndex; 2]>>,
     /// Containers of datanodes that are meant to do something else now.
@@ -96,7 +96,7 @@ impl Pace {
 /// Containers by urgency, the most urgent first; each once.
 #[derive(Default)]
 struct Waiting {
-    order: BTreeSet<(u8, ContainerId)>,
+    by_urgency: BTreeSet<(u8, ContainerId)>,
     urgencies: FxHashMap<ContainerId, u8>,
 }
 
@@ -104,12 +104,12 @@ impl Waiting {
     fn insert(&mut self, id: ContainerId, urgency: u8) {
         self.remove(id);
         self.urgencies.insert(id, urgency);
-        self.order.insert((urgency, id));
+        self.by_urgency.insert((urgency, id));
     }
 
     fn remove(&mut self, id: ContainerId) {
         if let Some(urgency) = self.urgencies.remove(&id) {
-            self.order.remove(&(urgency, id));
+            self.by_urgency.remove(&(urgency, id));
         }
     }
 }
@@ -118,7 +118,7 @@ impl Waiting {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Totals {
     /// Copies that were ordered.
-    pub copies_ordered: u64,
+    pub replications_sent: u64,
     /// Of them, reported.
     pub copies_made: u64,
     /// Of them, given up.
@@ -126,7 +126,7 @@ pub struct Totals {
     /// Bytes of those that were made.
     pub bytes_copied: u64,
     /// Deletions of copies that were ordered.
-    pub deletions_ordered: u64,
+    pub deletions_sent: u64,
     /// Of them, reported.
     pub deletions_done: u64,
     /// Of them, given up.
@@ -160,7 +160,7 @@ impl Default for Manager {
             reconciled: FxHashMap::default(),
             failures: FxHashMap::default(),
             repairs: FxHashMap::default(),
-            book: Book::default(),
+            book: HealthIndex::default(),
             suspects: BTreeMap::new(),
             reviews: VecDeque::new(),
             waiting: Waiting::default(),
@@ -183,7 +183,7 @@ impl Manager {
     }
 
     #[cfg(test)]
-    pub(super) fn orders(&self, id: ContainerId) -> &[Order] {
+    pub(super) fn pending_ops(&self, id: ContainerId) -> &[PendingOp] {
         self.pending.of(id)
     }
 
@@ -222,8 +222,8 @@ impl Manager {
 
     /// Containers that wait for orders: for copies, and for the removal of surplus.
     pub fn waiting(&self) -> (usize, usize) {
-        let surplus = self.waiting.order.range((u8::MAX, ContainerId(0))..).count();
-        (self.waiting.order.len() - surplus, surplus)
+        let surplus = self.waiting.by_urgency.range((u8::MAX, ContainerId(0))..).count();
+        (self.waiting.by_urgency.len() - surplus, surplus)
     }
 
     /// A balancer moves this copy away: once there is another, it is the one that is too much.
@@ -267,14 +267,14 @@ impl Core {
         has_changed: bool,
         now: Millis,
     ) {
-        let is_done = |order: &Order| {
-            order.node == node && (order.kind == Kind::Copy || has_changed && is_close(order.kind))
+        let is_done = |op: &PendingOp| {
+            op.node == node && (op.kind == Kind::Copy || has_changed && is_close(op.kind))
         };
-        for order in self.replication.pending.end(id, is_done) {
-            if order.kind == Kind::Copy {
+        for op in self.replication.pending.end(id, is_done) {
+            if op.kind == Kind::Copy {
                 let bytes = self.ledger.container(id).map_or(0, |container| container.used_bytes);
-                if let Some(source) = order.source {
-                    self.replication.paces.entry(source).or_default().done(order.since, now);
+                if let Some(source) = op.source {
+                    self.replication.paces.entry(source).or_default().done(op.since, now);
                 }
                 self.replication.totals.copies_made += 1;
                 self.replication.totals.bytes_copied += bytes;
@@ -284,14 +284,14 @@ impl Core {
 
     /// What a datanode was to send of a container will not come, since its copy turned out damaged: the other datanode refuses it.
     pub(crate) fn cannot_send(&mut self, id: ContainerId, node: NodeIndex) {
-        self.replication.pending.end(id, |order| order.source == Some(node));
+        self.replication.pending.end(id, |op| op.source == Some(node));
     }
 
     /// A datanode has no copy any more.
     pub(crate) fn copy_is_gone(&mut self, id: ContainerId, node: NodeIndex) {
-        let is_done = |order: &Order| order.node == node && order.kind != Kind::Copy;
+        let is_done = |op: &PendingOp| op.node == node && op.kind != Kind::Copy;
         let done = self.replication.pending.end(id, is_done);
-        let deleted = done.iter().filter(|order| order.kind == Kind::Delete).count();
+        let deleted = done.iter().filter(|op| op.kind == Kind::Delete).count();
         self.replication.totals.deletions_done += deleted as u64;
         if self.replication.is_moved(id, node) {
             self.replication.moved.remove(&id);
@@ -358,24 +358,24 @@ impl Core {
 
     /// One turn of the manager, or a part of it: true when there is more to do right now.
     pub fn replicate(&mut self, now: Millis) -> bool {
-        self.end_late_orders(now);
+        self.expire_pending_ops(now);
         if !self.replicates(now) {
             (self.replication.pass, self.replication.pass_began) = (None, None);
             return false;
         }
         let is_busy = self.review_some(now) | self.pass_on(now);
-        self.order_some(now) || is_busy
+        self.process_queue(now) || is_busy
     }
 
-    fn end_late_orders(&mut self, now: Millis) {
+    fn expire_pending_ops(&mut self, now: Millis) {
         for _ in 0..EXAMINED_PER_STEP_MAX {
-            let now = if planted!(self, OrdersNeverEnd) { 0 } else { now };
-            let Some((id, orders)) = self.replication.pending.next_late(now) else { return };
-            for order in orders {
-                match order.kind {
+            let now = if planted!(self, PendingOpsNeverExpire) { 0 } else { now };
+            let Some((id, ops)) = self.replication.pending.next_late(now) else { return };
+            for op in ops {
+                match op.kind {
                     Kind::Copy => {
                         self.replication.totals.copies_late += 1;
-                        self.note_failure(id, &order);
+                        self.note_failure(id, &op);
                     }
                     Kind::Delete => self.replication.totals.deletions_late += 1,
                     Kind::Close { .. } | Kind::Reconcile | Kind::Repair => {}
@@ -427,24 +427,29 @@ impl Core {
         goes_on
     }
 
-    fn order_some(&mut self, now: Millis) -> bool {
-        if self.replication.waiting.order.is_empty() {
+    fn process_queue(&mut self, now: Millis) -> bool {
+        if self.replication.waiting.by_urgency.is_empty() {
             return false;
         }
         let field = self.targets(now);
-        let goes_on = self.order_from(&field, now);
+        let goes_on = self.process_queue_with(&field, now);
         self.replication.field.1 = field;
         goes_on
     }
 
-    fn order_from(&mut self, field: &[Candidate], now: Millis) -> bool {
-        for _ in 0..MENDED_PER_STEP_MAX {
+    fn process_queue_with(&mut self, field: &[Candidate], now: Millis) -> bool {
+        for _ in 0..PROCESSED_PER_STEP_MAX {
             let after = self.replication.turn.map_or(Bound::Unbounded, Bound::Excluded);
-            let next =
-                self.replication.waiting.order.range((after, Bound::Unbounded)).next().copied();
+            let next = self
+                .replication
+                .waiting
+                .by_urgency
+                .range((after, Bound::Unbounded))
+                .next()
+                .copied();
             self.replication.turn = next;
             let Some(next) = next else { return false };
-            let (urgency, outcome) = self.mend(next.1, field, now);
+            let (urgency, outcome) = self.process_container(next.1, field, now);
             self.replication.waiting.remove(next.1);
             if outcome != Outcome::Done {
                 self.replication.waiting.insert(next.1, urgency);
@@ -465,15 +470,20 @@ impl Core {
     }
 
     /// Gives the orders that a container needs.
-    fn mend(&mut self, id: ContainerId, field: &[Candidate], now: Millis) -> (u8, Outcome) {
+    fn process_container(
+        &mut self,
+        id: ContainerId,
+        field: &[Candidate],
+        now: Millis,
+    ) -> (u8, Outcome) {
         let Some(container) = self.ledger.container(id) else { return (0, Outcome::Done) };
         let Plan { health, steps, urgency, .. } = self.examine(container, &[], now);
         self.replication.book.note(id, health);
         let mut outcome = Outcome::Done;
         for planned in &steps {
             let taken = match &planned.step {
-                Step::Copy(copying) => self.order_copies(id, copying, field, now),
-                Step::Reconstruct(wanted) => self.order_reconstruction(id, wanted, field, now),
+                Step::Copy(copying) => self.schedule_replications(id, copying, field, now),
+                Step::Reconstruct(wanted) => self.schedule_reconstruction(id, wanted, field, now),
                 _ => self.take_step(id, planned, now),
             };
             match taken {
@@ -494,12 +504,12 @@ impl Core {
             }
             Step::Advance(event) => {
                 let sequence = self.ledger.container(id).map_or(0, |container| container.sequence);
-                self.propose(Call::UpdateContainerState { id, event, sequence });
+                self.propose(ReplicatedCall::UpdateContainerState { id, event, sequence });
                 Outcome::Done
             }
             Step::Close { node, force } => {
                 let kind = Kind::Close { force };
-                if self.is_ordered(id, node, kind) {
+                if self.is_pending(id, node, kind) {
                     return Outcome::Done;
                 }
                 let container = self.ledger.container(id);
@@ -515,7 +525,7 @@ impl Core {
                     sequence: replica.map(Replica::last_sequence),
                 };
                 let until = now + self.rules.close_resend_ms;
-                self.order(id, Order::on(node, kind, now, until), node, command, now)
+                self.send_command(id, PendingOp::on(node, kind, now, until), node, command, now)
             }
             Step::ClosePipeline(pipeline) => {
                 self.note(format!("closing pipeline {pipeline}: container {id} failed to close"));
@@ -524,33 +534,33 @@ impl Core {
             }
             Step::Delete(reason) => self.delete(id, reason, now),
             Step::Reconcile(ref reconciliation) => {
-                self.order_reconciliation(id, reconciliation, now)
+                self.schedule_reconciliation(id, reconciliation, now)
             }
-            Step::Repair(ref repair) => self.order_repair(id, repair, now),
+            Step::Repair(ref repair) => self.schedule_repair(id, repair, now),
             Step::Copy(_) | Step::Reconstruct(_) => Outcome::Later,
         }
     }
 
     fn restore_container(&mut self, id: ContainerId, to: ContainerState, because: &str) {
         self.note(format!("restoring deleted container {id} as {to}: {because}"));
-        self.propose(Call::RestoreContainer { id, to });
+        self.propose(ReplicatedCall::RestoreContainer { id, to });
     }
 
     /// A copy is on its way to another datanode.
     pub(crate) fn is_being_copied(&self, id: ContainerId) -> bool {
-        self.replication.pending.of(id).iter().any(|order| order.kind == Kind::Copy)
+        self.replication.pending.of(id).iter().any(|op| op.kind == Kind::Copy)
     }
 
-    pub(super) fn is_ordered(&self, id: ContainerId, node: NodeIndex, kind: Kind) -> bool {
-        let orders = self.replication.pending.of(id);
-        orders.iter().any(|order| order.node == node && order.kind == kind)
+    pub(super) fn is_pending(&self, id: ContainerId, node: NodeIndex, kind: Kind) -> bool {
+        let ops = self.replication.pending.of(id);
+        ops.iter().any(|op| op.node == node && op.kind == kind)
     }
 
     /// Sends an order, and remembers it until its effect is reported.
-    pub(super) fn order(
+    pub(super) fn send_command(
         &mut self,
         id: ContainerId,
-        order: Order,
+        op: PendingOp,
         to: NodeIndex,
         command: Command,
         now: Millis,
@@ -559,7 +569,7 @@ impl Core {
         if !self.send_timely(to, command, now) {
             return Outcome::Later;
         }
-        self.replication.pending.add(id, Order { command: self.next_command, ..order });
+        self.replication.pending.add(id, PendingOp { command: self.next_command, ..op });
         Outcome::Done
     }
 
@@ -584,7 +594,7 @@ impl Core {
         self.replication.pending.copies() >= self.replication.field.2
     }
 
-    fn order_copies(
+    fn schedule_replications(
         &mut self,
         id: ContainerId,
         copying: &Copying,
@@ -611,8 +621,9 @@ impl Core {
                 }
                 return Outcome::Later;
             };
-            let until = now + self.rules.order_timeout_ms;
-            let outcome = self.order_copy(id, (source, target), copying.index, (now, until), true);
+            let until = now + self.rules.command_timeout_ms;
+            let outcome =
+                self.schedule_replication(id, (source, target), copying.index, (now, until), true);
             if outcome != Outcome::Done {
                 return outcome;
             }
@@ -621,7 +632,7 @@ impl Core {
     }
 
     /// A copy that a balancer wants, which can wait for those that are needed. False when the datanode has enough to send.
-    pub(crate) fn order_move(
+    pub(crate) fn schedule_move(
         &mut self,
         id: ContainerId,
         way: (NodeIndex, NodeIndex),
@@ -631,10 +642,10 @@ impl Core {
         let replica = self.ledger.container(id).and_then(|container| container.replica(way.0));
         let index = replica.map_or(0, |replica| replica.index);
         self.choose_source(&[way.0]).is_some()
-            && self.order_copy(id, way, index, (now, until), false) == Outcome::Done
+            && self.schedule_replication(id, way, index, (now, until), false) == Outcome::Done
     }
 
-    fn order_copy(
+    fn schedule_replication(
         &mut self,
         id: ContainerId,
         (source, target): (NodeIndex, NodeIndex),
@@ -654,15 +665,15 @@ impl Core {
             index,
             is_urgent,
         };
-        let order = Order {
+        let op = PendingOp {
             source: Some(source),
             index,
-            bytes: self.room_for(id),
-            ..Order::on(target, Kind::Copy, now, until)
+            bytes: self.space_needed_for(id),
+            ..PendingOp::on(target, Kind::Copy, now, until)
         };
-        let told = if push { source } else { target };
-        let outcome = self.order(id, order, told, command, now);
-        self.replication.totals.copies_ordered += u64::from(outcome == Outcome::Done);
+        let recipient = if push { source } else { target };
+        let outcome = self.send_command(id, op, recipient, command, now);
+        self.replication.totals.replications_sent += u64::from(outcome == Outcome::Done);
         outcome
     }
 
@@ -677,9 +688,10 @@ impl Core {
     /// would be idle while it works off its longer queue.
     pub(super) fn choose_source(&self, sources: &[NodeIndex]) -> Option<NodeIndex> {
         let limit = |index: NodeIndex| {
-            let leaving = self.nodes.at(index).and_then(|node| self.leaving.get(&node.id));
+            let progress = self.nodes.at(index).and_then(|node| self.decommissions.get(&node.id));
             let usual = self.rules.copies_per_node_max;
-            let is_far = leaving.is_some_and(|leaving| leaving.lacking.len() > LAST_ROUNDS * usual);
+            let is_far =
+                progress.is_some_and(|progress| progress.lacking.len() > LAST_ROUNDS * usual);
             let most = usual * if is_far { 2 } else { 1 };
             most.min(self.in_time(index))
         };
@@ -697,12 +709,12 @@ impl Core {
     )]
     fn in_time(&self, node: NodeIndex) -> usize {
         let Some(pace) = self.replication.paces.get(&node) else { return COPIES_AT_FIRST };
-        let time = TIMELY * self.rules.order_timeout_ms as f64;
+        let time = TIMELY * self.rules.command_timeout_ms as f64;
         ((time / pace.copy_ms.max(1.0)) as usize).max(1)
     }
 
     /// Room that a datanode needs for a copy: for the archive, and for what is in it.
-    pub(super) fn room_for(&self, id: ContainerId) -> u64 {
+    pub(super) fn space_needed_for(&self, id: ContainerId) -> u64 {
         let used = self.ledger.container(id).map_or(0, |container| container.used_bytes);
         match self.rules.push_copies {
             true => used.saturating_mul(2),
@@ -718,16 +730,16 @@ impl Core {
         avoids_failed: bool,
     ) -> Option<NodeIndex> {
         let container = self.ledger.container(id)?;
-        let orders = self.replication.pending.of(id);
-        let room = self.room_for(id);
+        let ops = self.replication.pending.of(id);
+        let space_needed = self.space_needed_for(id);
         let fits = |candidate: &&Candidate| {
             let is_taken = container.replica(candidate.node).is_some()
-                || orders.iter().any(|order| order.node == candidate.node)
+                || ops.iter().any(|op| op.node == candidate.node)
                 || avoids_failed && self.last_failure(id, candidate.node).is_some();
             !is_taken
                 && self.nodes.at(candidate.node).is_some_and(|node| {
                     let coming = self.replication.pending.incoming_bytes(candidate.node);
-                    node.largest_room() > room.saturating_add(coming)
+                    node.largest_free_bytes() > space_needed.saturating_add(coming)
                 })
         };
         // Those for which copies were ordered under this lock are in their racks already.
@@ -737,7 +749,7 @@ impl Core {
         let beside: SmallVec<[_; 4]> = known.collect();
         // Each container begins elsewhere in the list.
         let start = (id.0 as usize).wrapping_mul(31) % field.len().max(1);
-        let order = field.iter().cycle().skip(start).take(field.len()).filter(fits);
+        let candidates = field.iter().cycle().skip(start).take(field.len()).filter(fits);
         let wanted = Wanted {
             count: 1,
             beside: &beside,
@@ -746,12 +758,12 @@ impl Core {
             compared: TARGETS_COMPARED,
         };
         if copying.index == 0 {
-            return choose(order, wanted).first().copied();
+            return choose(candidates, wanted).first().copied();
         }
         // A replica that could stay where it is moves only to a better rack.
         let mut sources = copying.sources.iter().filter_map(|source| self.nodes.at(*source));
         let strict = sources.any(Node::is_usable);
-        scatter(order, Wanted { strict, ..wanted }).first().copied()
+        scatter(candidates, Wanted { strict, ..wanted }).first().copied()
     }
 }
 

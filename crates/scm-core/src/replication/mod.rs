@@ -43,6 +43,6 @@ pub use divergence::Reconciliation;
 pub use examine::{Copying, Plan, Planned, Step};
 pub use health::Health;
 pub use manager::{Manager, Totals};
-pub(crate) use pending::{Kind, Order};
+pub(crate) use pending::{Kind, PendingOp};
 pub use reconstruction::Reconstruction;
 pub use repair::Repair;

@@ -29,7 +29,7 @@ pub(crate) enum Kind {
 
 /// An order under way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Order {
+pub(crate) struct PendingOp {
     pub kind: Kind,
     /// Where the effect will be seen.
     pub node: NodeIndex,
@@ -46,7 +46,7 @@ pub(crate) struct Order {
     pub until: Millis,
 }
 
-impl Order {
+impl PendingOp {
     pub(super) fn on(node: NodeIndex, kind: Kind, since: Millis, until: Millis) -> Self {
         Self { kind, node, source: None, index: 0, bytes: 0, command: 0, since, until }
     }
@@ -64,7 +64,7 @@ struct Load {
 /// All orders.
 #[derive(Default, Debug)]
 pub(crate) struct Pending {
-    orders: FxHashMap<ContainerId, SmallVec<[Order; 2]>>,
+    ops: FxHashMap<ContainerId, SmallVec<[PendingOp; 2]>>,
     ends: BTreeSet<(Millis, ContainerId)>,
     loads: FxHashMap<NodeIndex, Load>,
     copies: usize,
@@ -72,8 +72,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    pub(crate) fn of(&self, id: ContainerId) -> &[Order] {
-        self.orders.get(&id).map_or(&[], |orders| orders)
+    pub(crate) fn of(&self, id: ContainerId) -> &[PendingOp] {
+        self.ops.get(&id).map_or(&[], |ops| ops)
     }
 
     pub(crate) fn copies(&self) -> usize {
@@ -101,8 +101,8 @@ impl Pending {
 
     /// The container that a pending command is about.
     pub(crate) fn container_of(&self, command: i64) -> Option<ContainerId> {
-        let has_it = |orders: &[Order]| orders.iter().any(|order| order.command == command);
-        self.orders.iter().find(|(_, orders)| has_it(orders)).map(|(id, _)| *id)
+        let has_it = |ops: &[PendingOp]| ops.iter().any(|op| op.command == command);
+        self.ops.iter().find(|(_, ops)| has_it(ops)).map(|(id, _)| *id)
     }
 
     /// Room that a datanode needs for copies on their way.
@@ -110,35 +110,35 @@ impl Pending {
         self.loads.get(&node).map_or(0, |load| load.incoming_bytes)
     }
 
-    pub(crate) fn add(&mut self, id: ContainerId, order: Order) {
-        self.count(&order, true);
-        self.ends.insert((order.until, id));
-        self.orders.entry(id).or_default().push(order);
+    pub(crate) fn add(&mut self, id: ContainerId, op: PendingOp) {
+        self.count(&op, true);
+        self.ends.insert((op.until, id));
+        self.ops.entry(id).or_default().push(op);
     }
 
-    fn count(&mut self, order: &Order, up: bool) {
+    fn count(&mut self, op: &PendingOp, up: bool) {
         let step = |count: &mut usize| {
             *count = if up { *count + 1 } else { count.saturating_sub(1) };
         };
-        match order.kind {
+        match op.kind {
             Kind::Copy => {
                 step(&mut self.copies);
-                if let Some(source) = order.source {
+                if let Some(source) = op.source {
                     step(&mut self.loads.entry(source).or_default().sending);
                 }
-                let incoming = &mut self.loads.entry(order.node).or_default().incoming_bytes;
+                let incoming = &mut self.loads.entry(op.node).or_default().incoming_bytes;
                 *incoming = if up {
-                    incoming.saturating_add(order.bytes)
+                    incoming.saturating_add(op.bytes)
                 } else {
-                    incoming.saturating_sub(order.bytes)
+                    incoming.saturating_sub(op.bytes)
                 };
             }
             Kind::Delete => {
                 step(&mut self.deletions);
-                step(&mut self.loads.entry(order.node).or_default().deleting);
+                step(&mut self.loads.entry(op.node).or_default().deleting);
             }
             Kind::Reconcile | Kind::Repair => {
-                step(&mut self.loads.entry(order.node).or_default().reconciling);
+                step(&mut self.loads.entry(op.node).or_default().reconciling);
             }
             Kind::Close { .. } => {}
         }
@@ -148,25 +148,25 @@ impl Pending {
     pub(crate) fn end(
         &mut self,
         id: ContainerId,
-        is_done: impl Fn(&Order) -> bool,
-    ) -> SmallVec<[Order; 2]> {
+        is_done: impl Fn(&PendingOp) -> bool,
+    ) -> SmallVec<[PendingOp; 2]> {
         let mut done = SmallVec::new();
-        let Some(orders) = self.orders.get_mut(&id) else { return done };
-        orders.retain(|order| {
-            let ends = is_done(order);
+        let Some(ops) = self.ops.get_mut(&id) else { return done };
+        ops.retain(|op| {
+            let ends = is_done(op);
             if ends {
-                done.push(*order);
+                done.push(*op);
             }
             !ends
         });
-        if orders.is_empty() {
-            self.orders.remove(&id);
+        if ops.is_empty() {
+            self.ops.remove(&id);
         }
-        for order in &done {
-            self.count(order, false);
-            let others = self.of(id).iter().any(|other| other.until == order.until);
+        for op in &done {
+            self.count(op, false);
+            let others = self.of(id).iter().any(|other| other.until == op.until);
             if !others {
-                self.ends.remove(&(order.until, id));
+                self.ends.remove(&(op.until, id));
             }
         }
         done
@@ -174,8 +174,8 @@ impl Pending {
 
     /// Ends all orders that a datanode takes part in. Returns the containers that they were about.
     pub(crate) fn drop_node(&mut self, node: NodeIndex) -> Vec<ContainerId> {
-        let has_part = |order: &Order| order.node == node || order.source == Some(node);
-        let of_it = self.orders.iter().filter(|(_, orders)| orders.iter().any(has_part));
+        let has_part = |op: &PendingOp| op.node == node || op.source == Some(node);
+        let of_it = self.ops.iter().filter(|(_, ops)| ops.iter().any(has_part));
         let ids: Vec<ContainerId> = of_it.map(|(id, _)| *id).collect();
         for id in &ids {
             self.end(*id, has_part);
@@ -184,9 +184,12 @@ impl Pending {
     }
 
     /// A container whose orders have run out of time by `now`, and those orders.
-    pub(crate) fn next_late(&mut self, now: Millis) -> Option<(ContainerId, SmallVec<[Order; 2]>)> {
+    pub(crate) fn next_late(
+        &mut self,
+        now: Millis,
+    ) -> Option<(ContainerId, SmallVec<[PendingOp; 2]>)> {
         let (until, id) = *self.ends.first()?;
-        (until <= now).then(|| (id, self.end(id, |order| order.until <= now)))
+        (until <= now).then(|| (id, self.end(id, |op| op.until <= now)))
     }
 }
 
@@ -194,8 +197,8 @@ impl Pending {
 mod tests {
     use super::*;
 
-    fn copy(node: u32, until: Millis) -> Order {
-        Order {
+    fn copy(node: u32, until: Millis) -> PendingOp {
+        PendingOp {
             kind: Kind::Copy,
             node: NodeIndex(node),
             source: Some(NodeIndex(9)),
@@ -208,17 +211,17 @@ mod tests {
     }
 
     #[test]
-    fn loads_are_those_of_orders_that_are_neither_done_nor_late() {
+    fn loads_are_those_of_commands_that_are_neither_done_nor_late() {
         let mut pending = Pending::default();
         let id = ContainerId(1);
         pending.add(id, copy(1, 5));
         pending.add(id, copy(2, 7));
         assert_eq!((pending.copies(), pending.sending(NodeIndex(9))), (2, 2));
-        assert_eq!(pending.end(id, |order| order.node == NodeIndex(1)).len(), 1);
+        assert_eq!(pending.end(id, |op| op.node == NodeIndex(1)).len(), 1);
         assert_eq!((pending.incoming_bytes(NodeIndex(1)), pending.copies()), (0, 1));
         assert!(pending.next_late(6).is_none());
-        let (late, orders) = pending.next_late(7).unwrap();
-        assert_eq!((late, orders.len(), pending.copies()), (id, 1, 0));
+        let (late, ops) = pending.next_late(7).unwrap();
+        assert_eq!((late, ops.len(), pending.copies()), (id, 1, 0));
         assert_eq!(pending.sending(NodeIndex(9)), 0);
         assert!(pending.next_late(100).is_none() && pending.of(id).is_empty());
     }

@@ -5,7 +5,7 @@ use hdds_types::ContainerId;
 use smallvec::SmallVec;
 
 use super::manager::Outcome;
-use super::{Copying, DeleteReason, Kind, Order};
+use super::{Copying, DeleteReason, Kind, PendingOp};
 use crate::node::{Command, NodeIndex, Rack};
 use crate::placement::Candidate;
 use crate::{Core, Millis, convert};
@@ -36,7 +36,7 @@ pub struct Reconstruction {
 
 impl Core {
     /// One command makes all replicas for which there are targets, so that the sources are read once. The least busy target runs it.
-    pub(super) fn order_reconstruction(
+    pub(super) fn schedule_reconstruction(
         &mut self,
         id: ContainerId,
         wanted: &Reconstruction,
@@ -71,12 +71,12 @@ impl Core {
         if !self.send_timely(to, command, now) {
             return Outcome::Later;
         }
-        let (bytes, until) = (self.room_for(id), now + self.rules.order_timeout_ms);
+        let (bytes, until) = (self.space_needed_for(id), now + self.rules.command_timeout_ms);
         for (target, index) in targets.iter().zip(wanted.missing.iter().copied()) {
             let (source, command) = (Some(coordinator), self.next_command);
-            let order = Order::on(*target, Kind::Copy, now, until);
-            self.replication.pending.add(id, Order { source, index, bytes, command, ..order });
-            self.replication.totals.copies_ordered += 1;
+            let op = PendingOp::on(*target, Kind::Copy, now, until);
+            self.replication.pending.add(id, PendingOp { source, index, bytes, command, ..op });
+            self.replication.totals.replications_sent += 1;
             self.note_reconstruction(id, *target);
         }
         if targets.len() == wanted.missing.len() {

@@ -12,7 +12,7 @@ use rustc_hash::FxHasher;
 use super::examine::{Copies, Held};
 use super::manager::Outcome;
 use super::reconstruction::Sources;
-use super::{Kind, Order, Plan, Step};
+use super::{Kind, PendingOp, Plan, Step};
 use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Command, NodeIndex};
 use crate::{Core, Millis};
@@ -106,7 +106,7 @@ impl Core {
 
     /// Whether a repair in place can be expected to give this replica all that a reconstruction would.
     pub(super) fn awaits_repair(&self, container: &Container, copy: &Held<'_>) -> bool {
-        let is_running = self.is_ordered(container.id, copy.replica.node, Kind::Repair);
+        let is_running = self.is_pending(container.id, copy.replica.node, Kind::Repair);
         let unfinished =
             self.attempts(container.id, copy.replica.node).map_or(0, |it| it.unfinished);
         self.is_repairable(copy)
@@ -200,7 +200,7 @@ impl Core {
             // Further cells of a replica that stays UNHEALTHY may become corrupt, and the scanner skips it.
             let is_due_again = !copy.replica.is_sound()
                 && self.attempts(container.id, node).is_some_and(|it| now >= it.not_before);
-            if self.is_ordered(container.id, node, Kind::Repair)
+            if self.is_pending(container.id, node, Kind::Repair)
                 || self.is_verified(container, copies, copy, verifies_data) && !is_due_again
             {
                 continue;
@@ -214,7 +214,7 @@ impl Core {
         }
     }
 
-    pub(super) fn order_repair(
+    pub(super) fn schedule_repair(
         &mut self,
         id: ContainerId,
         repair: &Repair,
@@ -239,8 +239,8 @@ impl Core {
             return Outcome::Later;
         };
         (command.in_place, command.verify_data) = (Some(true), Some(repair.verifies_data));
-        let order = Order::on(node, Kind::Repair, now, now + self.rules.order_timeout_ms);
-        let outcome = self.order(id, order, node, Command::ReconstructContainer(command), now);
+        let op = PendingOp::on(node, Kind::Repair, now, now + self.rules.command_timeout_ms);
+        let outcome = self.send_command(id, op, node, Command::ReconstructContainer(command), now);
         if outcome == Outcome::Done {
             let attempts = self.attempts_mut(id, node);
             if attempts.fingerprint != repair.fingerprint {
@@ -257,10 +257,10 @@ impl Core {
     /// A datanode reports the end of the reconstruct command with this id, which may be a repair.
     pub(crate) fn repair_ended(&mut self, command: i64, has_succeeded: bool, now: Millis) {
         let Some(id) = self.replication.pending.container_of(command) else { return };
-        let timeout = self.rules.order_timeout_ms;
-        let has_ended = |order: &Order| order.kind == Kind::Repair && order.command == command;
-        for order in self.replication.pending.end(id, has_ended) {
-            let attempts = self.attempts_mut(id, order.node);
+        let timeout = self.rules.command_timeout_ms;
+        let has_ended = |op: &PendingOp| op.kind == Kind::Repair && op.command == command;
+        for op in self.replication.pending.end(id, has_ended) {
+            let attempts = self.attempts_mut(id, op.node);
             let wait = if has_succeeded {
                 (attempts.is_done, attempts.unfinished) = (true, 0);
                 attempts.rounds = (attempts.rounds + 1).min(DOUBLINGS_MAX + 1);

@@ -3,7 +3,7 @@
 use hdds_types::ContainerId;
 use smallvec::SmallVec;
 
-use super::{Copying, Kind, Order};
+use super::{Copying, Kind, PendingOp};
 use crate::node::NodeIndex;
 use crate::placement::Candidate;
 use crate::{Core, Millis};
@@ -26,10 +26,10 @@ impl Core {
     /// A datanode reports that the replicate command with this id failed.
     pub(crate) fn replication_failed(&mut self, command: i64, now: Millis) {
         let Some(id) = self.replication.pending.container_of(command) else { return };
-        let is_failed = |order: &Order| order.kind == Kind::Copy && order.command == command;
-        for order in self.replication.pending.end(id, is_failed) {
-            let timeout = self.rules.order_timeout_ms;
-            let failures = self.note_failure(id, &order);
+        let is_failed = |op: &PendingOp| op.kind == Kind::Copy && op.command == command;
+        for op in self.replication.pending.end(id, is_failed) {
+            let timeout = self.rules.command_timeout_ms;
+            let failures = self.note_failure(id, &op);
             if let Some(doublings) = failures.count.checked_sub(2) {
                 failures.not_before = now + (BACKOFF_MS << doublings.min(16)).min(timeout);
             }
@@ -37,10 +37,10 @@ impl Core {
         self.suspect(id, None);
     }
 
-    pub(super) fn note_failure(&mut self, id: ContainerId, order: &Order) -> &mut Failures {
+    pub(super) fn note_failure(&mut self, id: ContainerId, op: &PendingOp) -> &mut Failures {
         let failures = self.replication.failures.entry(id).or_default();
         failures.count += 1;
-        for node in order.source.into_iter().chain([order.node]) {
+        for node in op.source.into_iter().chain([op.node]) {
             failures.nodes.retain(|other| *other != node);
             failures.nodes.push(node);
         }

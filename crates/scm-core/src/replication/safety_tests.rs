@@ -16,12 +16,12 @@ use crate::block::DeletedKeyBlock;
 use crate::bugs::Bug;
 use crate::node::Task;
 use crate::test_world::{World, confirm_deletions, node_id, replica};
-use crate::{Call, convert};
+use crate::{ReplicatedCall, convert};
 
 const ID: ContainerId = ContainerId(900);
-const NOBODY: [u8; 0] = [];
+const NO_NODES: [u8; 0] = [];
 
-type Told = Vec<(u8, ScmCommandProto)>;
+type SentCommands = Vec<(u8, ScmCommandProto)>;
 
 /// A cluster with one container in this state, of which no replica is reported yet.
 fn world(datanodes: usize, state: LifeCycleState, sequence: i64) -> World {
@@ -31,7 +31,7 @@ fn world(datanodes: usize, state: LifeCycleState, sequence: i64) -> World {
 }
 
 fn add(world: &mut World, state: LifeCycleState, sequence: i64, delete_transaction: i64) {
-    world.apply(Call::AddContainer(Box::new(ContainerInfoProto {
+    world.apply(ReplicatedCall::AddContainer(Box::new(ContainerInfoProto {
         container_id: ID.0.cast_signed(),
         state: state.into(),
         owner: "om".to_owned(),
@@ -63,27 +63,27 @@ fn with(blocks: i64, checksum: i64) -> ContainerReplicaProto {
 }
 
 /// Datanodes report; returns all commands that follow.
-fn report(world: &mut World, replicas: &[(u8, ContainerReplicaProto)]) -> Told {
-    let mut told = Told::new();
+fn report(world: &mut World, replicas: &[(u8, ContainerReplicaProto)]) -> SentCommands {
+    let mut sent = SentCommands::new();
     for (number, replica) in replicas {
         let commands = world.report(*number, replica.clone());
-        told.extend(commands.into_iter().map(|command| (*number, command)));
+        sent.extend(commands.into_iter().map(|command| (*number, command)));
     }
-    told.extend(turn(world));
-    told
+    sent.extend(turn(world));
+    sent
 }
 
-fn receivers(told: &Told, is_it: impl Fn(&ScmCommandProto) -> bool) -> Vec<u8> {
-    let numbers = told.iter().filter(|(_, command)| is_it(command)).map(|(number, _)| *number);
+fn receivers(sent: &SentCommands, is_it: impl Fn(&ScmCommandProto) -> bool) -> Vec<u8> {
+    let numbers = sent.iter().filter(|(_, command)| is_it(command)).map(|(number, _)| *number);
     numbers.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-fn forced(told: &Told) -> Vec<u8> {
-    receivers(told, |it| it.close_container_command_proto.as_ref().is_some_and(|it| it.force()))
+fn forced(sent: &SentCommands) -> Vec<u8> {
+    receivers(sent, |it| it.close_container_command_proto.as_ref().is_some_and(|it| it.force()))
 }
 
-fn reconciling(told: &Told) -> Vec<u8> {
-    receivers(told, |command| command.reconcile_container_command_proto.is_some())
+fn reconciling(sent: &SentCommands) -> Vec<u8> {
+    receivers(sent, |command| command.reconcile_container_command_proto.is_some())
 }
 
 fn state(world: &World) -> (ContainerState, i64) {
@@ -100,12 +100,12 @@ fn explanation(world: &World) -> String {
 }
 
 /// Runs the monitor of leaving datanodes until it has nothing more to wait for.
-fn finish_leaving(world: &mut World, number: u8, state: OperationalState) {
+fn finish_decommission(world: &mut World, number: u8, state: OperationalState) {
     let mut heartbeat = world.heartbeat(number);
     let persisted = convert::operational_state_proto(state);
     heartbeat.datanode_details.persisted_op_state = Some(persisted.into());
     for _ in 0..4 {
-        while world.core.follow_leaving(world.now) {}
+        while world.core.monitor_decommission(world.now) {}
         world.settle();
         world.pass(world.core.rules.pipeline_destroy_timeout_ms);
         beat_all(world);
@@ -145,7 +145,7 @@ fn the_first_replica_to_return_to_a_container_closed_as_empty_is_not_closed_by_f
     assert_eq!(forced(&report(&mut planted, &[(3, quasi(3, 5))])), [3]);
 
     let mut world = world(6, LifeCycleState::Closed, 0);
-    assert_eq!(forced(&report(&mut world, &[(3, quasi(3, 5))])), NOBODY);
+    assert_eq!(forced(&report(&mut world, &[(3, quasi(3, 5))])), NO_NODES);
     assert_eq!(health(&world), Health::QuasiClosedStuckUnderReplicated);
     assert_eq!(forced(&report(&mut world, &[(1, quasi(1, 9)), (2, quasi(2, 9))])), [1, 2]);
 }
@@ -153,8 +153,8 @@ fn the_first_replica_to_return_to_a_container_closed_as_empty_is_not_closed_by_f
 #[test]
 fn a_forced_close_names_the_origin_and_the_sequence_id_of_its_replica() {
     let mut world = world(3, LifeCycleState::QuasiClosed, 0);
-    let told = report(&mut world, &[(3, quasi(3, 5)), (2, quasi(2, 7)), (1, quasi(1, 9))]);
-    let closes = told.iter().filter_map(|(_, it)| it.close_container_command_proto.as_ref());
+    let sent = report(&mut world, &[(3, quasi(3, 5)), (2, quasi(2, 7)), (1, quasi(1, 9))]);
+    let closes = sent.iter().filter_map(|(_, it)| it.close_container_command_proto.as_ref());
     let named: Vec<_> = closes.map(|it| (it.origin_node_id.clone(), it.last_sequence_id)).collect();
     assert_eq!(named, [(Some(node_id(1).to_string()), Some(9))]);
 }
@@ -168,8 +168,8 @@ fn a_forced_close_does_not_reach_the_replica_that_a_restarted_datanode_has_inste
     let node = world.core.nodes.get(node_id(2)).unwrap();
     assert_eq!(node.queue.waiting(Type::CloseContainerCommand), 1);
     world.register_with(2, crate::test_world::details(2), vec![in_doubt(3, 5, (1, 9))]);
-    let told: Told = world.beat_plain(2).into_iter().map(|command| (2, command)).collect();
-    assert_eq!(forced(&told), NOBODY);
+    let sent: SentCommands = world.beat_plain(2).into_iter().map(|command| (2, command)).collect();
+    assert_eq!(forced(&sent), NO_NODES);
 }
 
 #[test]
@@ -178,13 +178,13 @@ fn closed_replicas_that_are_behind_are_no_source_do_not_count_and_go_first() {
     let short = [3, 4, 5].map(|number| (number, of(3, State::Closed, 5)));
     report(&mut world, &short);
     assert_eq!(forced(&report(&mut world, &[(1, quasi(1, 9))])), [1]);
-    let told = report(&mut world, &[(1, of(1, State::Closed, 9))]);
-    assert!(matches!(copies(&told)[..], [(1, 2 | 6), (1, 2 | 6)]), "{:?}", copies(&told));
-    assert_eq!((deletions(&told), health(&world)), (vec![], Health::UnderReplicated));
+    let sent = report(&mut world, &[(1, of(1, State::Closed, 9))]);
+    assert!(matches!(copies(&sent)[..], [(1, 2 | 6), (1, 2 | 6)]), "{:?}", copies(&sent));
+    assert_eq!((deletions(&sent), health(&world)), (vec![], Health::UnderReplicated));
     assert!(explanation(&world).contains("behind the container's sequence id"));
-    let told = report(&mut world, &[2, 6].map(|number| (number, of(1, State::Closed, 9))));
-    assert_eq!(deletions(&told), [3, 4, 5]);
-    let deletes = told.iter().filter_map(|(_, it)| it.delete_container_command_proto.as_ref());
+    let sent = report(&mut world, &[2, 6].map(|number| (number, of(1, State::Closed, 9))));
+    assert_eq!(deletions(&sent), [3, 4, 5]);
+    let deletes = sent.iter().filter_map(|(_, it)| it.delete_container_command_proto.as_ref());
     assert!(deletes.map(|delete| delete.kept_sequence_id).all(|kept| kept == Some(9)));
     assert_eq!(state(&world.restart()), (ContainerState::Closed, 9));
 }
@@ -199,14 +199,14 @@ fn a_container_whose_complete_replicas_are_gone_is_not_healthy() {
 #[test]
 fn the_later_term_wins_against_the_longer_tail() {
     let mut world = world(3, LifeCycleState::Closing, 0);
-    assert_eq!(forced(&report(&mut world, &[(1, in_doubt(1, 2, (1, 20)))])), NOBODY);
+    assert_eq!(forced(&report(&mut world, &[(1, in_doubt(1, 2, (1, 20)))])), NO_NODES);
     assert_eq!(state(&world), (ContainerState::QuasiClosed, 2));
     assert_eq!(forced(&report(&mut world, &[(2, in_doubt(2, 0, (2, 9)))])), [2]);
-    let told = report(&mut world, &[(2, of(2, State::Closed, 9))]);
-    assert_eq!((state(&world), forced(&told)), ((ContainerState::Closed, 9), vec![]));
+    let sent = report(&mut world, &[(2, of(2, State::Closed, 9))]);
+    assert_eq!((state(&world), forced(&sent)), ((ContainerState::Closed, 9), vec![]));
     // The same tail is the same content only in the same term.
-    let told = report(&mut world, &[(3, in_doubt(3, 0, (2, 9))), (1, in_doubt(1, 2, (1, 9)))]);
-    assert_eq!((forced(&told), deletions(&told)), (vec![3], vec![1]));
+    let sent = report(&mut world, &[(3, in_doubt(3, 0, (2, 9))), (1, in_doubt(1, 2, (1, 9)))]);
+    assert_eq!((forced(&sent), deletions(&sent)), (vec![3], vec![1]));
 }
 
 #[test]
@@ -225,10 +225,10 @@ fn the_later_term_wins_against_a_tail_of_the_same_length_with_more_known_commits
 fn a_replica_without_a_term_is_no_witness_and_cannot_be_ordered_against_a_tail() {
     let mut world = world(3, LifeCycleState::Closing, 0);
     let replicas = [(1, in_doubt(1, 2, (1, 20))), (2, quasi(2, 7)), (3, quasi(3, 7))];
-    let told = report(&mut world, &replicas);
-    assert_eq!((forced(&told), deletions(&told)), (vec![], vec![]));
-    assert!(reconciling(&told).contains(&1));
-    let commands = told.iter().filter_map(|(_, it)| it.reconcile_container_command_proto.as_ref());
+    let sent = report(&mut world, &replicas);
+    assert_eq!((forced(&sent), deletions(&sent)), (vec![], vec![]));
+    assert!(reconciling(&sent).contains(&1));
+    let commands = sent.iter().filter_map(|(_, it)| it.reconcile_container_command_proto.as_ref());
     assert!(commands.flat_map(|it| &it.peers).all(|peer| peer.host_name != "dn1"));
     assert!(world.core.declare_origins_lost(ID, world.now).is_err());
     assert_eq!(forced(&report(&mut world, &[(1, in_doubt(1, 7, (1, 20)))])), [1]);
@@ -245,14 +245,14 @@ fn a_replica_made_before_its_source_was_reconciled_is_not_closed_with_it() {
     world.core.declare_origins_lost(ID, world.now).unwrap();
     assert_eq!(forced(&turn(&mut world)), [1]);
     let closed = ContainerReplicaProto { data_checksum: Some(7), ..of(1, State::Closed, 26) };
-    assert_eq!(forced(&report(&mut world, &[(1, closed)])), NOBODY);
+    assert_eq!(forced(&report(&mut world, &[(1, closed)])), NO_NODES);
 }
 
 #[test]
 fn a_majority_does_not_win_against_what_is_known_to_be_committed() {
     let mut world = world(3, LifeCycleState::QuasiClosed, 30);
-    let told = report(&mut world, &[(1, in_doubt(1, 2, (1, 20))), (2, in_doubt(2, 2, (1, 20)))]);
-    assert_eq!(forced(&told), NOBODY);
+    let sent = report(&mut world, &[(1, in_doubt(1, 2, (1, 20))), (2, in_doubt(2, 2, (1, 20)))]);
+    assert_eq!(forced(&sent), NO_NODES);
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn equal_replicas_of_two_origins_are_one_line_and_hold_up_no_decommissioning() {
             &mut world,
             &[(1, quasi(1, 9)), (2, quasi(2, 9)), (3, quasi(1, 9)), (4, quasi(2, 9))],
         );
-        finish_leaving(&mut world, 4, OperationalState::Decommissioning);
+        finish_decommission(&mut world, 4, OperationalState::Decommissioning);
         assert_eq!(task_of(&world, 4), expected);
         assert_eq!(explanation(&world).contains("Next: create"), bug.is_some());
     }
@@ -285,17 +285,17 @@ fn equal_replicas_of_two_origins_are_one_line_and_hold_up_no_decommissioning() {
 #[test]
 fn the_most_complete_line_gets_the_datanodes_and_every_origin_keeps_a_replica() {
     let mut world = world(3, LifeCycleState::QuasiClosed, 9);
-    let told = report(&mut world, &[(1, quasi(1, 9)), (2, quasi(2, 5)), (3, quasi(2, 5))]);
-    let [gone @ (2 | 3)] = deletions(&told)[..] else { panic!("{:?}", deletions(&told)) };
+    let sent = report(&mut world, &[(1, quasi(1, 9)), (2, quasi(2, 5)), (3, quasi(2, 5))]);
+    let [gone @ (2 | 3)] = deletions(&sent)[..] else { panic!("{:?}", deletions(&sent)) };
     assert_eq!(copies(&report(&mut world, &[(gone, of(2, State::Deleted, 5))])), [(1, gone)]);
-    let told = report(&mut world, &[(gone, quasi(1, 9))]);
-    assert_eq!((deletions(&told), health(&world)), (vec![], Health::QuasiClosedStuck));
+    let sent = report(&mut world, &[(gone, quasi(1, 9))]);
+    assert_eq!((deletions(&sent), health(&world)), (vec![], Health::QuasiClosedStuck));
 }
 
 #[test]
 fn an_operator_declares_the_missing_origins_lost() {
     let mut world = world(3, LifeCycleState::QuasiClosed, 0);
-    assert_eq!(forced(&report(&mut world, &[(1, quasi(1, 9)), (2, quasi(2, 5))])), NOBODY);
+    assert_eq!(forced(&report(&mut world, &[(1, quasi(1, 9)), (2, quasi(2, 5))])), NO_NODES);
     assert!(explanation(&world).contains("--origins-lost"));
     world.core.declare_origins_lost(ID, world.now).unwrap();
     assert_eq!(forced(&turn(&mut world)), [1]);
@@ -321,23 +321,23 @@ fn a_more_recent_corrupt_replica_prevents_that_only_while_it_has_blocks() {
 }
 
 #[test]
-fn one_of_several_equal_stale_replicas_makes_room_for_the_good_one_of_a_leaving_datanode() {
+fn one_of_several_equal_stale_replicas_makes_room_for_the_good_one_of_a_decommissioning_datanode() {
     let mut world = world(4, LifeCycleState::Closed, 9);
     assert!(world.core.dismiss(&[host(4)], Task::Decommission, true, world.now).is_empty());
     let mut replicas = vec![(4, of(1, State::Closed, 9))];
     replicas.extend([1, 2, 3].map(|number| (number, quasi(2, 5))));
-    let told = report(&mut world, &replicas);
-    let [gone] = deletions(&told)[..] else { panic!("{:?}", deletions(&told)) };
+    let sent = report(&mut world, &replicas);
+    let [gone] = deletions(&sent)[..] else { panic!("{:?}", deletions(&sent)) };
     assert_eq!(copies(&report(&mut world, &[(gone, of(2, State::Deleted, 5))])), [(4, gone)]);
 }
 
 #[test]
-fn replicas_on_leaving_datanodes_make_no_corrupt_replica_spare() {
+fn replicas_on_decommissioning_datanodes_make_no_corrupt_replica_spare() {
     let mut world = world(4, LifeCycleState::Closed, 9);
     assert!(world.core.dismiss(&[host(4)], Task::Decommission, true, world.now).is_empty());
     let mut replicas = vec![(4, of(1, State::Closed, 9))];
     replicas.extend([1, 2, 3].map(|number| (number, of(1, State::Unhealthy, 9))));
-    assert_eq!(deletions(&report(&mut world, &replicas)), NOBODY);
+    assert_eq!(deletions(&report(&mut world, &replicas)), NO_NODES);
     assert_eq!(health(&world), Health::UnderReplicated);
 }
 
@@ -346,11 +346,11 @@ fn a_corrupt_replica_that_is_ahead_is_reconciled_and_kept_until_the_others_caugh
     let mut world = world(4, LifeCycleState::Closed, 5);
     let mut replicas = vec![(4, of(4, State::Unhealthy, 9))];
     replicas.extend([1, 2, 3].map(|number| (number, of(1, State::Closed, 5))));
-    let told = report(&mut world, &replicas);
-    assert_eq!((deletions(&told), reconciling(&told)), (vec![], vec![1, 2, 3]));
+    let sent = report(&mut world, &replicas);
+    assert_eq!((deletions(&sent), reconciling(&sent)), (vec![], vec![1, 2, 3]));
     assert_eq!(health(&world), Health::Unhealthy);
-    let told = report(&mut world, &[1, 2, 3].map(|number| (number, of(1, State::Closed, 9))));
-    assert_eq!(deletions(&told), [4]);
+    let sent = report(&mut world, &[1, 2, 3].map(|number| (number, of(1, State::Closed, 9))));
+    assert_eq!(deletions(&sent), [4]);
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn a_datanode_does_not_leave_with_the_only_replica_that_is_ahead() {
     report(&mut world, &replicas);
     world.core.dismiss(&[host(4)], Task::Decommission, false, world.now);
     assert_eq!(copies(&turn(&mut world)), [(4, 5)]);
-    finish_leaving(&mut world, 4, OperationalState::Decommissioning);
+    finish_decommission(&mut world, 4, OperationalState::Decommissioning);
     assert_eq!(task_of(&world, 4), OperationalState::Decommissioning);
 }
 
@@ -369,17 +369,17 @@ fn a_datanode_does_not_leave_with_the_only_replica_that_is_ahead() {
 fn replicas_with_different_checksums_are_reconciled_less_and_less_often() {
     let mut world = world(4, LifeCycleState::Closed, 9);
     let replicas = [(1, with(8, 1)), (2, with(8, 1)), (3, with(8, 1)), (4, with(10, 2))];
-    let told = report(&mut world, &replicas);
-    assert_eq!((deletions(&told), reconciling(&told)), (vec![], vec![1, 2, 3, 4]));
+    let sent = report(&mut world, &replicas);
+    assert_eq!((deletions(&sent), reconciling(&sent)), (vec![], vec![1, 2, 3, 4]));
     assert_eq!(health(&world), Health::Unhealthy);
     let mut rounds = Vec::new();
     for round in 1..=7 {
-        world.pass(world.core.rules.order_timeout_ms);
+        world.pass(world.core.rules.command_timeout_ms);
         rounds.extend((!reconciling(&turn(&mut world)).is_empty()).then_some(round));
     }
     assert_eq!(rounds, [1, 3, 7]);
-    let told = report(&mut world, &[1, 2, 3].map(|number| (number, with(10, 2))));
-    assert_eq!(deletions(&told).len(), 1);
+    let sent = report(&mut world, &[1, 2, 3].map(|number| (number, with(10, 2))));
+    assert_eq!(deletions(&sent).len(), 1);
 }
 
 #[test]
@@ -387,27 +387,27 @@ fn the_replica_that_missed_deletions_is_the_surplus_or_is_reconciled() {
     for lagging in 1..=4 {
         let mut world = world(4, LifeCycleState::Closed, 9);
         let blocks = |number| if number == lagging { 12 } else { 3 };
-        let told = report(&mut world, &[1, 2, 3, 4].map(|it| (it, with(blocks(it), 1))));
-        assert_eq!(deletions(&told), [lagging]);
+        let sent = report(&mut world, &[1, 2, 3, 4].map(|it| (it, with(blocks(it), 1))));
+        assert_eq!(deletions(&sent), [lagging]);
     }
     let mut world = world(3, LifeCycleState::Closed, 9);
-    let told = report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, with(12, 1))]);
-    assert!(reconciling(&told).contains(&3));
+    let sent = report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, with(12, 1))]);
+    assert!(reconciling(&sent).contains(&3));
 }
 
 #[test]
 fn replicas_that_report_their_deletions_one_after_the_other_are_not_reconciled() {
     let mut world = world(3, LifeCycleState::Closed, 9);
     report(&mut world, &[1, 2, 3].map(|number| (number, with(12, 1))));
-    assert_eq!(reconciling(&report(&mut world, &[(1, with(3, 1))])), NOBODY);
+    assert_eq!(reconciling(&report(&mut world, &[(1, with(3, 1))])), NO_NODES);
 }
 
 #[test]
 fn a_replica_that_is_still_executing_deletions_is_reconciled_only_if_extra_blocks_remain() {
     let mut world = world(3, LifeCycleState::Closed, 9);
     let busy = ContainerReplicaProto { has_pending_deletions: Some(true), ..with(12, 1) };
-    let told = report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, busy)]);
-    assert_eq!(reconciling(&told), NOBODY);
+    let sent = report(&mut world, &[(1, with(3, 1)), (2, with(3, 1)), (3, busy)]);
+    assert_eq!(reconciling(&sent), NO_NODES);
     assert!(reconciling(&report(&mut world, &[(3, with(5, 1))])).contains(&3));
 }
 
@@ -415,7 +415,7 @@ fn a_replica_that_is_still_executing_deletions_is_reconciled_only_if_extra_block
 fn replicas_that_missed_different_deletions_are_reconciled_although_their_counts_agree() {
     let mut world = world(3, LifeCycleState::Closed, 9);
     let deleted = |sum| ContainerReplicaProto { deleted_blocks_checksum: Some(sum), ..with(3, 1) };
-    assert_eq!(reconciling(&report(&mut world, &[(1, deleted(7)), (2, deleted(7))])), NOBODY);
+    assert_eq!(reconciling(&report(&mut world, &[(1, deleted(7)), (2, deleted(7))])), NO_NODES);
     assert_eq!(reconciling(&report(&mut world, &[(3, deleted(8))])), [1, 2, 3]);
 }
 
@@ -433,9 +433,9 @@ fn a_deleted_container_is_restored_unless_the_replica_only_missed_deletions() {
         add(&mut world, LifeCycleState::Deleted, 9, 4);
         let mut returning = of(1, replica_state, sequence);
         returning.delete_transaction_id = Some(seen);
-        let told = report(&mut world, &[(1, returning)]);
+        let sent = report(&mut world, &[(1, returning)]);
         assert_eq!(state(&world), (expected, sequence.cast_signed()));
-        assert_eq!(deletions(&told).len(), usize::from(expected == ContainerState::Deleted));
+        assert_eq!(deletions(&sent).len(), usize::from(expected == ContainerState::Deleted));
     }
 }
 
@@ -454,15 +454,15 @@ fn a_deletion_whose_reason_does_not_hold_is_an_error_and_deletes_nothing() {
     ] {
         world.core.delete(ID, reason, world.now);
         assert_eq!(world.core.take_errors().len(), 1, "{reason:?}");
-        assert_eq!(deletions(&turn(&mut world)), NOBODY);
+        assert_eq!(deletions(&turn(&mut world)), NO_NODES);
         assert_eq!(state(&world).0, ContainerState::Closed);
     }
 }
 
 #[test]
 fn a_failed_replication_is_retried_from_another_source_and_then_with_a_backoff() {
-    let fail = |world: &mut World, told: &Told| {
-        let (from, id) = told
+    let fail = |world: &mut World, sent: &SentCommands| {
+        let (from, id) = sent
             .iter()
             .find_map(|(from, it)| {
                 Some((*from, it.replicate_container_command_proto.as_ref()?.cmd_id))
@@ -497,7 +497,7 @@ fn block_deletion_does_not_wait_for_datanodes_out_of_service() {
         assert!(world.core.dismiss(&[host(4)], task, false, world.now).is_empty());
         report(&mut world, &[1, 2, 3, 4].map(|number| (number, with(3, 1))));
         if is_off {
-            finish_leaving(&mut world, 4, OperationalState::EnteringMaintenance);
+            finish_decommission(&mut world, 4, OperationalState::EnteringMaintenance);
             assert_eq!(task_of(&world, 4), OperationalState::InMaintenance);
             kill(&mut world, &[4]);
         }
@@ -508,10 +508,10 @@ fn block_deletion_does_not_wait_for_datanodes_out_of_service() {
         });
         world.apply(call.unwrap());
         world.core.delete_blocks(world.now);
-        let told = beat_all(&mut world);
-        let deleting = receivers(&told, |command| command.delete_blocks_command_proto.is_some());
+        let sent = beat_all(&mut world);
+        let deleting = receivers(&sent, |command| command.delete_blocks_command_proto.is_some());
         assert_eq!(deleting, if is_off { vec![1, 2, 3] } else { vec![1, 2, 3, 4] });
-        deleting.into_iter().for_each(|number| confirm_deletions(&mut world, number, &told));
+        deleting.into_iter().for_each(|number| confirm_deletions(&mut world, number, &sent));
         assert_eq!(world.core.ledger.deleted.len(), usize::from(is_off), "kept for its return");
     }
 }

@@ -17,7 +17,7 @@ use crate::ledger::ReplicaState;
 use crate::node::{HostName, Node, NodeIndex, Rack, Task};
 use crate::rng::Rng;
 use crate::test_world::{World, details, node_id, replica};
-use crate::{Call, Millis, Rules, convert};
+use crate::{Millis, ReplicatedCall, Rules, convert};
 
 const RUNS: u64 = 300;
 const STEP_MS: Millis = 5_000;
@@ -31,7 +31,7 @@ const QUIET_MS: Millis = 4 * 3_600_000;
 struct Datanode {
     copies: BTreeMap<u64, State>,
     /// Orders with the time at which they are carried out.
-    orders: VecDeque<(Millis, ScmCommandProto)>,
+    commands: VecDeque<(Millis, ScmCommandProto)>,
     changes: Vec<ContainerReplicaProto>,
     /// Neither speaks nor works until then.
     away_until: Millis,
@@ -45,7 +45,7 @@ struct Cluster {
     rng: Rng,
     nodes: BTreeMap<u8, Datanode>,
     term: u64,
-    told: Vec<String>,
+    trace: Vec<String>,
 }
 
 fn rack(number: u8) -> String {
@@ -69,7 +69,7 @@ impl Cluster {
             stale_after_ms: 90_000,
             dead_after_ms: 180_000,
             wait_after_safe_mode_ms: 60_000,
-            order_timeout_ms: 120_000,
+            command_timeout_ms: 120_000,
             command_deadline_ms: 60_000,
             copies_per_node_max: 1 + rng.below(4),
             push_copies: rng.below(4) > 0,
@@ -83,7 +83,7 @@ impl Cluster {
             world.register_with(number, details, Vec::new());
             let node = Datanode {
                 copies: BTreeMap::new(),
-                orders: VecDeque::new(),
+                commands: VecDeque::new(),
                 changes: Vec::new(),
                 away_until: 0,
                 gone: false,
@@ -93,7 +93,7 @@ impl Cluster {
             nodes.insert(number, node);
         }
         world.open_pipelines();
-        let mut cluster = Self { world, rng, nodes, term: 1, told: Vec::new() };
+        let mut cluster = Self { world, rng, nodes, term: 1, trace: Vec::new() };
         for id in 900..900 + CONTAINERS {
             cluster.fill(id, count);
         }
@@ -111,7 +111,7 @@ impl Cluster {
             number_of_keys: 10,
             ..Default::default()
         };
-        self.world.apply(Call::AddContainer(Box::new(info)));
+        self.world.apply(ReplicatedCall::AddContainer(Box::new(info)));
         let mut numbers: Vec<u8> = (1..=count).collect();
         self.rng.shuffle(&mut numbers);
         for number in numbers.into_iter().take(3) {
@@ -122,8 +122,8 @@ impl Cluster {
         }
     }
 
-    fn tell(&mut self, text: String) {
-        self.told
+    fn record(&mut self, text: String) {
+        self.trace
             .push(format!("{:>7} s  {text}", (self.world.now - crate::test_world::START) / 1000));
     }
 
@@ -149,7 +149,7 @@ impl Cluster {
         };
         match self.rng.below(10) {
             9 if self.world.core.nodes.get(node_id(number)).is_some_and(has_left) => {
-                self.tell(format!("dn{number} has left and is switched off"));
+                self.record(format!("dn{number} has left and is switched off"));
                 if let Some(node) = self.nodes.get_mut(&number) {
                     node.gone = true;
                 }
@@ -161,14 +161,14 @@ impl Cluster {
                 }
             }
             0 if there > 5 && !held.iter().any(|id| is_needed(self, id)) => {
-                self.tell(format!("dn{number} is gone for good"));
+                self.record(format!("dn{number} is gone for good"));
                 if let Some(node) = self.nodes.get_mut(&number) {
                     node.gone = true;
                 }
             }
             1 | 2 => {
                 let until = self.world.now + 1000 * self.rng.below(400) as Millis;
-                self.tell(format!("dn{number} is away until {until}"));
+                self.record(format!("dn{number} is away until {until}"));
                 if let Some(node) = self.nodes.get_mut(&number) {
                     node.away_until = until;
                 }
@@ -178,7 +178,7 @@ impl Cluster {
                 if is_needed(self, &id) {
                     return;
                 }
-                self.tell(format!("dn{number} finds its replica of {id} corrupt"));
+                self.record(format!("dn{number} finds its replica of {id} corrupt"));
                 if let Some(node) = self.nodes.get_mut(&number) {
                     node.copies.insert(id, State::Unhealthy);
                     node.changes.push(copy(id, State::Unhealthy));
@@ -186,7 +186,7 @@ impl Cluster {
             }
             5 => {
                 self.term += 1;
-                self.tell("another SCM leads".to_owned());
+                self.record("another SCM leads".to_owned());
                 self.world.core.become_follower();
                 self.world.core.become_leader(self.term, self.world.now);
             }
@@ -199,7 +199,7 @@ impl Cluster {
                     1 => self.world.core.dismiss(&[host], Task::Maintenance { until }, false, now),
                     _ => self.world.core.recommission(&[host], now),
                 };
-                self.tell(format!("dn{number} gets another task {failures:?}"));
+                self.record(format!("dn{number} gets another task {failures:?}"));
             }
             _ => {}
         }
@@ -232,7 +232,7 @@ impl Cluster {
                 self.world.full_report(number, &ContainerReportsProto { reports });
                 self.world.settle();
             } else if !lost {
-                node.orders.push_back((now + delay, command));
+                node.commands.push_back((now + delay, command));
             }
         }
     }
@@ -245,8 +245,8 @@ impl Cluster {
             return;
         }
         let (due, later): (VecDeque<_>, VecDeque<_>) =
-            std::mem::take(&mut node.orders).into_iter().partition(|(at, _)| *at <= now);
-        node.orders = later;
+            std::mem::take(&mut node.commands).into_iter().partition(|(at, _)| *at <= now);
+        node.commands = later;
         for (_, command) in due {
             let Some(node) = self.nodes.get_mut(&number) else { return };
             let deadline = command.deadline_ms_since_epoch.unwrap_or(0);
@@ -261,12 +261,12 @@ impl Cluster {
             if let Some(delete) = &command.delete_container_command_proto {
                 self.delete(number, delete.container_id.cast_unsigned());
             }
-            if let Some(order) = command.replicate_container_command_proto {
-                let named = order.target.iter().chain(&order.sources).next().cloned();
+            if let Some(replicate) = command.replicate_container_command_proto {
+                let named = replicate.target.iter().chain(&replicate.sources).next().cloned();
                 let other = named.and_then(|node| node.host_name[2..].parse().ok()).unwrap_or(0);
                 let (from, to) =
-                    if order.target.is_some() { (number, other) } else { (other, number) };
-                self.copy(order.container_id.cast_unsigned(), from, to);
+                    if replicate.target.is_some() { (number, other) } else { (other, number) };
+                self.copy(replicate.container_id.cast_unsigned(), from, to);
             }
         }
     }
@@ -276,7 +276,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&number) else { return };
         if node.copies.remove(&id).is_some() {
             node.changes.push(copy(id, State::Deleted));
-            self.tell(format!("dn{number} deletes its copy of {id}"));
+            self.record(format!("dn{number} deletes its copy of {id}"));
             let after = self.good(id);
             assert!(
                 !after.is_empty() || before.is_empty(),
@@ -294,7 +294,7 @@ impl Cluster {
         if let Entry::Vacant(place) = target.copies.entry(id) {
             place.insert(state);
             target.changes.push(copy(id, state));
-            self.tell(format!("dn{to} has a copy of {id} from dn{from}"));
+            self.record(format!("dn{to} has a copy of {id} from dn{from}"));
         }
     }
 
@@ -306,17 +306,17 @@ impl Cluster {
         }
         self.world.core.check_nodes(self.world.now);
         while self.world.core.bury_some(self.world.now) {}
-        let leaving = self.in_state(OperationalState::Decommissioning);
-        while self.world.core.follow_leaving(self.world.now) {}
+        let decommissioning = self.in_state(OperationalState::Decommissioning);
+        while self.world.core.monitor_decommission(self.world.now) {}
         for number in self.in_state(OperationalState::Decommissioned) {
-            if leaving.contains(&number) {
+            if decommissioning.contains(&number) {
                 self.check_departure(number);
             }
         }
         self.world.core.scrub_pipelines(self.world.now);
         while self.world.core.replicate(self.world.now) {}
         for id in 900..900 + CONTAINERS {
-            self.check_orders(ContainerId(id));
+            self.check_pending_ops(ContainerId(id));
         }
         self.world.settle();
     }
@@ -365,20 +365,17 @@ impl Cluster {
     }
 
     /// What SCM has just ordered for a container.
-    fn check_orders(&self, id: ContainerId) {
+    fn check_pending_ops(&self, id: ContainerId) {
         let core = &self.world.core;
-        let orders = core.replication.orders(id);
-        let on = |kind: Kind| {
-            orders.iter().filter(move |order| order.kind == kind).map(|order| order.node)
-        };
+        let ops = core.replication.pending_ops(id);
+        let on = |kind: Kind| ops.iter().filter(move |op| op.kind == kind).map(|op| op.node);
         let staying = self.staying(id);
         let left: Vec<&&Node> = staying
             .iter()
             .filter(|node| !on(Kind::Delete).any(|going| going == node.index))
             .collect();
-        let is_new = |kind: Kind| {
-            orders.iter().any(|order| order.kind == kind && order.since == self.world.now)
-        };
+        let is_new =
+            |kind: Kind| ops.iter().any(|op| op.kind == kind && op.since == self.world.now);
         let takes_good = staying.len() > left.len();
         assert!(
             !is_new(Kind::Delete) || !takes_good || left.len() >= 3,
@@ -413,23 +410,22 @@ impl Cluster {
                 racks.len() > 1
                     || left.len() + coming.len() < 2
                     || !core.nodes.iter().any(|n| is_free(&n)),
-                "all copies of {id} will be in one rack: {orders:?}\n{}",
-                self.told.join("\n"),
+                "all copies of {id} will be in one rack: {ops:?}\n{}",
+                self.trace.join("\n"),
             );
         }
     }
 
     /// A deletion that was just ordered does not leave all good replicas in one rack.
     fn check_racks_after_deletion(&self, id: ContainerId) {
-        let orders = self.world.core.replication.orders(id);
-        let deletion = |node: &Node| {
-            orders.iter().find(|order| order.kind == Kind::Delete && order.node == node.index)
-        };
+        let ops = self.world.core.replication.pending_ops(id);
+        let deletion =
+            |node: &Node| ops.iter().find(|op| op.kind == Kind::Delete && op.node == node.index);
         let staying = self.staying(id);
         let left = staying.iter().filter(|node| deletion(node).is_none());
         let racks: BTreeSet<Rack> = left.map(|node| node.rack).collect();
         let loses_rack = staying.iter().any(|node| {
-            deletion(node).is_some_and(|order| order.since == self.world.now)
+            deletion(node).is_some_and(|op| op.since == self.world.now)
                 && !racks.contains(&node.rack)
         });
         assert!(
@@ -459,11 +455,13 @@ impl Cluster {
                 wrong.push(format!("{id}: {serving:?} {health:?}"));
             }
         }
-        let stuck = self.world.core.leaving().filter(|(node, _)| {
+        let stuck = self.world.core.decommissions().filter(|(node, _)| {
             node.operational == OperationalState::Decommissioning
                 || node.operational == OperationalState::EnteringMaintenance
         });
-        wrong.extend(stuck.map(|(node, leaving)| format!("{} still leaves: {leaving:?}", node.id)));
+        wrong.extend(
+            stuck.map(|(node, progress)| format!("{} still leaves: {progress:?}", node.id)),
+        );
         wrong
     }
 }
@@ -494,8 +492,8 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
             return Ok(());
         }
     }
-    let (complaints, told) = (cluster.complaints(), cluster.told.join("\n"));
-    Err(format!("seed {seed}: {complaints:#?}\n{told}"))
+    let (complaints, trace) = (cluster.complaints(), cluster.trace.join("\n"));
+    Err(format!("seed {seed}: {complaints:#?}\n{trace}"))
 }
 
 fn number(name: &str) -> Option<u64> {
@@ -517,7 +515,7 @@ fn nothing_is_lost_that_others_have_and_every_container_gets_its_copies_again() 
 }
 
 #[test]
-fn a_datanode_does_not_leave_on_copies_that_are_given_up_in_the_same_turn() {
+fn decommissioning_does_not_count_replicas_that_are_deleted_in_the_same_turn() {
     run(9650, None).unwrap();
 }
 

@@ -23,7 +23,7 @@ impl<'a> Line<'a> {
     }
 
     /// Its replicas whose origin is not represented on a datanode that stays. The container cannot be closed without its origins.
-    fn leaving_origins(&self) -> Copies<'a> {
+    fn out_of_service_origins(&self) -> Copies<'a> {
         let stays = |copy: &Held<'_>| {
             self.copies.iter().any(|other| {
                 other.replica.origin == copy.replica.origin
@@ -132,20 +132,20 @@ impl Core {
         free: &mut usize,
         plan: &mut Plan,
     ) -> bool {
-        let leaving = line.leaving_origins();
+        let out_of_service = line.out_of_service_origins();
         let lacking = match self.lacking_of(line, lines.len() == 1) {
-            _ if !leaving.is_empty() => 1,
+            _ if !out_of_service.is_empty() => 1,
             0 => return false,
             lacking => lacking,
         };
         let of_line = |source| line.copies.iter().any(|copy| copy.replica.node == source);
         let pending = self.replication.pending.of(container.id);
-        let coming = pending.iter().filter(|order| order.source.is_some_and(of_line)).count();
+        let coming = pending.iter().filter(|op| op.source.is_some_and(of_line)).count();
         let count = lacking.saturating_sub(coming).min(*free);
         *free -= count;
         let serving = || copies.iter().filter(|copy| copy.serves() && !copy.doomed);
         if count > 0 {
-            let from = if leaving.is_empty() { &line.copies } else { &leaving };
+            let from = if out_of_service.is_empty() { &line.copies } else { &out_of_service };
             let sources: SmallVec<[NodeIndex; 3]> =
                 from.iter().filter(|copy| copy.can_send()).map(|copy| copy.replica.node).collect();
             if !sources.is_empty() {
@@ -155,7 +155,7 @@ impl Core {
             }
             return true;
         }
-        if pending.iter().any(|order| matches!(order.kind, Kind::Copy | Kind::Delete)) {
+        if pending.iter().any(|op| matches!(op.kind, Kind::Copy | Kind::Delete)) {
             return true;
         }
         if line.is_best

@@ -7,7 +7,7 @@ use super::Health;
 use crate::block::DeletedKeyBlock;
 use crate::node::{HostName, Task};
 use crate::test_world::{World, confirm_deletions, details, kinds, node_id, node_report, replica};
-use crate::{Call, Rules, convert};
+use crate::{ReplicatedCall, Rules, convert};
 
 const SEQUENCE: u64 = 7;
 
@@ -52,7 +52,7 @@ fn closed(world: &mut World, id: u64, holders: &[u8]) -> ContainerId {
         number_of_keys: 10,
         ..Default::default()
     };
-    world.apply(Call::AddContainer(Box::new(info)));
+    world.apply(ReplicatedCall::AddContainer(Box::new(info)));
     for holder in holders {
         world.report(*holder, replica(id, State::Closed, SEQUENCE, 100));
     }
@@ -105,20 +105,20 @@ pub(super) fn task_of(world: &World, number: u8) -> OperationalState {
 }
 
 #[test]
-fn a_lost_copy_is_made_anew_from_one_that_is_left() {
+fn a_lost_replica_is_replicated_from_one_that_is_left() {
     let mut world = cluster(&["/a"; 4]);
     let id = closed(&mut world, 900, &[1, 2, 3]);
     assert!(copies(&turn(&mut world)).is_empty());
     kill(&mut world, &[1]);
-    let ordered = copies(&turn(&mut world));
-    assert!(matches!(ordered[..], [(2 | 3, 4)]), "{ordered:?}");
+    let scheduled = copies(&turn(&mut world));
+    assert!(matches!(scheduled[..], [(2 | 3, 4)]), "{scheduled:?}");
     assert_eq!(world.core.replication.health(id), Health::UnderReplicated);
     // It is on its way: nothing more is ordered.
     assert!(copies(&turn(&mut world)).is_empty());
     world.report(4, replica(id.0, State::Closed, SEQUENCE, 100));
     assert_eq!(world.core.replication.health(id), Health::Healthy);
     let totals = world.core.replication.totals;
-    assert_eq!((totals.copies_ordered, totals.copies_made), (1, 1));
+    assert_eq!((totals.replications_sent, totals.copies_made), (1, 1));
 }
 
 #[test]
@@ -132,35 +132,35 @@ fn a_copy_that_was_made_while_blocks_were_deleted_loses_them_too() {
     });
     world.apply(call.unwrap());
     world.core.delete_blocks(world.now);
-    let told = beat_all(&mut world);
-    let deleting = |told: &[(u8, ScmCommandProto)]| -> Vec<u8> {
-        let deletes = told.iter().filter(|(_, c)| c.delete_blocks_command_proto.is_some());
+    let commands_sent = beat_all(&mut world);
+    let deleting = |commands_sent: &[(u8, ScmCommandProto)]| -> Vec<u8> {
+        let deletes = commands_sent.iter().filter(|(_, c)| c.delete_blocks_command_proto.is_some());
         deletes.map(|(number, _)| *number).collect()
     };
-    assert_eq!(deleting(&told), [1, 2, 3]);
+    assert_eq!(deleting(&commands_sent), [1, 2, 3]);
     // Datanode 1 dies; another sends its copy, which still has the block, before it deletes it.
     kill(&mut world, &[1]);
     assert_eq!(copies(&turn(&mut world)).len(), 1);
     for number in [2, 3] {
-        confirm_deletions(&mut world, number, &told);
+        confirm_deletions(&mut world, number, &commands_sent);
     }
     world.core.delete_blocks(world.now);
     assert_eq!(deleting(&beat_all(&mut world)), [] as [u8; 0], "the copy is on its way");
     assert_eq!(world.core.ledger.deleted.len(), 1);
     world.report(4, replica(id.0, State::Closed, SEQUENCE, 100));
     world.core.delete_blocks(world.now);
-    let told = beat_all(&mut world);
-    assert_eq!(deleting(&told), [4]);
-    confirm_deletions(&mut world, 4, &told);
+    let commands_sent = beat_all(&mut world);
+    assert_eq!(deleting(&commands_sent), [4]);
+    confirm_deletions(&mut world, 4, &commands_sent);
     assert!(world.core.ledger.deleted.is_empty());
 }
 
 #[test]
-fn a_copy_that_does_not_come_is_ordered_again() {
+fn a_replication_that_times_out_is_retried() {
     let mut world = cluster(&["/a"; 4]);
     closed(&mut world, 900, &[1, 2]);
     assert_eq!(copies(&turn(&mut world)).len(), 1);
-    world.pass(world.core.rules.order_timeout_ms - 1);
+    world.pass(world.core.rules.command_timeout_ms - 1);
     assert!(copies(&turn(&mut world)).is_empty());
     world.pass(1);
     assert_eq!(copies(&turn(&mut world)).len(), 1);
@@ -168,20 +168,20 @@ fn a_copy_that_does_not_come_is_ordered_again() {
 }
 
 #[test]
-fn a_copy_whose_source_turns_out_damaged_or_is_gone_is_ordered_from_another() {
+fn a_replication_whose_source_is_corrupt_or_gone_is_retried_from_another() {
     for state in [State::Unhealthy, State::Deleted] {
         let mut world = cluster(&["/a"; 6]);
         let id = closed(&mut world, 900, &[1, 2]);
         let [(source, _)] = copies(&turn(&mut world))[..] else { panic!("one is missing") };
         world.report(source, replica(id.0, state, SEQUENCE, 100));
-        let orders = copies(&turn(&mut world));
-        assert_eq!(orders.len(), 2, "{state:?}");
-        assert!(orders.iter().all(|(from, _)| *from == 3 - source), "{state:?}: {orders:?}");
+        let scheduled = copies(&turn(&mut world));
+        assert_eq!(scheduled.len(), 2, "{state:?}");
+        assert!(scheduled.iter().all(|(from, _)| *from == 3 - source), "{state:?}: {scheduled:?}");
     }
 }
 
 #[test]
-fn of_too_many_copies_the_same_one_goes_whoever_leads() {
+fn every_leader_deletes_the_same_excess_replica() {
     let mut world = cluster(&["/a"; 5]);
     let id = closed(&mut world, 900, &[1, 2, 3, 4]);
     let first = deletions(&turn(&mut world));
@@ -208,7 +208,7 @@ fn a_copy_on_a_silent_datanode_is_no_reason_to_delete_another() {
 }
 
 #[test]
-fn a_damaged_copy_is_replaced_and_goes_only_then() {
+fn a_corrupt_replica_is_deleted_only_after_it_is_replaced() {
     let mut world = cluster(&["/a"; 4]);
     let id = closed(&mut world, 900, &[1, 2, 3]);
     world.report(1, replica(id.0, State::Unhealthy, SEQUENCE, 100));
@@ -220,7 +220,7 @@ fn a_damaged_copy_is_replaced_and_goes_only_then() {
 }
 
 #[test]
-fn a_damaged_copy_makes_room_where_no_other_datanode_is_left() {
+fn a_corrupt_replica_makes_room_where_no_other_datanode_is_left() {
     let mut world = cluster(&["/a"; 3]);
     let id = closed(&mut world, 900, &[1, 2, 3]);
     world.report(1, replica(id.0, State::Unhealthy, SEQUENCE, 100));
@@ -230,12 +230,12 @@ fn a_damaged_copy_makes_room_where_no_other_datanode_is_left() {
 }
 
 #[test]
-fn the_last_damaged_copies_are_kept_in_number() {
+fn the_last_corrupt_replicas_are_kept_in_number() {
     let mut world = cluster(&["/a"; 4]);
     let id = closed(&mut world, 900, &[1]);
     world.report(1, replica(id.0, State::Unhealthy, SEQUENCE, 100));
-    let ordered = copies(&turn(&mut world));
-    assert_eq!(ordered.len(), 2, "{ordered:?}");
+    let scheduled = copies(&turn(&mut world));
+    assert_eq!(scheduled.len(), 2, "{scheduled:?}");
     assert_eq!(world.core.replication.health(id), Health::UnhealthyUnderReplicated);
 }
 
@@ -255,14 +255,14 @@ fn a_lost_rack_is_made_up_for() {
     let mut world = cluster(&["/a", "/a", "/b", "/b", "/c"]);
     closed(&mut world, 900, &[1, 2, 3]);
     kill(&mut world, &[1, 2]);
-    let ordered = copies(&turn(&mut world));
-    assert_eq!(ordered.iter().map(|(from, _)| *from).collect::<Vec<_>>(), [3, 3]);
-    let to: Vec<u8> = ordered.iter().map(|(_, to)| *to).collect();
+    let scheduled = copies(&turn(&mut world));
+    assert_eq!(scheduled.iter().map(|(from, _)| *from).collect::<Vec<_>>(), [3, 3]);
+    let to: Vec<u8> = scheduled.iter().map(|(_, to)| *to).collect();
     assert!(to.contains(&5) && to.contains(&4), "{to:?}");
 }
 
 #[test]
-fn nothing_is_copied_before_everybody_had_time_to_report() {
+fn nothing_is_replicated_before_all_datanodes_had_time_to_report() {
     let mut world = cluster(&["/a"; 4]);
     closed(&mut world, 900, &[1, 2]);
     world.core.become_follower();
@@ -301,10 +301,10 @@ fn one_datanode_sends_no_more_copies_at_a_time_than_it_may() {
     for id in 900..920 {
         closed(&mut world, id, &[1, 2]);
     }
-    let ordered = copies(&turn(&mut world));
-    let from = |number| ordered.iter().filter(|(from, _)| *from == number).count();
+    let scheduled = copies(&turn(&mut world));
+    let from = |number| scheduled.iter().filter(|(from, _)| *from == number).count();
     assert_eq!((from(1), from(2)), (3, 3));
-    world.report(ordered[0].1, replica(900, State::Closed, SEQUENCE, 100));
+    world.report(scheduled[0].1, replica(900, State::Closed, SEQUENCE, 100));
     assert_eq!(copies(&turn(&mut world)).len(), 1, "the next begins when one is done");
 }
 
@@ -324,18 +324,18 @@ fn a_datanode_is_decommissioned_once_all_it_has_is_elsewhere() {
     let ids: Vec<_> = (900..905).map(|id| closed(&mut world, id, &[1, 2, 3])).collect();
     assert!(world.core.dismiss(&[host(1)], Task::Decommission, false, world.now).is_empty());
     world.settle();
-    let mut told = Vec::new();
+    let mut commands_sent = Vec::new();
     for _ in 0..3 {
-        while world.core.follow_leaving(world.now) {}
-        told.extend(turn(&mut world));
+        while world.core.monitor_decommission(world.now) {}
+        commands_sent.extend(turn(&mut world));
     }
-    let states: Vec<_> = told.iter().map(|(_, command)| command.command_type()).collect();
+    let states: Vec<_> = commands_sent.iter().map(|(_, command)| command.command_type()).collect();
     assert!(states.contains(&Type::SetNodeOperationalStateCommand));
-    let ordered = copies(&told);
-    assert_eq!(ordered.len(), ids.len(), "{ordered:?}");
-    assert_eq!(world.core.leaving().next().unwrap().1.lacking.len(), ids.len());
+    let scheduled = copies(&commands_sent);
+    assert_eq!(scheduled.len(), ids.len(), "{scheduled:?}");
+    assert_eq!(world.core.decommissions().next().unwrap().1.lacking.len(), ids.len());
     // From any that has it, the one that leaves included.
-    for (id, (_, to)) in ids.iter().zip(&ordered) {
+    for (id, (_, to)) in ids.iter().zip(&scheduled) {
         world.report(*to, replica(id.0, State::Closed, SEQUENCE, 100));
     }
     // The order of commands is not that of containers: whoever is short gets its copy now.
@@ -352,7 +352,7 @@ fn a_datanode_is_decommissioned_once_all_it_has_is_elsewhere() {
     let persisted = convert::operational_state_proto(OperationalState::Decommissioning);
     heartbeat.datanode_details.persisted_op_state = Some(persisted.into());
     for _ in 0..3 {
-        while world.core.follow_leaving(world.now) {}
+        while world.core.monitor_decommission(world.now) {}
         world.settle();
         world.beat(&heartbeat);
     }
@@ -365,26 +365,30 @@ fn the_end_of_a_decommission_is_foretold_by_the_bytes_that_were_sent() {
     for id in 900..905 {
         closed(&mut world, id, &[1, 2, 3]);
     }
-    let tell = |world: &mut World, sent: u64| {
+    let report_sent = |world: &mut World, sent: u64| {
         let mut heartbeat = world.heartbeat(2);
         heartbeat.node_report =
             Some(NodeReportProto { sent: Some(sent), ..node_report(100 << 30) });
         world.beat(&heartbeat);
     };
-    tell(&mut world, 1_000_000);
+    report_sent(&mut world, 1_000_000);
     assert!(world.core.dismiss(&[host(1)], Task::Decommission, false, world.now).is_empty());
     for _ in 0..3 {
-        while world.core.follow_leaving(world.now) {}
+        while world.core.monitor_decommission(world.now) {}
         turn(&mut world);
     }
     world.pass(200_000);
-    while world.core.follow_leaving(world.now) {}
-    let told =
+    while world.core.monitor_decommission(world.now) {}
+    let explained =
         |world: &World| world.core.explain_datanode(node_id(1), world.now).unwrap().join("\n");
-    assert!(told(&world).contains("unknown until the first container"), "{}", told(&world));
+    assert!(
+        explained(&world).contains("unknown until the first container"),
+        "{}",
+        explained(&world)
+    );
     // All five are on their way, half of their bytes are there.
-    tell(&mut world, 1_000_250);
-    assert!(told(&world).contains("Estimated time remaining: 200 s"), "{}", told(&world));
+    report_sent(&mut world, 1_000_250);
+    assert!(explained(&world).contains("Estimated time remaining: 200 s"), "{}", explained(&world));
 }
 
 #[test]
@@ -399,7 +403,7 @@ fn in_maintenance_two_copies_are_enough_and_it_ends_by_itself() {
     assert_eq!(copies(&turn(&mut world)).len(), 1, "one in service is not enough");
     world.pass(3_600_000);
     beat_all(&mut world);
-    world.core.follow_leaving(world.now);
+    world.core.monitor_decommission(world.now);
     assert_eq!(task_of(&world, 1), OperationalState::InService);
     assert!(world.core.ledger.container(id).is_some());
 }
@@ -410,7 +414,7 @@ fn a_datanode_that_dies_while_it_leaves_is_like_any_other() {
     let id = closed(&mut world, 900, &[1, 2, 3]);
     world.core.dismiss(&[host(1)], Task::Decommission, false, world.now);
     kill(&mut world, &[1]);
-    world.core.follow_leaving(world.now);
+    world.core.monitor_decommission(world.now);
     assert_eq!(task_of(&world, 1), OperationalState::InService);
     assert_eq!(world.core.ledger.container(id).unwrap().replicas.len(), 2);
 }
@@ -453,13 +457,13 @@ fn what_each_writer_of_a_stuck_container_has_is_kept_by_itself() {
         state: hdds_proto::hdds::LifeCycleState::QuasiClosed.into(),
         ..info
     };
-    world.apply(Call::AddContainer(Box::new(info)));
+    world.apply(ReplicatedCall::AddContainer(Box::new(info)));
     for (number, copy) in [quasi(1, 1, 5), quasi(2, 2, 7)] {
         world.report(number, copy);
     }
-    let ordered = copies(&turn(&mut world));
-    let from = |number| ordered.iter().filter(|(from, _)| *from == number).count();
-    assert_eq!((from(1), from(2)), (1, 2), "{ordered:?}");
+    let scheduled = copies(&turn(&mut world));
+    let from = |number| scheduled.iter().filter(|(from, _)| *from == number).count();
+    assert_eq!((from(1), from(2)), (1, 2), "{scheduled:?}");
     let stuck = ContainerId(901);
     assert_eq!(world.core.replication.health(stuck), Health::QuasiClosedStuckUnderReplicated);
     // The third writer is back: the freshest copy is right.
@@ -484,18 +488,18 @@ fn the_report_counts_what_is_wrong_and_says_when_all_were_looked_at() {
         world.core.replication.with_health(Health::Missing).map(|id| id.0).collect();
     assert_eq!(missing, (900..910).collect::<Vec<_>>());
     let event = ContainerEvent::Delete;
-    world.apply(Call::UpdateContainerState { id: ContainerId(900), event, sequence: 0 });
+    world.apply(ReplicatedCall::UpdateContainerState { id: ContainerId(900), event, sequence: 0 });
     world.settle();
     assert_eq!(world.core.replication.with_health(Health::Missing).len(), 9);
 }
 
 #[test]
-fn a_copy_goes_only_where_there_is_room_for_it() {
+fn a_replica_goes_only_where_there_is_space_for_it() {
     let mut world = cluster(&["/a"; 5]);
     let mut full = world.heartbeat(4);
     full.node_report = Some(node_report(150));
     world.beat(&full);
     closed(&mut world, 900, &[1, 2]);
-    let ordered = copies(&turn(&mut world));
-    assert!(matches!(ordered[..], [(_, 3 | 5)]), "{ordered:?}");
+    let scheduled = copies(&turn(&mut world));
+    assert!(matches!(scheduled[..], [(_, 3 | 5)]), "{scheduled:?}");
 }

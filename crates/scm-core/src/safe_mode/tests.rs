@@ -2,7 +2,7 @@ use hdds_proto::hdds::container_replica_proto::State;
 use hdds_types::{ContainerEvent, PipelineState, ReplicationConfig};
 
 use crate::test_world::{World, details, replica};
-use crate::{Call, Rules};
+use crate::{ReplicatedCall, Rules};
 
 fn holds(world: &World, name: &str) -> bool {
     let rules = world.core.safe_mode_rules();
@@ -72,7 +72,7 @@ fn containers_that_are_deleted_meanwhile_are_not_waited_for() {
     let mut world = world.restart();
     // The log goes on where the tables end, or another SCM leads and deletes it.
     for event in [ContainerEvent::Delete, ContainerEvent::Cleanup] {
-        world.apply(Call::UpdateContainerState { id, event, sequence: 0 });
+        world.apply(ReplicatedCall::UpdateContainerState { id, event, sequence: 0 });
     }
     for number in 1..=3 {
         world.register(number);

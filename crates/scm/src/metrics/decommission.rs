@@ -36,8 +36,9 @@ impl Decommission {
                 _ => seen.tracked += 1,
             }
         }
-        let tracked =
-            core.leaving().filter(|(node, _)| node.operational != OperationalState::Decommissioned);
+        let tracked = core
+            .decommissions()
+            .filter(|(node, _)| node.operational != OperationalState::Decommissioned);
         for (node, progress) in tracked {
             let counts = [
                 progress.pipelines,

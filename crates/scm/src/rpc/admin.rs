@@ -9,7 +9,7 @@ use scm_core::convert;
 use serde_json::json;
 
 use super::location::no_container;
-use super::{LocationProtocol, finalize, need, refused, view};
+use super::{LocationProtocol, finalize, need, permanent_error, view};
 
 /// What this SCM can tell about its decisions, beside the beans that Java has.
 const EXPLAIN: &str = "Ozonide:explain=";
@@ -22,9 +22,9 @@ impl LocationProtocol {
             return Ok(json!({ "beans": [{ "name": query, "lines": lines }] }).to_string());
         }
         let pages = self.0.pages.lock().clone();
-        let pages = pages.ok_or_else(|| refused("SCM is still starting"))?;
+        let pages = pages.ok_or_else(|| permanent_error("SCM is still starting"))?;
         let found = tokio::task::spawn_blocking(move || pages.beans_like(&query).to_string());
-        found.await.map_err(|error| refused(error.to_string()))
+        found.await.map_err(|error| permanent_error(error.to_string()))
     }
 
     fn explain(&self, what: &str) -> Result<Vec<String>, RpcError> {
@@ -33,17 +33,18 @@ impl LocationProtocol {
             None if what == "pipelines" => Ok(shared.with(|core, _| core.explain_pipelines())),
             Some(("container", id)) => {
                 let id = ContainerId(
-                    id.parse().map_err(|_| refused("the container id must be a number"))?,
+                    id.parse().map_err(|_| permanent_error("the container id must be a number"))?,
                 );
                 let lines = shared.with(|core, now| core.explain_container(id, now));
                 lines.ok_or_else(|| no_container(id))
             }
             Some(("datanode", id)) => {
-                let id = id.parse().map_err(|_| refused("the datanode id must be a UUID"))?;
+                let id =
+                    id.parse().map_err(|_| permanent_error("the datanode id must be a UUID"))?;
                 let lines = shared.with(|core, now| core.explain_datanode(id, now));
-                lines.ok_or_else(|| refused(format!("datanode {id} not found")))
+                lines.ok_or_else(|| permanent_error(format!("datanode {id} not found")))
             }
-            _ => Err(refused(format!(
+            _ => Err(permanent_error(format!(
                 "cannot explain '{what}': only containers, datanodes and pipelines are supported"
             ))),
         }
@@ -83,7 +84,7 @@ impl LocationProtocol {
                 response.get_scm_info_response = Some(Box::new(GetScmInfoResponseProto {
                     cluster_id: identity.cluster_id,
                     scm_id: identity.scm_id,
-                    peer_roles: self.0.ring.roles(),
+                    peer_roles: self.0.ha.roles(),
                 }));
             }
             Type::InSafeMode
@@ -200,10 +201,10 @@ impl LocationProtocol {
             Type::ReconcileContainer => {
                 let id = need(request.reconcile_container_request)?.container_id;
                 let id = ContainerId(id.max(0).cast_unsigned());
-                let told = self.0.shared.with(|core, _| core.reconcile_container(id));
-                told.map_err(|error| match error {
+                let outcome = self.0.shared.with(|core, _| core.reconcile_container(id));
+                outcome.map_err(|error| match error {
                     NotComparable::Unknown => no_container(id),
-                    NotComparable::Because(text) => refused(text),
+                    NotComparable::Because(text) => permanent_error(text),
                 })?;
                 response.reconcile_container_response =
                     Some(Box::new(ReconcileContainerResponseProto {}));
@@ -216,7 +217,7 @@ impl LocationProtocol {
             }
             other => {
                 let text = format!("{} is not supported by this SCM yet", other.as_str_name());
-                return Err(refused(text));
+                return Err(permanent_error(text));
             }
         }
         Ok(())

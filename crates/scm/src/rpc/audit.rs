@@ -22,12 +22,12 @@ pub struct Audited<P> {
     inner: P,
     log: Arc<AuditLog>,
     describe: fn(&Bytes) -> Described,
-    refusal: fn(&Bytes) -> Option<String>,
+    error_of: fn(&Bytes) -> Option<String>,
 }
 
 /// The protocol of port 9863, noted where there is a log.
 pub fn of_blocks(inner: impl Protocol, log: Option<&Arc<AuditLog>>) -> Arc<dyn Protocol> {
-    wrap(inner, log, describe_block, refusal_of_block)
+    wrap(inner, log, describe_block, error_of_block)
 }
 
 /// The protocol of port 9860, noted where there is a log.
@@ -39,10 +39,10 @@ fn wrap(
     inner: impl Protocol,
     log: Option<&Arc<AuditLog>>,
     describe: fn(&Bytes) -> Described,
-    refusal: fn(&Bytes) -> Option<String>,
+    error_of: fn(&Bytes) -> Option<String>,
 ) -> Arc<dyn Protocol> {
     match log {
-        Some(log) => Arc::new(Audited { inner, log: Arc::clone(log), describe, refusal }),
+        Some(log) => Arc::new(Audited { inner, log: Arc::clone(log), describe, error_of }),
         None => Arc::new(inner),
     }
 }
@@ -77,7 +77,7 @@ impl<P: Protocol> Protocol for Audited<P> {
         };
         let answer = self.inner.call(context, method, request).await;
         entry.failure = match &answer {
-            Ok(reply) => (self.refusal)(reply),
+            Ok(reply) => (self.error_of)(reply),
             Err(error) => Some(error.to_string()),
         };
         self.log.note(entry);
@@ -111,11 +111,11 @@ fn describe_block(request: &Bytes) -> Described {
     (action(kind), parameters)
 }
 
-fn refusal_of_block(reply: &Bytes) -> Option<String> {
+fn error_of_block(reply: &Bytes) -> Option<String> {
     let reply = block::ScmBlockLocationResponse::decode(reply.clone()).ok()?;
     let message = reply.message.as_deref().unwrap_or_default();
-    let refused = reply.success == Some(false);
-    refused.then(|| format!("{} {message}", reply.status().as_str_name()))
+    let has_failed = reply.success == Some(false);
+    has_failed.then(|| format!("{} {message}", reply.status().as_str_name()))
 }
 
 fn describe_location(request: &Bytes) -> Described {
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_are_told_in_the_words_of_the_genuine_log() {
+    fn calls_are_reported_in_the_words_of_the_java_log() {
         let close = container::ScmContainerLocationRequest {
             cmd_type: container::Type::CloseContainer.into(),
             scm_close_container_request: Some(Box::new(container::ScmCloseContainerRequestProto {
@@ -169,8 +169,8 @@ mod tests {
             })),
             ..Default::default()
         };
-        let told = describe_location(&close.encode_to_vec().into());
-        assert_eq!(told, ("CLOSE_CONTAINER".to_owned(), "containerID=7".to_owned()));
+        let described = describe_location(&close.encode_to_vec().into());
+        assert_eq!(described, ("CLOSE_CONTAINER".to_owned(), "containerID=7".to_owned()));
         let allocate = block::ScmBlockLocationRequest {
             cmd_type: block::Type::AllocateScmBlock.into(),
             allocate_scm_block_request: Some(Box::new(block::AllocateScmBlockRequestProto {
@@ -189,14 +189,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_inside_the_envelope_is_a_failure() {
+    fn a_rejection_inside_the_envelope_is_a_failure() {
         let reply = |success| {
             let reply = block::ScmBlockLocationResponse {
                 success: Some(success),
                 message: Some("safe mode".into()),
                 ..Default::default()
             };
-            refusal_of_block(&reply.encode_to_vec().into())
+            error_of_block(&reply.encode_to_vec().into())
         };
         assert_eq!(reply(true), None);
         assert!(reply(false).unwrap().ends_with(" safe mode"));

@@ -23,7 +23,7 @@ use scm_core::block::{Allocation, BlockRequest, DeletedKeyBlock};
 use scm_core::{ScmError, convert};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Service, class, command_type, decode, need, refused};
+use super::{Service, class, command_type, decode, need, permanent_error};
 use crate::authorization;
 
 /// Blocks in one request; OM asks for a few.
@@ -154,14 +154,14 @@ impl BlockProtocol {
                     );
                     return Err(ScmError::new(Status::IoException, text).into());
                 }
-                let taken = self.0.ring.take_in(&new.scm_id, &new.ratis_addr).await;
+                let taken = self.0.ha.add_member(&new.scm_id, &new.ratis_addr).await;
                 taken.map_err(|error| RpcError::new(class::RETRY_HERE, error))?;
                 response.add_scm_response =
                     Some(Box::new(AddScmResponseProto { success: true, scm_id: Some(new.scm_id) }));
             }
             Err(_) => {
                 let text = format!("unknown command type {}", request.cmd_type);
-                return Err(refused(text).into());
+                return Err(permanent_error(text).into());
             }
         }
         Ok(())
@@ -182,7 +182,7 @@ impl BlockProtocol {
                 self.0.shared.with(|core, now| core.allocate_blocks(&request, &mut blocks, now));
             match outcome {
                 Allocation::Done => break,
-                Allocation::Refused(error) => return Err(error.into()),
+                Allocation::Rejected(error) => return Err(error.into()),
                 Allocation::NoPipeline(error) => return Err(retryable(&error).into()),
                 Allocation::Wait(missing) => {
                     let timed_out = timeout_at(deadline, changes.changed()).await.is_err();
@@ -258,7 +258,7 @@ fn block_request(
     );
     let Some(replication) = replication else {
         let text = "unknown replication; use RATIS with factor ONE or THREE";
-        return Err(refused(text).into());
+        return Err(permanent_error(text).into());
     };
     if request.num_blocks > BLOCKS_PER_REQUEST_MAX {
         let text = format!(

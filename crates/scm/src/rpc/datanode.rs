@@ -16,7 +16,7 @@ use prost::Message;
 use scm_core::container::{REPLICAS_PER_STEP, named_containers};
 use scm_core::{Core, convert};
 
-use super::{Service, decode, need, refused};
+use super::{Service, decode, need, permanent_error};
 
 /// Version of the answer to GetVersion.
 const SOFTWARE_VERSION: u32 = 1;
@@ -72,7 +72,7 @@ impl Protocol for DatanodeProtocol {
             }
             Err(_) => {
                 let text = format!("unknown command type {}", request.cmd_type);
-                return Err(refused(text));
+                return Err(permanent_error(text));
             }
         }
         Ok(response.encode_to_vec().into())
@@ -113,13 +113,13 @@ impl DatanodeProtocol {
         let registration =
             self.0.shared.with(|core, now| core.register(request, Some(peer), Some(rack), now));
         let registration = registration.ok_or_else(no_datanode)?;
-        if registration.refused.is_none()
+        if registration.rejection.is_none()
             && let Some(id) =
                 convert::datanode_id(&request.extended_datanode_details.datanode_details)
         {
             self.take_full_report(id, &request.container_report);
         }
-        match registration.refused {
+        match registration.rejection {
             Some(reason) => {
                 tracing::warn!(datanode = %registration.response.datanode_uuid, reason, "datanode registration rejected")
             }
@@ -185,5 +185,5 @@ impl DatanodeProtocol {
 }
 
 fn no_datanode() -> RpcError {
-    refused("the request has no datanode id")
+    permanent_error("the request has no datanode id")
 }

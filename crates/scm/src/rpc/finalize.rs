@@ -10,7 +10,7 @@ use hadoop_rpc::server::RpcError;
 use hdds_proto::hdds::UpgradeFinalizationStatus;
 use hdds_proto::hdds::upgrade_finalization_status::Status;
 use scm_core::node::LAYOUT_VERSION;
-use scm_core::{Call, Core};
+use scm_core::{Core, ReplicatedCall};
 
 use super::Service;
 
@@ -37,15 +37,15 @@ pub async fn run(service: &Service) -> Result<UpgradeFinalizationStatus, RpcErro
         return Ok(service.shared.read(status));
     }
     if !begun {
-        service.submit(Call::AddFinalizingMark).await?;
+        service.submit(ReplicatedCall::AddFinalizingMark).await?;
     }
     if layout < LAYOUT_VERSION {
         service.shared.with(Core::close_all_pipelines);
     }
     for version in layout + 1..=LAYOUT_VERSION {
-        service.submit(Call::FinalizeLayoutFeature(version.cast_signed())).await?;
+        service.submit(ReplicatedCall::FinalizeLayoutFeature(version.cast_signed())).await?;
     }
-    service.submit(Call::RemoveFinalizingMark).await?;
+    service.submit(ReplicatedCall::RemoveFinalizingMark).await?;
     tracing::info!(from = layout, to = LAYOUT_VERSION, "upgrade finalized");
     Ok(UpgradeFinalizationStatus {
         status: Status::StartingFinalization.into(),

@@ -15,9 +15,11 @@ use hdds_proto::hdds::{
 use hdds_types::{ContainerId, ContainerState, PipelineId};
 use prost::Message;
 use scm_core::container::NotComparable;
-use scm_core::{Call, Core, Millis, convert};
+use scm_core::{Core, Millis, ReplicatedCall, convert};
 
-use super::{Service, class, command_type, decode, finalize, need, refused, scm_error, view};
+use super::{
+    Service, class, command_type, decode, finalize, need, permanent_error, scm_error, view,
+};
 use crate::authorization;
 
 /// Containers or ids in one answer; callers page on.
@@ -131,7 +133,7 @@ impl LocationProtocol {
             }
             Type::DeleteContainer => {
                 let id = container_id(need(request.scm_delete_container_request)?.container_id);
-                self.0.submit(Call::RemoveContainer(id)).await?;
+                self.0.submit(ReplicatedCall::RemoveContainer(id)).await?;
                 response.scm_delete_container_response =
                     Some(Box::new(ScmDeleteContainerResponseProto {}));
             }
@@ -143,12 +145,12 @@ impl LocationProtocol {
             | Type::ClosePipeline => self.serve_pipeline(kind, request, response).await?,
             Type::TransferLeadership => {
                 let to = need(request.transfer_scm_leadership_request)?.new_leader_id;
-                self.0.ring.hand_over(&to).await.map_err(refused)?;
+                self.0.ha.transfer_leadership(&to).await.map_err(permanent_error)?;
                 response.transfer_scm_leadership_response = Some(Box::default());
             }
             Type::DecommissionScm => {
                 let id = need(request.decommission_scm_request)?.scm_id;
-                let error_msg = self.0.ring.let_go(&id).await.err();
+                let error_msg = self.0.ha.remove_member(&id).await.err();
                 response.decommission_scm_response = Some(Box::new(DecommissionScmResponseProto {
                     success: error_msg.is_none(),
                     error_msg,
@@ -157,7 +159,9 @@ impl LocationProtocol {
             Type::DecommissionNodes
             | Type::RecommissionNodes
             | Type::StartMaintenanceNodes
-            | Type::GetContainersOnDecomNode => self.serve_leaving(kind, request, response).await?,
+            | Type::GetContainersOnDecomNode => {
+                self.serve_decommission(kind, request, response).await?
+            }
             Type::GetMetrics => {
                 let query = need(request.get_metrics_request)?.query.unwrap_or_default();
                 let metrics_json = Some(self.metrics(query).await?);
@@ -290,7 +294,7 @@ impl LocationProtocol {
                     "Open container {id} doesn't have enough replicas to service this operation \
                      in Safe mode."
                 );
-                return Err(refused(text));
+                return Err(permanent_error(text));
             }
             let writable = container.pipeline.filter(|_| open);
             let pipeline = match writable.and_then(|id| core.ledger.pipeline(id)) {
@@ -344,7 +348,7 @@ impl LocationProtocol {
             match found {
                 Ok(info) => {
                     let info = ContainerInfoProto { suppressed: Some(suppressed), ..info };
-                    self.0.submit(Call::UpdateContainerInfo(Box::new(info))).await?;
+                    self.0.submit(ReplicatedCall::UpdateContainerInfo(Box::new(info))).await?;
                 }
                 Err(_) => failed.push(*id),
             }
@@ -362,7 +366,7 @@ impl LocationProtocol {
                 return match core.declare_origins_lost(id, now) {
                     Ok(()) => Ok(CloseStatus::Ok),
                     Err(NotComparable::Unknown) => Err(no_container(id)),
-                    Err(NotComparable::Because(text)) => Err(refused(text)),
+                    Err(NotComparable::Because(text)) => Err(permanent_error(text)),
                 };
             }
             let state = core.ledger.container(id).ok_or_else(|| no_container(id))?.state;
@@ -372,7 +376,7 @@ impl LocationProtocol {
                 ContainerState::Closed => return Ok(CloseStatus::ContainerAlreadyClosed),
                 other => {
                     let text = format!("Cannot close a {other} container.");
-                    return Err(refused(text));
+                    return Err(permanent_error(text));
                 }
             }
             Ok(CloseStatus::Ok)
@@ -400,7 +404,7 @@ impl LocationProtocol {
                     if tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
                         let text =
                             format!("timed out waiting for a {replication} pipeline to open");
-                        return Err(refused(text));
+                        return Err(permanent_error(text));
                     }
                 }
             }
@@ -440,7 +444,7 @@ impl LocationProtocol {
                 });
             }
             if tokio::time::timeout_at(deadline, changes.changed()).await.is_err() {
-                return Err(refused("timed out committing the new pipeline"));
+                return Err(permanent_error("timed out committing the new pipeline"));
             }
         }
     }
@@ -462,7 +466,7 @@ fn container_id(id: i64) -> ContainerId {
 }
 
 fn pipeline_id(proto: &PipelineIdProto) -> Result<PipelineId, RpcError> {
-    convert::pipeline_id(proto).ok_or_else(|| refused("the pipeline id must be a UUID"))
+    convert::pipeline_id(proto).ok_or_else(|| permanent_error("the pipeline id must be a UUID"))
 }
 
 pub(super) fn no_container(id: ContainerId) -> RpcError {
@@ -474,5 +478,5 @@ fn no_pipeline(id: PipelineId) -> RpcError {
 }
 
 fn unknown_replication() -> RpcError {
-    refused("unknown replication; use RATIS ONE or THREE")
+    permanent_error("unknown replication; use RATIS ONE or THREE")
 }

@@ -23,13 +23,13 @@ use ozone_daemon::racks::ClientRacks;
 use ozone_metrics::{CallTable, Counter};
 use prost::Message;
 use scm_core::log::Answer;
-use scm_core::{Call, ScmError};
+use scm_core::{ReplicatedCall, ScmError};
 
 use crate::authorization::Callers;
+use crate::ha::HaManager;
 use crate::http::Pages;
 use crate::metrics::KeyDeletions;
 use crate::replicate::{Replicator, SubmitError};
-use crate::ring::Ring;
 use crate::security::{Secrets, Security};
 use crate::shared::Shared;
 
@@ -48,7 +48,7 @@ pub struct Service {
     /// How others reach this SCM.
     pub host: String,
     /// Who else is there.
-    pub ring: Ring,
+    pub ha: HaManager,
     /// Calls by type.
     pub calls: Arc<Calls>,
     /// Longest wait of an allocation for a pipeline.
@@ -122,7 +122,7 @@ impl Service {
     /// Rejects a request unless this SCM is the leader and has applied everything that is committed: it may have been
     /// replaced without noticing. `port` is that of the protocol.
     async fn require_leader(&self, port: ScmPort) -> Result<(), RpcError> {
-        let (raft, group) = (self.ring.raft(), self.ring.group());
+        let (raft, group) = (self.ha.raft(), self.ha.group());
         let is_leader = self.shared.read(|core| core.leader_term.is_some())
             && (raft.can_read_locally(group) || raft.read_barrier(group).await.is_ok());
         if is_leader { Ok(()) } else { Err(self.not_leader(port)) }
@@ -131,7 +131,7 @@ impl Service {
     /// In the words of Java Ozone, which its clients parse.
     fn not_leader(&self, port: ScmPort) -> RpcError {
         let id = self.shared.read(|core| core.identity.scm_id.clone());
-        let leader = match self.ring.leader(port).filter(|_| !self.ring.is_leader()) {
+        let leader = match self.ha.leader(port).filter(|_| !self.ha.is_leader()) {
             Some(leader) => format!("Suggested leader is Server:{leader}."),
             None => "Could not determine the leader node.".to_owned(),
         };
@@ -140,15 +140,15 @@ impl Service {
     }
 
     /// Replicates a call for a caller.
-    pub(crate) async fn submit(&self, call: Call) -> Result<Answer, RpcError> {
+    pub(crate) async fn submit(&self, call: ReplicatedCall) -> Result<Answer, RpcError> {
         self.shared.submit(&*self.replicator, call).await.map_err(|error| match error {
             // The database has failed, and leadership is being transferred.
-            SubmitError::Refused { class, .. }
-                if class == class::RETRY_HERE && self.ring.has_other_voters() =>
+            SubmitError::Rejected { class, .. }
+                if class == class::RETRY_HERE && self.ha.has_other_voters() =>
             {
                 self.not_leader(ScmPort::Client)
             }
-            SubmitError::Refused { class, message } => RpcError::new(class, message),
+            SubmitError::Rejected { class, message } => RpcError::new(class, message),
             SubmitError::NotLeader(_) => self.not_leader(ScmPort::Client),
             SubmitError::Unavailable(message) => RpcError::new(class::RETRY_HERE, message),
         })
@@ -173,7 +173,7 @@ fn decode<M: Message + Default>(request: Bytes) -> Result<M, RpcError> {
 
 /// The command type of an envelope. One that is unknown has no rule, and is rejected.
 fn command_type<T: TryFrom<i32>>(number: i32) -> Result<T, RpcError> {
-    T::try_from(number).map_err(|_| refused(format!("unknown command type {number}")))
+    T::try_from(number).map_err(|_| permanent_error(format!("unknown command type {number}")))
 }
 
 /// A sub-request that the command type promises.
@@ -183,7 +183,7 @@ fn need<T>(part: Option<Box<T>>) -> Result<T, RpcError> {
 }
 
 /// A request that no retry can heal.
-fn refused(message: impl Into<String>) -> RpcError {
+fn permanent_error(message: impl Into<String>) -> RpcError {
     RpcError::new(class::SCM, message)
 }
 

@@ -10,7 +10,7 @@ use scm_core::convert;
 use scm_core::node::{HostFailure, HostName, Task};
 use tokio::net::lookup_host;
 
-use super::{LocationProtocol, need, refused};
+use super::{LocationProtocol, need, permanent_error};
 
 const SECONDS_PER_HOUR: i64 = 3600;
 /// Further than anybody plans; beyond, the end would not fit its field.
@@ -20,7 +20,7 @@ const IDS_MAX: usize = 100_000;
 
 impl LocationProtocol {
     /// Gives datanodes another task, and says how far they are with it.
-    pub(super) async fn serve_leaving(
+    pub(super) async fn serve_decommission(
         &self,
         kind: Type,
         request: ScmContainerLocationRequest,
@@ -34,14 +34,16 @@ impl LocationProtocol {
                 let failed =
                     shared.with(|core, now| core.dismiss(&hosts, Task::Decommission, force, now));
                 response.decommission_nodes_response =
-                    Some(Box::new(DecommissionNodesResponseProto { failed_hosts: told(failed) }));
+                    Some(Box::new(DecommissionNodesResponseProto {
+                        failed_hosts: to_failed_hosts(failed),
+                    }));
             }
             Type::StartMaintenanceNodes => {
                 let part = need(request.start_maintenance_nodes_request)?;
                 let (hosts, force) = (resolve(&part.hosts).await, part.force.unwrap_or(false));
                 let hours = part.end_in_hours.unwrap_or(0);
                 if !(0..=HOURS_MAX).contains(&hours) {
-                    return Err(refused(format!(
+                    return Err(permanent_error(format!(
                         "the maintenance duration must be 0 to {HOURS_MAX} hours (0: unlimited), got {hours}"
                     )));
                 }
@@ -52,14 +54,16 @@ impl LocationProtocol {
                 });
                 response.start_maintenance_nodes_response =
                     Some(Box::new(StartMaintenanceNodesResponseProto {
-                        failed_hosts: told(failed),
+                        failed_hosts: to_failed_hosts(failed),
                     }));
             }
             Type::RecommissionNodes => {
                 let hosts = resolve(&need(request.recommission_nodes_request)?.hosts).await;
                 let failed = shared.with(|core, now| core.recommission(&hosts, now));
                 response.recommission_nodes_response =
-                    Some(Box::new(RecommissionNodesResponseProto { failed_hosts: told(failed) }));
+                    Some(Box::new(RecommissionNodesResponseProto {
+                        failed_hosts: to_failed_hosts(failed),
+                    }));
             }
             _ => {
                 let part = need(request.get_containers_on_decom_node_request)?;
@@ -82,20 +86,21 @@ impl LocationProtocol {
             }
         };
         self.0.shared.read(|core| {
-            let leaving = core.leaving().find(|(node, _)| Some(node.id) == id);
-            leaving.map_or_else(Vec::new, |(_, leaving)| {
+            let progress = core.decommissions().find(|(node, _)| Some(node.id) == id);
+            progress.map_or_else(Vec::new, |(_, progress)| {
                 vec![
-                    named("UnderReplicated", &mut leaving.lacking.iter()),
-                    named("UnClosed", &mut leaving.unclosed.iter()),
+                    named("UnderReplicated", &mut progress.lacking.iter()),
+                    named("UnClosed", &mut progress.unclosed.iter()),
                 ]
             })
         })
     }
 }
 
-fn told(failures: Vec<HostFailure>) -> Vec<DatanodeAdminErrorResponseProto> {
-    let told = |HostFailure { host, error }| DatanodeAdminErrorResponseProto { host, error };
-    failures.into_iter().map(told).collect()
+fn to_failed_hosts(failures: Vec<HostFailure>) -> Vec<DatanodeAdminErrorResponseProto> {
+    let to_failed_hosts =
+        |HostFailure { host, error }| DatanodeAdminErrorResponseProto { host, error };
+    failures.into_iter().map(to_failed_hosts).collect()
 }
 
 /// `host`, `host:port`, or an address of either kind; names are looked up here, since a datanode is known by its address.

@@ -27,7 +27,7 @@ use ozone_transport::rustls::pki_types::CertificateDer;
 use prost::Message;
 use scm_core::ledger::sequence;
 use scm_core::log::Answer;
-use scm_core::{Call, tables};
+use scm_core::{ReplicatedCall, tables};
 use uuid::Uuid;
 
 use super::{Service, command_type, decode, need};
@@ -53,7 +53,7 @@ impl Service {
         for _ in 0..TRIES_MAX {
             let expected = self.shared.read(|core| core.ledger.last_id(sequence::CERTIFICATE_ID));
             let name = sequence::CERTIFICATE_ID.to_owned();
-            let call = Call::AllocateBatch { name, expected, last: expected + 1 };
+            let call = ReplicatedCall::AllocateBatch { name, expected, last: expected + 1 };
             if self.submit(call).await? == Answer::Boolean(true) {
                 return Ok((expected + 1).cast_unsigned());
             }
@@ -70,7 +70,8 @@ impl Service {
     ) -> Result<(), RpcError> {
         let certificate = to_pem(std::slice::from_ref(certificate)).into();
         let serial = big_integer(serial).into();
-        self.submit(Call::StoreCertificate { serial, certificate, role: role.into() }).await?;
+        self.submit(ReplicatedCall::StoreCertificate { serial, certificate, role: role.into() })
+            .await?;
         Ok(())
     }
 }
@@ -83,7 +84,7 @@ pub struct CertificateProtocol {
 }
 
 /// Why not, in the envelope.
-type Refused = (Status, String);
+type ErrorStatus = (Status, String);
 
 #[async_trait]
 impl Protocol for CertificateProtocol {
@@ -126,7 +127,7 @@ impl CertificateProtocol {
     fn signs_without_leader(&self, kind: Type) -> bool {
         kind == Type::GetScmCertificate
             && self.security.signers.keys().root.is_some()
-            && !self.service.ring.has_leader()
+            && !self.service.ha.has_leader()
     }
 
     async fn serve(
@@ -134,7 +135,7 @@ impl CertificateProtocol {
         context: &CallContext,
         request: ScmSecurityRequest,
         response: &mut ScmSecurityResponse,
-    ) -> Result<Result<(), Refused>, RpcError> {
+    ) -> Result<Result<(), ErrorStatus>, RpcError> {
         let signers = &self.security.signers;
         let kind = Type::try_from(request.cmd_type);
         match kind.map(authorization::certificates) {
@@ -233,7 +234,7 @@ impl CertificateProtocol {
         context: &CallContext,
         csr: &str,
         kind: NodeType,
-    ) -> Result<Result<Vec<CertificateDer<'static>>, Refused>, RpcError> {
+    ) -> Result<Result<Vec<CertificateDer<'static>>, ErrorStatus>, RpcError> {
         let security = &self.security;
         let keys = security.signers.keys();
         let (authority, role, life) = match kind {
@@ -282,7 +283,7 @@ impl CertificateProtocol {
         }
         if !expired.is_empty() {
             let serials = expired.keys().cloned().collect();
-            self.service.submit(Call::RemoveCertificates(serials)).await?;
+            self.service.submit(ReplicatedCall::RemoveCertificates(serials)).await?;
             self.flush().await?;
         }
         Ok(expired.into_values().collect())
@@ -296,7 +297,7 @@ impl CertificateProtocol {
         flushed.map(drop).map_err(|error| RpcError::io(error.to_string()))
     }
 
-    fn stored(&self, serial: &str) -> Result<Vec<CertificateDer<'static>>, Refused> {
+    fn stored(&self, serial: &str) -> Result<Vec<CertificateDer<'static>>, ErrorStatus> {
         let unknown = || (Status::CertificateNotFound, format!("certificate {serial} not found"));
         let number: u64 = serial.parse().map_err(|_| unknown())?;
         let row = tables::VALID_CERTIFICATES.get(&*self.machine.store(), &big_integer(number));
@@ -339,14 +340,14 @@ impl Protocol for SecretKeyProtocol {
             ..ScmSecretKeyResponse::default()
         };
         let known = self.service.secrets.known();
-        let refuse = |response: &mut ScmSecretKeyResponse, status: KeyStatus, message: &str| {
+        let reject = |response: &mut ScmSecretKeyResponse, status: KeyStatus, message: &str| {
             response.status = status.into();
             response.success = Some(false);
             response.message = Some(message.to_owned());
         };
         if known.current().is_none() {
             let message = "Secret key initialization is not finished yet.";
-            refuse(&mut response, KeyStatus::SecretKeyNotInitialized, message);
+            reject(&mut response, KeyStatus::SecretKeyNotInitialized, message);
             return Ok(response.encode_to_vec().into());
         }
         match kind {
@@ -377,7 +378,7 @@ impl Protocol for SecretKeyProtocol {
                             Some(ScmGetCheckAndRotateResponse { status: Some(status) });
                     }
                     Err(error) => {
-                        refuse(&mut response, KeyStatus::InternalError, &format!("{error:#}"));
+                        reject(&mut response, KeyStatus::InternalError, &format!("{error:#}"));
                     }
                 }
             }

@@ -88,7 +88,7 @@ async fn drive(arguments: &Arguments, conf: &Configuration) -> anyhow::Result<bo
         task.await?;
     }
     settle(&world);
-    let report = tokio::task::spawn_blocking(move || judge(&world)).await?;
+    let report = tokio::task::spawn_blocking(move || check_history(&world)).await?;
     println!("{}", json!({"report": report.0, "seed": arguments.seed}));
     Ok(report.1)
 }
@@ -127,7 +127,7 @@ async fn prepare(client: &OzoneClient, world: &World) -> Result<(), ClientError>
     Ok(())
 }
 
-fn judge(world: &World) -> (serde_json::Value, bool) {
+fn check_history(world: &World) -> (serde_json::Value, bool) {
     let mut good = true;
     let (mut operations, mut unanswered, mut configurations, mut undecided) = (0, 0, 0, 0);
     let mut findings: Vec<String> = world.oddities.lock().clone();

@@ -48,9 +48,9 @@ enum Event {
 /// Judges the operations on one group of names, which was empty before them.
 pub fn check(operations: &[Operation]) -> Verdict {
     // A read without an answer says nothing.
-    let told: Vec<&Operation> =
+    let relevant: Vec<&Operation> =
         operations.iter().filter(|one| one.is_certain || !one.action.is_read()).collect();
-    let mut events: Vec<(u64, Event, usize)> = told
+    let mut events: Vec<(u64, Event, usize)> = relevant
         .iter()
         .enumerate()
         .flat_map(|(at, one)| [(one.call, Event::Call, at), (one.end, Event::End, at)])
@@ -65,9 +65,11 @@ pub fn check(operations: &[Operation]) -> Verdict {
             under_way.insert(at);
             continue;
         }
-        let Some(next) = extend(&open, &under_way, &told, at) else { return Verdict::Undecided };
+        let Some(next) = extend(&open, &under_way, &relevant, at) else {
+            return Verdict::Undecided;
+        };
         if next.is_empty() {
-            return Verdict::Violation(tell(&told, &open, at, tick));
+            return Verdict::Violation(describe_violation(&relevant, &open, at, tick));
         }
         under_way.remove(&at);
         configurations_max = configurations_max.max(next.len());
@@ -80,7 +82,7 @@ pub fn check(operations: &[Operation]) -> Verdict {
 fn extend(
     open: &HashSet<Configuration>,
     under_way: &BTreeSet<usize>,
-    told: &[&Operation],
+    relevant: &[&Operation],
     at: usize,
 ) -> Option<HashSet<Configuration>> {
     let mut next = HashSet::new();
@@ -94,7 +96,7 @@ fn extend(
             continue;
         }
         for other in under_way.iter().filter(|other| !configuration.done.contains(other)) {
-            let Some(state) = told[*other].action.apply(&configuration.state) else { continue };
+            let Some(state) = relevant[*other].action.apply(&configuration.state) else { continue };
             let mut done = configuration.done.clone();
             done.insert(*other);
             let further = Configuration { state, done };
@@ -106,20 +108,25 @@ fn extend(
             return None;
         }
     }
-    if !told[at].is_certain {
+    if !relevant[at].is_certain {
         // It did not take effect.
         next.extend(open.iter().filter(|one| !one.done.contains(&at)).cloned());
     }
     Some(next)
 }
 
-fn tell(told: &[&Operation], open: &HashSet<Configuration>, at: usize, tick: u64) -> String {
-    let mut before: Vec<&&Operation> = told.iter().filter(|one| one.call < tick).collect();
+fn describe_violation(
+    relevant: &[&Operation],
+    open: &HashSet<Configuration>,
+    at: usize,
+    tick: u64,
+) -> String {
+    let mut before: Vec<&&Operation> = relevant.iter().filter(|one| one.call < tick).collect();
     before.sort_by_key(|one| one.end);
     let from = before.len().saturating_sub(SHOWN);
     let lines: Vec<String> = before[from..].iter().map(|one| format!("  {one:?}")).collect();
     let states: BTreeSet<&State> = open.iter().map(|one| &one.state).collect();
-    format!("nothing explains {:?}\nafter {states:?}\n{}", told[at], lines.join("\n"))
+    format!("nothing explains {:?}\nafter {states:?}\n{}", relevant[at], lines.join("\n"))
 }
 
 #[cfg(test)]

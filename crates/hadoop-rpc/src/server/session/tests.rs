@@ -69,10 +69,10 @@ fn sasl(state: SaslState, auths: usize) -> Bytes {
 }
 
 /// `last?`, call id, detail, class and message of an answer.
-fn told(meaning: Meaning) -> (bool, i32, i32, String, String) {
-    let (last, mut bytes) = match meaning {
-        Meaning::Answer(bytes) => (false, bytes),
-        Meaning::Last(bytes) => (true, bytes),
+fn answer_of(inbound: Inbound) -> (bool, i32, i32, String, String) {
+    let (last, mut bytes) = match inbound {
+        Inbound::Answer(bytes) => (false, bytes),
+        Inbound::Last(bytes) => (true, bytes),
         other => panic!("{other:?}"),
     };
     let length = u32::from_be_bytes(bytes.split_to(4)[..].try_into().unwrap());
@@ -93,7 +93,7 @@ fn told(meaning: Meaning) -> (bool, i32, i32, String, String) {
 }
 
 #[test]
-fn the_recorded_bytes_of_a_genuine_client_mean_a_call() {
+fn the_recorded_bytes_of_a_java_client_mean_a_call() {
     let mut session = session(false, &[]);
     let id = hex(b"00112233445566778899aabbccddeeff");
     assert_eq!(
@@ -106,7 +106,7 @@ fn the_recorded_bytes_of_a_genuine_client_mean_a_call() {
     first.extend(b"root\x1a\x38");
     first.extend(OM.as_bytes());
     assert_eq!(first.len(), 0x5e);
-    assert!(matches!(session.frame(first.into()), Meaning::Nothing));
+    assert!(matches!(session.frame(first.into()), Inbound::Nothing));
 
     let mut second = hex(b"1a0802100018002210");
     second.extend(&id);
@@ -120,7 +120,7 @@ fn the_recorded_bytes_of_a_genuine_client_mean_a_call() {
     second.push(request.len() as u8);
     second.extend(&request);
     assert_eq!(second.len(), 0x8a);
-    let Meaning::Call(call) = session.frame(second.into()) else { panic!() };
+    let Inbound::Call(call) = session.frame(second.into()) else { panic!() };
     assert_eq!((call.header.call_id, call.header.retry), (0, 0));
     assert_eq!(call.header.client_id, id);
     assert_eq!(call.target.method, "submitRequest");
@@ -146,23 +146,23 @@ fn hex(text: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_first_seven_bytes_that_are_not_ours_get_the_answer_their_sender_understands() {
-    let refuse = |bytes: &[u8; 7]| match Preamble::read(*bytes) {
-        Preamble::Refuse(answer) => answer,
+    let reject = |bytes: &[u8; 7]| match Preamble::read(*bytes) {
+        Preamble::Reject(answer) => answer,
         rpc => panic!("{rpc:?}"),
     };
-    assert!(refuse(b"GET / H").starts_with(b"HTTP/1.1 404 Not Found\r\nContent-type: text/plain"));
+    assert!(reject(b"GET / H").starts_with(b"HTTP/1.1 404 Not Found\r\nContent-type: text/plain"));
 
     let mismatch = "org.apache.hadoop.ipc_.RPC$VersionMismatch".to_owned();
     let text =
         |version| format!("Server IPC version 9 cannot communicate with client version {version}");
     for (bytes, version) in [(b"hrpc\x0a\0\0", 10), (b"abcd\x09\0\0", 9), (b"hrpc\x7f\0\0", 127)] {
-        let told = told(Meaning::Last(refuse(bytes)));
-        assert_eq!(told, (true, -1, 14, mismatch.clone(), text(version)));
+        let decoded = answer_of(Inbound::Last(reject(bytes)));
+        assert_eq!(decoded, (true, -1, 14, mismatch.clone(), text(version)));
     }
     for version in 3..9 {
         let mut bytes = *b"hrpc\0\0\0";
         bytes[4] = version;
-        let answer = refuse(&bytes);
+        let answer = reject(&bytes);
         let message = text(version);
         let mut expected = vec![0xff; 8];
         for part in [&mismatch, &message] {
@@ -171,22 +171,22 @@ fn a_first_seven_bytes_that_are_not_ours_get_the_answer_their_sender_understands
         }
         assert_eq!(answer, expected);
     }
-    assert!(refuse(b"hrpc\x02\0\0").starts_with(&[0, 0, 0, 0, 1, 0, 0, 0, 42]));
+    assert!(reject(b"hrpc\x02\0\0").starts_with(&[0, 0, 0, 0, 1, 0, 0, 0, 42]));
     for version in [0, 1, 0x80, 0xff] {
-        assert!(refuse(&[b'h', b'r', b'p', b'c', version, 0, 0]).is_empty());
+        assert!(reject(&[b'h', b'r', b'p', b'c', version, 0, 0]).is_empty());
     }
 
     let unknown = "org.apache.hadoop.ipc_.IpcException".to_owned();
     for (auth, number) in [(1_u8, 1), (0x80, -128), (0xde, -34)] {
-        let told = told(Meaning::Last(refuse(&[b'h', b'r', b'p', b'c', 9, 0, auth])));
+        let decoded = answer_of(Inbound::Last(reject(&[b'h', b'r', b'p', b'c', 9, 0, auth])));
         let message = format!("Unknown auth protocol:{number}");
-        assert_eq!(told, (true, -1, 15, unknown.clone(), message));
+        assert_eq!(decoded, (true, -1, 15, unknown.clone(), message));
     }
     assert_eq!(Preamble::read(*b"hrpc\x09\x05\xdf"), Preamble::Rpc { sasl: true });
 }
 
 #[test]
-fn garbage_frames_get_their_genuine_refusals() {
+fn garbage_frames_get_their_java_rejections() {
     let server = "org.apache.hadoop.ipc_.RpcServerException";
     let header = |kind: &[u8], op: &[u8], id: u8| {
         let mut bytes = [kind, op, &[0x18, id, 0x22, 0]].concat();
@@ -218,9 +218,9 @@ fn garbage_frames_get_their_genuine_refusals() {
     for (what, established, bytes, call_id, detail, text) in cases {
         let mut session = session(false, &[]);
         if established {
-            assert!(matches!(session.frame(context("root", None)), Meaning::Nothing), "{what}");
+            assert!(matches!(session.frame(context("root", None)), Inbound::Nothing), "{what}");
         }
-        let (last, id, code, class, message) = told(session.frame(bytes));
+        let (last, id, code, class, message) = answer_of(session.frame(bytes));
         assert_eq!((last, id, code, class.as_str()), (true, call_id, detail, server), "{what}");
         assert!(message.contains(text), "{what}: {message}");
     }
@@ -263,24 +263,27 @@ fn a_call_that_cannot_be_dispatched_fails_alone() {
         ),
     ];
     for (bytes, detail, class, message) in cases {
-        assert_eq!(told(session.frame(bytes)), (false, 7, detail, class.into(), message.into()));
+        assert_eq!(
+            answer_of(session.frame(bytes)),
+            (false, 7, detail, class.into(), message.into())
+        );
     }
     // The protocol in the context decides nothing.
-    assert!(matches!(session.frame(call(OM, "submitRequest", 1)), Meaning::Call(_)));
-    assert!(matches!(session.frame(call(OM, "submitRequest", 1)), Meaning::Call(_)));
-    assert!(matches!(session.frame(frame(wire::PING_CALL, &[])), Meaning::Nothing));
+    assert!(matches!(session.frame(call(OM, "submitRequest", 1)), Inbound::Call(_)));
+    assert!(matches!(session.frame(call(OM, "submitRequest", 1)), Inbound::Call(_)));
+    assert!(matches!(session.frame(frame(wire::PING_CALL, &[])), Inbound::Nothing));
 }
 
 #[test]
 fn sasl_is_answered_with_success_and_then_forgotten() {
     let mut session = session(true, &[]);
-    let early = told(session.frame(context("root", None)));
+    let early = answer_of(session.frame(context("root", None)));
     assert_eq!((early.0, early.1, early.2), (true, -3, 12));
-    let Meaning::Answer(answer) = session.frame(sasl(SaslState::Negotiate, 0)) else { panic!() };
+    let Inbound::Answer(answer) = session.frame(sasl(SaslState::Negotiate, 0)) else { panic!() };
     let expected = hex(b"00000012 0e 08dfffffff0f 1000 1809 3a00 4001 02 1000".as_slice());
     assert_eq!(answer, expected);
-    assert!(matches!(session.frame(context("root", None)), Meaning::Nothing));
-    assert_eq!(told(session.frame(sasl(SaslState::Negotiate, 0))).2, 12);
+    assert!(matches!(session.frame(context("root", None)), Inbound::Nothing));
+    assert_eq!(answer_of(session.frame(sasl(SaslState::Negotiate, 0))).2, 12);
 }
 
 #[test]
@@ -290,18 +293,18 @@ fn sasl_steps_out_of_order_are_unauthorized() {
         (sasl(SaslState::Wrap, 0), "unsupported state WRAP"),
         (sasl(SaslState::Initiate, 0), "malformed"),
     ] {
-        let (last, id, detail, class, message) = told(session(true, &[]).frame(bytes));
+        let (last, id, detail, class, message) = answer_of(session(true, &[]).frame(bytes));
         assert_eq!((last, id, detail), (true, -33, 15));
         assert_eq!(class, "javax.security.sasl.SaslException");
         assert!(message.contains(text), "{message}");
     }
-    assert!(matches!(session(true, &[]).frame(sasl(SaslState::Initiate, 1)), Meaning::Answer(_)));
+    assert!(matches!(session(true, &[]).frame(sasl(SaslState::Initiate, 1)), Inbound::Answer(_)));
 }
 
 #[test]
 fn proxy_users_need_a_rule() {
     let denied = |entries: &[(&str, &str)]| {
-        told(session(false, entries).frame(context("alice", Some("root"))))
+        answer_of(session(false, entries).frame(context("alice", Some("root"))))
     };
     let class = "org.apache.hadoop.security.authorize.AuthorizationException".to_owned();
     let message = "User: root is not allowed to impersonate alice".to_owned();
@@ -311,8 +314,8 @@ fn proxy_users_need_a_rule() {
 
     let rules = [("hadoop.proxyuser.root.users", "alice"), ("hadoop.proxyuser.root.hosts", "*")];
     let mut session = session(false, &rules);
-    assert!(matches!(session.frame(context("alice", Some("root"))), Meaning::Nothing));
-    let Meaning::Call(call) = session.frame(call(OM, "submitRequest", 1)) else { panic!() };
+    assert!(matches!(session.frame(context("alice", Some("root"))), Inbound::Nothing));
+    let Inbound::Call(call) = session.frame(call(OM, "submitRequest", 1)) else { panic!() };
     assert_eq!((&*call.peer.user, call.peer.real_user.as_deref()), ("alice", Some("root")));
 }
 

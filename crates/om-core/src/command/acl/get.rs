@@ -18,7 +18,7 @@ pub(crate) fn read(
     let acls = match bucket_of(&request.obj) {
         Some((volume, bucket)) => match ns.bucket_row(volume, bucket) {
             Ok(info) => info.acls.clone(),
-            Err(Failure::Refused(error)) if error.status == Status::BucketNotFound => {
+            Err(Failure::Rejected(error)) if error.status == Status::BucketNotFound => {
                 let message = format!("Bucket {bucket} is not found");
                 return Err(Failure::new(Status::BucketNotFound, message));
             }

@@ -23,7 +23,7 @@ impl Write for DeleteBucketRequest {
                 }
             }
             // Apply says it in its own words.
-            Err(Failure::Refused(_)) => {}
+            Err(Failure::Rejected(_)) => {}
             Err(failure) => return Err(failure),
         }
         Ok(None)

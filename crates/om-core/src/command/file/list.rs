@@ -21,7 +21,7 @@ use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::implicit_directories;
 use crate::layout::{Bucket, Leaf, folder_as_key};
-use crate::limits::{Page, Room};
+use crate::limits::{Admission, Page};
 use crate::names;
 use crate::namespace::Namespace;
 use crate::tables::{self, Table};
@@ -276,19 +276,19 @@ impl Level {
         // No page takes more folders than one of folders only.
         let mut page = Page::new(self.max);
         self.scan_folders(ns, &mut |key, value| {
-            let room = page.offer(key == self.from, bytes_of(key, value));
-            if room != Room::Skip {
+            let admission = page.offer(key == self.from, bytes_of(key, value));
+            if admission != Admission::Skip {
                 folders.push_back((key.to_vec(), value.to_vec()));
             }
-            Ok(room != Room::Full && !page.is_full())
+            Ok(admission != Admission::Full && !page.is_full())
         })?;
         let mut page = Page::new(self.max);
         let mut offer = |row: Row<'_>, take: &mut dyn FnMut(Row<'_>) -> Result<(), DbError>| {
-            let room = page.offer(row.key == self.from, bytes_of(row.key, row.value));
-            if room == Room::Take {
+            let admission = page.offer(row.key == self.from, bytes_of(row.key, row.value));
+            if admission == Admission::Take {
                 take(row)?;
             }
-            Ok::<bool, DbError>(room != Room::Full && !page.is_full())
+            Ok::<bool, DbError>(admission != Admission::Full && !page.is_full())
         };
         let mut goes_on = true;
         self.scan(ns, &tables::FILE, &self.from, &mut |key, value| {
@@ -460,12 +460,12 @@ fn in_flat(
             let folder = folder.map(|border| &key[..=rows.len() + border]);
             let row = folder.unwrap_or(key);
             let is_start = row.strip_suffix(b"/").unwrap_or(row) == start_row;
-            let room = page.offer(is_start, key.len() + page::bytes_of(value, form));
-            if room == Room::Full {
+            let admission = page.offer(is_start, key.len() + page::bytes_of(value, form));
+            if admission == Admission::Full {
                 return ControlFlow::Break(());
             }
             next = folder.filter(|_| !recursive).map(<[u8]>::to_vec);
-            if room == Room::Take {
+            if admission == Admission::Take {
                 match tables::KEY.decode(key, value.to_vec().into()) {
                     Ok(child) if folder.is_some_and(|folder| folder.len() < key.len()) => {
                         let folder = String::from_utf8_lossy(&row[root..]).into_owned();

@@ -5,13 +5,13 @@ use om_proto::{LookupFileRequest, LookupFileResponse, OmResponse, Status};
 
 use crate::command::Read;
 use crate::command::key::lookup;
-use crate::command::key::stored::{Place, StoredKey};
+use crate::command::key::stored::{ReplyField, StoredKey};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
 /// `OMResponse.lookupFileResponse.keyInfo`.
-const PLACE: Place =
-    Place { response: om_response::LOOKUP_FILE_RESPONSE, key: lookup_file_response::KEY_INFO };
+const REPLY_FIELD: ReplyField =
+    ReplyField { response: om_response::LOOKUP_FILE_RESPONSE, key: lookup_file_response::KEY_INFO };
 
 pub(crate) fn read(
     request: &LookupFileRequest,
@@ -32,7 +32,7 @@ pub(crate) fn read(
         // Flat layouts say what the row says, which after a multipart upload is not a file.
         let as_file = bucket.layout.is_tree();
         let (at, response) = ((ns, &bucket, &*name), LookupFileResponse::default());
-        if let Some(found) = StoredKey::find(args, at, as_file, PLACE, reply, &response)? {
+        if let Some(found) = StoredKey::find(args, at, as_file, REPLY_FIELD, reply, &response)? {
             return Ok(Read::Stored(found));
         }
     }

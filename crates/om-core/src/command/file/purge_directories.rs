@@ -14,7 +14,7 @@ use crate::layout::Bucket;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::quota;
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::snapshots::checkpoints;
 use crate::tables;
 
@@ -40,7 +40,7 @@ impl Write for PurgeDirectoriesRequest {
             };
             let mut bucket = match tx.ns.bucket(volume.unwrap_or(""), name.unwrap_or("")) {
                 Ok(bucket) if bucket.id() == path.bucket_id => Some(bucket),
-                Ok(_) | Err(Failure::Refused(_)) => None,
+                Ok(_) | Err(Failure::Rejected(_)) => None,
                 Err(failure) => return Err(failure),
             };
             let ids = (path.volume_id, path.bucket_id);
@@ -111,7 +111,7 @@ fn delete_sub_file(
     if !key::is_empty(&file) {
         let name = tables::flat_key(&file.volume_name, &file.bucket_name, &file.key_name);
         let row = DeletedRow { name, bucket_id, id: file.object_id.unwrap_or(0) };
-        reclaim::retire(ns, &row, vec![file], Unwanted::Deleted, at)?;
+        reclaim::retire(ns, &row, vec![file], ReclaimReason::Deleted, at)?;
     }
     Ok(())
 }

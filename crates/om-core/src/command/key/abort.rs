@@ -25,7 +25,7 @@ pub fn plan(
         }
         Ok(bucket) => (false, bucket.flat_row(&id.key)),
         // The rows of a tree are not found without its bucket: the open key cleanup service deletes them.
-        Err(Failure::Refused(_)) => (false, tables::flat_key(&id.volume, &id.bucket, &id.key)),
+        Err(Failure::Rejected(_)) => (false, tables::flat_key(&id.volume, &id.bucket, &id.key)),
         Err(failure) => return Err(failure),
     };
     let (table, layout) = match is_tree {

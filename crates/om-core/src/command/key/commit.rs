@@ -31,7 +31,7 @@ impl Write for CommitKeyRequest {
             ));
         }
         super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
-        key::forget_places(&mut self.key_args);
+        key::strip_pipelines_and_tokens(&mut self.key_args);
         // A client states what it expects when it opens the key.
         self.key_args.expected_data_generation = None;
         Ok(None)

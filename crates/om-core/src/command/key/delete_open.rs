@@ -11,7 +11,7 @@ use crate::implicit_directories::{self, Scope};
 use crate::key::{self, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::{lease, tables, versions};
 
 impl Write for DeleteOpenKeysRequest {
@@ -44,7 +44,7 @@ fn delete(
     let open_keys = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
     let mut bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
         Ok(bucket) => Some(bucket),
-        Err(Failure::Refused(_)) => None,
+        Err(Failure::Rejected(_)) => None,
         Err(failure) => return Err(failure),
     };
     let mut by_name: BTreeMap<String, Writers> = BTreeMap::new();
@@ -79,7 +79,7 @@ fn delete(
                 DeletedRow { name, bucket_id: 0, id }
             }
         };
-        let why = Unwanted::Uncommitted { visible: &visible };
+        let why = ReclaimReason::Uncommitted { visible: &visible };
         reclaim::retire(tx.ns, &row, uncommitted, why, tx.at)?;
     }
     Ok(())

@@ -65,7 +65,7 @@ impl Write for DeleteVersionsRequest {
                 Ok(is_marker) => {
                     DeletedVersion { is_marker: Some(is_marker), ..DeletedVersion::default() }
                 }
-                Err(Failure::Refused(error)) => DeletedVersion {
+                Err(Failure::Rejected(error)) => DeletedVersion {
                     refusal: Some(error.status.into()),
                     message: error.message,
                     is_marker: None,
@@ -86,7 +86,7 @@ impl Write for DeleteVersionsRequest {
         for version in self.expired.into_iter().filter(|_| are_rules_current) {
             match expire(tx, &mut bucket, version, &mut removal, now) {
                 // It is locked.
-                Ok(()) | Err(Failure::Refused(_)) => {}
+                Ok(()) | Err(Failure::Rejected(_)) => {}
                 Err(failure) => return Err(failure),
             }
         }

@@ -6,14 +6,16 @@ use om_proto::fields::{get_key_info_response, om_response};
 use om_proto::{GetKeyInfoRequest, GetKeyInfoResponse, OmResponse};
 
 use super::lookup;
-use super::stored::Place;
+use super::stored::ReplyField;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
 /// `OMResponse.getKeyInfoResponse.keyInfo`.
-const PLACE: Place =
-    Place { response: om_response::GET_KEY_INFO_RESPONSE, key: get_key_info_response::KEY_INFO };
+const REPLY_FIELD: ReplyField = ReplyField {
+    response: om_response::GET_KEY_INFO_RESPONSE,
+    key: get_key_info_response::KEY_INFO,
+};
 
 pub(crate) fn read(
     request: &GetKeyInfoRequest,
@@ -30,7 +32,9 @@ pub(crate) fn read(
         response.volume_info = Some(Arc::unwrap_or_clone(ns.volume(&args.volume_name)?));
         response.user_principal = Some(caller.user.to_owned());
         response.key_info = Some(lookup::find(&args, ns)?);
-    } else if let Some(found) = lookup::stored(&request.key_args, ns, PLACE, reply, &response)? {
+    } else if let Some(found) =
+        lookup::stored(&request.key_args, ns, REPLY_FIELD, reply, &response)?
+    {
         return Ok(Read::Stored(found));
     } else {
         let mut key = lookup::find(&request.key_args, ns)?;

@@ -20,7 +20,7 @@ use crate::versions;
 /// Where a listing goes on: behind a version, or all of them, of a key.
 struct Marker<'a> {
     name: &'a str,
-    place: Option<u64>,
+    position: Option<u64>,
 }
 
 impl Marker<'_> {
@@ -28,7 +28,7 @@ impl Marker<'_> {
         match version.key_name.as_str().cmp(self.name) {
             std::cmp::Ordering::Greater => true,
             std::cmp::Ordering::Equal => {
-                self.place.is_some_and(|place| versions::place(version) < place)
+                self.position.is_some_and(|position| versions::position(version) < position)
             }
             std::cmp::Ordering::Less => self.name.is_empty(),
         }
@@ -56,19 +56,19 @@ pub(crate) fn read(
     let count = request.count.unwrap_or(u32::MAX) as usize;
     let count = count.min(caller.rules.list_rows_max);
     let name = request.key_marker.as_deref().unwrap_or_default();
-    let place = match request.version_marker.as_deref().filter(|id| !id.is_empty()) {
-        Some(id) => Some(versions::place_of(ns, &bucket, name, id)?),
+    let position = match request.version_marker.as_deref().filter(|id| !id.is_empty()) {
+        Some(id) => Some(versions::position_of(ns, &bucket, name, id)?),
         None => None,
     };
-    let marker = Marker { name, place };
+    let marker = Marker { name, position };
     let (prefix, delimiter) = (request.prefix(), delimiter.unwrap_or_default());
     let name_bytes = bucket.flat_row(name).len();
-    let suffix_of = |place| versions::row_at(&bucket, name, place).split_off(name_bytes);
+    let suffix_of = |position| versions::row_at(&bucket, name, position).split_off(name_bytes);
     let scan =
         |slot, suffix_bytes| GroupedScan { bucket: &bucket, slot, suffix_bytes, prefix, delimiter };
     let newest = rows(ns, &tables::KEY, (&scan(tables::KEY.slot, 0), &[]), &marker, count)?;
     // Without a place, the listing begins behind all rows of the name.
-    let from = place.map_or_else(|| vec![1], suffix_of);
+    let from = position.map_or_else(|| vec![1], suffix_of);
     let scan = scan(tables::VERSION.slot, suffix_of(0).len());
     let mut older = rows(ns, &tables::VERSION, (&scan, &from), &marker, count)?;
     add_null(ns, &bucket, &mut older, &marker)?;
@@ -82,7 +82,7 @@ pub(crate) fn read(
         found.retain(|version| version.key_name <= end);
     }
     found.sort_by(|a, b| {
-        let order = |version: &KeyInfo| Reverse(versions::place(version));
+        let order = |version: &KeyInfo| Reverse(versions::position(version));
         a.key_name.cmp(&b.key_name).then_with(|| order(a).cmp(&order(b)))
     });
     found.dedup_by(|a, b| {
@@ -135,12 +135,12 @@ fn add_null(
     marker: &Marker<'_>,
 ) -> Result<(), Failure> {
     let Some(last) = rows.versions.last().filter(|_| rows.is_cut) else { return Ok(()) };
-    let (name, place) = (last.key_name.clone(), versions::place(last));
+    let (name, position) = (last.key_name.clone(), versions::position(last));
     let Some(null) = versions::older(ns, bucket, &name, om_proto::s3::NULL_VERSION)? else {
         return Ok(());
     };
     if versions::id(last) != versions::id(&null)
-        && versions::place(&null) > place
+        && versions::position(&null) > position
         && marker.is_before(&null)
     {
         let at = rows.versions.len() - 1;

@@ -4,7 +4,7 @@ use om_proto::fields::{lookup_key_response, om_response};
 use om_proto::{KeyArgs, KeyInfo, LookupKeyRequest, LookupKeyResponse, OmResponse};
 use prost::Message;
 
-use super::stored::{Place, StoredKey};
+use super::stored::{ReplyField, StoredKey};
 use crate::command::Read;
 use crate::error::Failure;
 use crate::implicit_directories;
@@ -13,8 +13,8 @@ use crate::namespace::Namespace;
 use crate::versions::{self, Versioning};
 
 /// `OMResponse.lookupKeyResponse.keyInfo`.
-const PLACE: Place =
-    Place { response: om_response::LOOKUP_KEY_RESPONSE, key: lookup_key_response::KEY_INFO };
+const REPLY_FIELD: ReplyField =
+    ReplyField { response: om_response::LOOKUP_KEY_RESPONSE, key: lookup_key_response::KEY_INFO };
 
 pub(crate) fn read(
     request: &LookupKeyRequest,
@@ -23,7 +23,7 @@ pub(crate) fn read(
     is_old: bool,
 ) -> Result<Read, Failure> {
     let mut response = LookupKeyResponse::default();
-    if !is_old && let Some(found) = stored(&request.key_args, ns, PLACE, reply, &response)? {
+    if !is_old && let Some(found) = stored(&request.key_args, ns, REPLY_FIELD, reply, &response)? {
         return Ok(Read::Stored(found));
     }
     response.key_info = Some(find(&request.key_args, ns)?);
@@ -35,13 +35,13 @@ pub(crate) fn read(
 pub(crate) fn stored(
     args: &KeyArgs,
     ns: &Namespace<'_>,
-    place: Place,
+    reply_field: ReplyField,
     reply: &OmResponse,
     response: &impl Message,
 ) -> Result<Option<Box<StoredKey>>, Failure> {
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
     let name = bucket.key_name(&args.key_name);
-    StoredKey::find(args, (ns, &bucket, &name), true, place, reply, response)
+    StoredKey::find(args, (ns, &bucket, &name), true, reply_field, reply, response)
 }
 
 /// Pipelines unless the caller only wants to know about the key.

@@ -70,37 +70,37 @@ impl Write for RecoverLeaseRequest {
 }
 
 fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Failure> {
-    let refused = |status, message: String| OmError::new(status, message);
+    let rejected = |status, message: String| OmError::new(status, message);
     let walk = bucket.walk(ns, name, false)?;
     if !walk.missing.is_empty() {
         let message = format!("Cannot recover file : {name} as parent directory doesn't exist");
-        return Err(refused(Status::DirectoryNotFound, message).into());
+        return Err(rejected(Status::DirectoryNotFound, message).into());
     }
     let visible = match walk.leaf {
         Leaf::File(visible) => visible,
         Leaf::Folder(_) => {
             let what = "as there is already directory in the given path";
             let message = format!("Can not create file: {name} {what}");
-            return Err(refused(Status::NotAFile, message).into());
+            return Err(rejected(Status::NotAFile, message).into());
         }
         Leaf::Free | Leaf::BelowFile(_) => {
             let message = format!("Key:{name} not found in keyTable.");
-            return Err(refused(Status::KeyNotFound, message).into());
+            return Err(rejected(Status::KeyNotFound, message).into());
         }
     };
     let Some(writer) = key::hsync_client(&visible) else {
         let message = format!("Key: {name} is already closed");
-        return Err(refused(Status::KeyAlreadyClosed, message).into());
+        return Err(rejected(Status::KeyAlreadyClosed, message).into());
     };
     let open_row = tables::with_id(&bucket.row_of(&visible), writer);
     let Some(open) = ns.get(bucket.layout.open_keys(), &open_row)? else {
         let row = String::from_utf8_lossy(&open_row);
         let message = format!("Open Key {row} not found in openKeyTable");
-        return Err(refused(Status::KeyNotFound, message).into());
+        return Err(rejected(Status::KeyNotFound, message).into());
     };
     if key::metadata(&open, mark::DELETED).is_some() {
         let message = format!("Open Key {name} is already deleted");
-        return Err(refused(Status::KeyNotFound, message).into());
+        return Err(rejected(Status::KeyNotFound, message).into());
     }
     Ok(OpenFile { visible, open, open_row })
 }

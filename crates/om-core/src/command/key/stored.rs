@@ -23,7 +23,7 @@ use crate::namespace::Namespace;
 
 /// Where the key goes in a reply: the field of `OMResponse`, and the field in that.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct ReplyField {
     /// In `OMResponse`.
     pub response: u32,
     /// In the response.
@@ -33,7 +33,7 @@ pub(crate) struct Place {
 /// An answer about one file, without pipelines.
 #[derive(Debug)]
 pub(crate) struct StoredKey {
-    place: Place,
+    reply_field: ReplyField,
     /// The reply without the response, encoded.
     reply: Vec<u8>,
     /// The rest of the response, encoded.
@@ -55,7 +55,7 @@ impl StoredKey {
         args: &KeyArgs,
         (ns, bucket, name): (&Namespace<'_>, &Bucket, &str),
         as_file: bool,
-        place: Place,
+        reply_field: ReplyField,
         reply: &OmResponse,
         response: &impl Message,
     ) -> Result<Option<Box<Self>>, Failure> {
@@ -74,7 +74,7 @@ impl StoredKey {
             return Ok(None);
         }
         Ok(Some(Box::new(Self {
-            place,
+            reply_field,
             reply: reply.encode_to_vec(),
             response: response.encode_to_vec(),
             name: name.to_owned(),
@@ -98,11 +98,11 @@ impl Unlocated for StoredKey {
             encode_varint(1, &mut key);
         }
         let mut response = Vec::with_capacity(self.response.len() + key.len() + 8);
-        put_bytes(&mut response, self.place.key, &key);
+        put_bytes(&mut response, self.reply_field.key, &key);
         response.extend_from_slice(&self.response);
         let mut encoded = Vec::with_capacity(self.reply.len() + response.len() + 8);
         encoded.extend_from_slice(&self.reply);
-        put_bytes(&mut encoded, self.place.response, &response);
+        put_bytes(&mut encoded, self.reply_field.response, &response);
         Ok(encoded.into())
     }
 }

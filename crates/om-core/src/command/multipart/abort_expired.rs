@@ -21,7 +21,7 @@ impl Write for MultipartUploadsExpiredAbortRequest {
             let mut bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
                 Ok(bucket) => bucket,
                 // Deleted since the plan was made: nothing is left to abort.
-                Err(Failure::Refused(_)) => continue,
+                Err(Failure::Rejected(_)) => continue,
                 Err(failure) => return Err(failure),
             };
             let front = String::from_utf8_lossy(&bucket.flat_row("")).into_owned();

@@ -13,7 +13,7 @@ use crate::key;
 use crate::namespace::Namespace;
 use crate::parts;
 use crate::quota::{self, Amount};
-use crate::reclaim::{self, DeletedRow, Unwanted};
+use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::tables;
 
 impl Write for MultipartCommitUploadPartRequest {
@@ -57,7 +57,7 @@ impl Write for MultipartCommitUploadPartRequest {
             if !key::is_empty(&part) {
                 super::give_up(tx.ns, &bucket, &name, &upload_id, part, tx.at)?;
             }
-            command::refuse(tx.reply, super::no_such_upload(&upload_id));
+            command::set_error(tx.reply, super::no_such_upload(&upload_id));
             return Ok(());
         };
         let replaced = parts::find(tx.ns, &row, &upload, number)?.map(|part| part.part_key_info);
@@ -72,7 +72,7 @@ impl Write for MultipartCommitUploadPartRequest {
         }
         if let Some(pseudo) = commit::pseudo_key(unused, &part) {
             let row = DeletedRow::new(&bucket, &name, tx.at.object_id(0));
-            reclaim::retire(tx.ns, &row, vec![pseudo], Unwanted::SupersededBy(&part), tx.at)?;
+            reclaim::retire(tx.ns, &row, vec![pseudo], ReclaimReason::SupersededBy(&part), tx.at)?;
         }
         let part_name = part_name(&bucket.flat_row(&name), &upload_id, number);
         let e_tag = super::etag(&part).map(str::to_owned);

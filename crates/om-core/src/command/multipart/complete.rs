@@ -40,7 +40,7 @@ impl Write for MultipartUploadCompleteRequest {
         let mut args = self.key_args;
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = walk(tx, &mut bucket, &args)?;
-        let failure = Refusal { args: &args.clone() };
+        let failure = ErrorBuilder { args: &args.clone() };
         let upload_id = args.multipart_upload_id.clone().unwrap_or_default();
         let upload_row = super::row_of(&bucket, &args.key_name, &upload_id);
         let Some(mut upload) = tx.ns.get(&tables::MULTIPART_INFO, &upload_row)? else {
@@ -295,11 +295,11 @@ fn md5_of(etag: &str) -> Option<[u8; 16]> {
 }
 
 /// Words refusals as the genuine OM does.
-struct Refusal<'a> {
+struct ErrorBuilder<'a> {
     args: &'a KeyArgs,
 }
 
-impl Refusal<'_> {
+impl ErrorBuilder<'_> {
     fn of(&self, status: Status, why: &str) -> OmError {
         let KeyArgs { volume_name, bucket_name, key_name, .. } = self.args;
         OmError::new(

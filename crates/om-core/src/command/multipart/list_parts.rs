@@ -43,8 +43,8 @@ pub(crate) fn read(
     // Asked for none, the genuine server looks at no part, and so not at the marker.
     let unseen = if max == 0 { &upload.part_key_info_list[..] } else { &[] };
     let is_truncated = page.len() < later.len() || !unseen.is_empty();
-    let tells_all = request.tell_all == Some(true);
-    let parts_list = page.iter().map(|part| info(part, tells_all)).collect();
+    let returns_all = request.tell_all == Some(true);
+    let parts_list = page.iter().map(|part| info(part, returns_all)).collect();
     let next = page.last().filter(|_| is_truncated).map_or(0, |part| part.part_number);
     let mut response = MultipartUploadListPartsResponse {
         next_part_number_marker: Some(next),
@@ -52,7 +52,7 @@ pub(crate) fn read(
         parts_list,
         ..MultipartUploadListPartsResponse::default()
     };
-    if tells_all {
+    if returns_all {
         let open = super::open_key(ns, &bucket, &name, &request.upload_id)?;
         response.upload_properties = open.metadata;
         response.owner = open.owner_name;

@@ -27,7 +27,7 @@ pub fn passes_when_prepared(kind: Type) -> bool {
 }
 
 /// The refusal of all other writes.
-pub fn refusal_when_prepared(kind: Type) -> OmError {
+pub fn error_when_prepared(kind: Type) -> OmError {
     let name = kind.as_str_name();
     let message = format!("Cannot apply write request {name} when OM is in prepare mode.");
     OmError::new(Status::NotSupportedOperationWhenPrepared, message)

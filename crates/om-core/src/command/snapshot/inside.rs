@@ -84,7 +84,7 @@ pub fn enter(
     crate::rights::check_not_denied(outer, &home, ns, caller)?;
     let real = ns.resolve(&home, bucket)?;
     let opened = match Snapshot::open(ns, &real, snapshot) {
-        Err(Failure::Refused(_))
+        Err(Failure::Rejected(_))
             if status::find(ns, &real, DIRECTORY)?
                 .is_some_and(|(_, is_directory)| is_directory) =>
         {

@@ -49,7 +49,7 @@ pub(in crate::command) fn prepare(
         match rights::check_links(&request, ns, caller)
             .and_then(|()| rights::check(&request, ns, caller))
         {
-            Err(Failure::Refused(error)) if error.status != Status::PermissionDenied => {}
+            Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => {}
             checked => checked?,
         }
     }

@@ -142,8 +142,8 @@ fn a_prefix_has_acls_of_its_own_and_hands_default_ones_down() {
     let default =
         OzoneAclInfo { acl_scope: OzoneAclScope::Default.into(), ..rights::of_user("alice") };
     let path = "/vol/buck/p/";
-    let refused = om.refused(add(ObjectType::Prefix, "/vol/buck/p", default.clone()));
-    assert_eq!(refused.0, Status::InvalidPathInAclRequest);
+    let rejected = om.rejected(add(ObjectType::Prefix, "/vol/buck/p", default.clone()));
+    assert_eq!(rejected.0, Status::InvalidPathInAclRequest);
     om.ok(add(ObjectType::Prefix, path, default.clone()));
     assert_eq!(acls(&om, ObjectType::Prefix, path), std::slice::from_ref(&default));
     assert_eq!(om.rows(&tables::PREFIX), [path]);
@@ -159,7 +159,7 @@ fn a_prefix_has_acls_of_its_own_and_hands_default_ones_down() {
 }
 
 #[test]
-fn who_may_not_is_refused_where_acls_are_enforced_and_only_there() {
+fn who_may_not_is_rejected_where_acls_are_enforced_and_only_there() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     om.put("key", 5);
     let mut request = create_key("new", 0);
@@ -209,11 +209,11 @@ fn a_secret_is_given_out_once_and_only_to_its_owner_or_an_administrator() {
         })),
         ..kind(Type::GetS3Secret)
     };
-    assert_eq!(om.refused(get("root", false)).0, Status::AccessIdNotFound);
+    assert_eq!(om.rejected(get("root", false)).0, Status::AccessIdNotFound);
     let secret = om.ok(get("root", true)).get_s3_secret_response.unwrap().s3_secret;
     assert_eq!(secret.aws_secret.len(), 64);
-    assert_eq!(om.refused(get("root", true)).0, Status::S3SecretAlreadyExists);
-    assert_eq!(om.refused(get("alice", true)).0, Status::UserMismatch);
+    assert_eq!(om.rejected(get("root", true)).0, Status::S3SecretAlreadyExists);
+    assert_eq!(om.rejected(get("alice", true)).0, Status::UserMismatch);
     om.rules.s3_admins.users.push(USER.to_owned());
     om.ok(get("alice", true));
     let revoke = OmRequest {
@@ -254,18 +254,18 @@ fn an_acl_that_a_java_ozone_manager_could_not_read_is_malformed_and_others_are_s
         let fault = crate::command::acl::malformed(&mut request);
         (fault, request.create_key_request.unwrap().key_args.acls.remove(0))
     };
-    let nobody = rights::of_user("");
-    assert_eq!(malformed(nobody).0, Some("user name is required".to_owned()));
-    let everybody = |name: &str, rights: &'static [u8]| OzoneAclInfo {
+    let anonymous = rights::of_user("");
+    assert_eq!(malformed(anonymous).0, Some("user name is required".to_owned()));
+    let acl_for = |name: &str, rights: &'static [u8]| OzoneAclInfo {
         r#type: OzoneAclType::World.into(),
         name: name.into(),
         rights: rights.into(),
         acl_scope: OzoneAclScope::Access.into(),
     };
     let message = "Expected name WORLD, but was: bob";
-    assert_eq!(malformed(everybody("bob", &[1])).0, Some(message.to_owned()));
+    assert_eq!(malformed(acl_for("bob", &[1])).0, Some(message.to_owned()));
     let many = "Expected at most 4 bytes but got 5";
-    assert_eq!(malformed(everybody("", &[1, 0, 0, 0, 0])).0, Some(many.to_owned()));
+    assert_eq!(malformed(acl_for("", &[1, 0, 0, 0, 0])).0, Some(many.to_owned()));
     for (sent, stored) in [
         (&[][..], &[0][..]),
         (&[1], &[1]),
@@ -273,7 +273,7 @@ fn an_acl_that_a_java_ozone_manager_could_not_read_is_malformed_and_others_are_s
         (&[0, 1], &[0, 1]),
         (&[1, 1, 0], &[1, 1]),
     ] {
-        assert_eq!(malformed(everybody("", sent)), (None, everybody("WORLD", stored)));
+        assert_eq!(malformed(acl_for("", sent)), (None, acl_for("WORLD", stored)));
     }
 }
 

@@ -67,22 +67,22 @@ fn a_file_has_one_writer_at_a_time() {
     let mut om = Om::with_hsync(TREE);
     om.put("log", 10);
     let close = om.begin_append("log", 5);
-    assert_eq!(om.refused(append("log")).0, Status::KeyUnderLeaseSoftLimitPeriod);
+    assert_eq!(om.rejected(append("log")).0, Status::KeyUnderLeaseSoftLimitPeriod);
     om.ok(recover("log", true));
-    assert_eq!(om.refused(close).0, Status::KeyUnderLeaseRecovery);
+    assert_eq!(om.rejected(close).0, Status::KeyUnderLeaseRecovery);
 }
 
 #[test]
 fn an_append_that_cannot_work_says_why() {
     let mut om = Om::with_hsync(TREE);
     om.put("d/log", 10);
-    assert_eq!(om.refused(append("d/none")).0, Status::FileNotFound);
-    assert_eq!(om.refused(append("d")).0, Status::NotAFile);
+    assert_eq!(om.rejected(append("d/none")).0, Status::FileNotFound);
+    assert_eq!(om.rejected(append("d")).0, Status::NotAFile);
     om.rules.hsync = false;
-    assert!(om.refused(append("d/log")).1.contains("ozone.fs.hsync.enabled"));
+    assert!(om.rejected(append("d/log")).1.contains("ozone.fs.hsync.enabled"));
     let mut flat = Om::with_hsync(BucketLayoutProto::Legacy);
     flat.put("log", 10);
-    assert!(flat.refused(append("log")).1.contains("FILE_SYSTEM_OPTIMIZED"));
+    assert!(flat.rejected(append("log")).1.contains("FILE_SYSTEM_OPTIMIZED"));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn of_two_exclusive_writers_the_first_to_sync_wins_and_can_close() {
         *om.ok(request).create_key_response.unwrap()
     });
     om.ok(hsync("lock", &first, 3, None));
-    assert_eq!(om.refused(hsync("lock", &second, 3, None)).0, Status::AtomicWriteConflict);
+    assert_eq!(om.rejected(hsync("lock", &second, 3, None)).0, Status::AtomicWriteConflict);
     om.ok(commit_key("lock", &first, 9));
     assert_eq!(om.file("lock").unwrap().data_size, 9);
 }
@@ -123,8 +123,8 @@ fn a_move_replaces_a_file_only_on_request_and_frees_it() {
     for layout in [TREE, BucketLayoutProto::Legacy] {
         let mut om = Om::with_hsync(layout);
         let (new, old) = (om.put("new", 10), om.put("old", 7));
-        assert_eq!(om.refused(move_to("new", "old", false)).0, Status::KeyAlreadyExists);
-        assert_eq!(om.refused(move_to("new", "new", true)).0, Status::KeyAlreadyExists);
+        assert_eq!(om.rejected(move_to("new", "old", false)).0, Status::KeyAlreadyExists);
+        assert_eq!(om.rejected(move_to("new", "new", true)).0, Status::KeyAlreadyExists);
         om.ok(move_to("new", "old", true));
         assert_eq!((om.file("new"), local_ids(&om.file("old").unwrap())), (None, local_ids(&new)));
         assert_eq!(Vec::from_iter(om.deleted_blocks()), local_ids(&old));
@@ -140,9 +140,9 @@ fn a_move_that_fails_keeps_its_target() {
     }
     om.ok(delete_key("empty/file", false));
     om.begin_append("open", 5);
-    assert_eq!(om.refused(move_to("open", "target", true)).0, Status::RenameOpenFile);
-    assert_eq!(om.refused(move_to("source", "target", true)).0, Status::KeyRenameError);
-    assert_eq!(om.refused(move_to("source", "full", true)).0, Status::DirectoryNotEmpty);
+    assert_eq!(om.rejected(move_to("open", "target", true)).0, Status::RenameOpenFile);
+    assert_eq!(om.rejected(move_to("source", "target", true)).0, Status::KeyRenameError);
+    assert_eq!(om.rejected(move_to("source", "full", true)).0, Status::DirectoryNotEmpty);
     assert!(om.file("target").is_some() && om.file("full/file").is_some());
     om.ok(move_to("source", "empty", true));
     assert!(om.file("empty/file").is_some() && om.file("source/file").is_none());

@@ -49,13 +49,13 @@ fn set_quota(bytes: Option<i64>, names: Option<i64>) -> OmRequest {
 fn a_bucket_needs_its_volume_and_a_name_of_its_own() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     let again = create_bucket("vol", "buck", BucketLayoutProto::ObjectStore);
-    let refused = om.refused(again);
-    assert_eq!(refused, (Status::BucketAlreadyExists, "Bucket already exist".into()));
-    let refused = om.refused(create_bucket("nope", "buck", BucketLayoutProto::ObjectStore));
-    assert_eq!(refused, (Status::VolumeNotFound, "Volume doesn't exist".into()));
-    let refused = om.refused(create_bucket("vol", "B_X", BucketLayoutProto::ObjectStore));
+    let rejected = om.rejected(again);
+    assert_eq!(rejected, (Status::BucketAlreadyExists, "Bucket already exist".into()));
+    let rejected = om.rejected(create_bucket("nope", "buck", BucketLayoutProto::ObjectStore));
+    assert_eq!(rejected, (Status::VolumeNotFound, "Volume doesn't exist".into()));
+    let rejected = om.rejected(create_bucket("vol", "B_X", BucketLayoutProto::ObjectStore));
     let message = "bucket name does not support uppercase characters";
-    assert_eq!(refused, (Status::InvalidBucketName, message.into()));
+    assert_eq!(rejected, (Status::InvalidBucketName, message.into()));
     let volume = om.row(&tables::VOLUME, "/vol").unwrap();
     assert_eq!(volume.used_namespace, Some(1));
 }
@@ -75,12 +75,12 @@ fn a_bucket_with_keys_stays() {
     for layout in [BucketLayoutProto::ObjectStore, BucketLayoutProto::FileSystemOptimized] {
         let mut om = Om::with_bucket(layout);
         om.put("key", 5);
-        let refused = om.refused(delete_bucket("buck"));
-        assert_eq!(refused, (Status::BucketNotEmpty, "Bucket is not empty".into()));
+        let rejected = om.rejected(delete_bucket("buck"));
+        assert_eq!(rejected, (Status::BucketNotEmpty, "Bucket is not empty".into()));
         om.ok(delete_key("key", false));
         om.ok(delete_bucket("buck"));
-        let refused = om.refused(delete_bucket("buck"));
-        assert_eq!(refused, (Status::BucketNotFound, "Bucket not found".into()));
+        let rejected = om.rejected(delete_bucket("buck"));
+        assert_eq!(rejected, (Status::BucketNotFound, "Bucket not found".into()));
     }
 }
 
@@ -88,8 +88,8 @@ fn a_bucket_with_keys_stays() {
 fn a_bucket_goes_before_the_rest_of_its_deleted_folders_does() {
     let mut om = Om::with_bucket(BucketLayoutProto::FileSystemOptimized);
     om.put("dir/inner/key", 5);
-    let refused = om.refused(delete_bucket("buck"));
-    assert_eq!(refused, (Status::BucketNotEmpty, "Bucket is not empty".into()));
+    let rejected = om.rejected(delete_bucket("buck"));
+    assert_eq!(rejected, (Status::BucketNotEmpty, "Bucket is not empty".into()));
     om.ok(delete_key("dir", true));
     om.ok(delete_bucket("buck"));
 }
@@ -124,22 +124,22 @@ fn loops_of_links_are_detected_and_dangling_links_show_themselves() {
     om.ok(link("two", "one"));
     let mut request = create_key("key", 0);
     request.create_key_request.as_mut().unwrap().key_args.bucket_name = "one".into();
-    assert_eq!(om.refused(request).0, Status::DetectedLoopInBucketLinks);
+    assert_eq!(om.rejected(request).0, Status::DetectedLoopInBucketLinks);
 }
 
 #[test]
-fn half_a_link_is_refused() {
+fn half_a_link_is_rejected() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     let mut request = link("one", "buck");
     request.create_bucket_request.as_mut().unwrap().bucket_info.source_volume = None;
-    assert_eq!(om.refused(request).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(request).0, Status::InvalidRequest);
 }
 
 #[test]
 fn quotas_are_kept_on_bytes_and_on_names() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     om.ok(set_quota(Some(1 << 20), Some(1)));
-    let (status, message) = om.refused(create_key("big", 400_000));
+    let (status, message) = om.rejected(create_key("big", 400_000));
     assert_eq!(status, Status::QuotaExceeded);
     assert_eq!(
         message,
@@ -147,7 +147,7 @@ fn quotas_are_kept_on_bytes_and_on_names() {
          consumed: 1200000 Bytes."
     );
     om.put("empty", 0);
-    let (status, message) = om.refused(create_key("second", 0));
+    let (status, message) = om.rejected(create_key("second", 0));
     assert_eq!(status, Status::QuotaExceeded);
     assert_eq!(
         message,
@@ -156,9 +156,9 @@ fn quotas_are_kept_on_bytes_and_on_names() {
     );
     om.ok(set_quota(Some(-1), Some(-1)));
     om.put("second", 10);
-    let refused = om.refused(set_quota(Some(29), None));
+    let rejected = om.rejected(set_quota(Some(29), None));
     let message = "Cannot update bucket quota. Requested spaceQuota less than used spaceQuota.";
-    assert_eq!(refused, (Status::QuotaError, message.into()));
+    assert_eq!(rejected, (Status::QuotaError, message.into()));
     om.ok(set_quota(Some(30), None));
 }
 
@@ -174,21 +174,21 @@ fn a_quota_below_one_block_takes_what_fits_into_it() {
         om.ok(delete_key("three", false));
         om.put("other", 3_000_000);
         om.ok(rename_key("other", "three"));
-        assert_eq!(om.refused(create_key("more", 400_000)).0, Status::QuotaExceeded);
+        assert_eq!(om.rejected(create_key("more", 400_000)).0, Status::QuotaExceeded);
         om.put("more", 300_000);
         assert_eq!(om.bucket().used_bytes, Some(9_900_000));
     }
 }
 
 #[test]
-fn a_key_is_written_anew_where_the_quota_of_names_is_used_up() {
+fn a_key_is_rewritten_where_the_quota_of_names_is_used_up() {
     for layout in LAYOUTS {
         let mut om = Om::with_bucket(layout);
         om.ok(set_quota(None, Some(1)));
         for size in [5, 6, 0, 7, 8] {
             om.put("one", size);
         }
-        assert_eq!(om.refused(create_key("two", 1)).0, Status::QuotaExceeded);
+        assert_eq!(om.rejected(create_key("two", 1)).0, Status::QuotaExceeded);
         om.ok(delete_key("one", false));
         om.put("two", 1);
     }
@@ -223,8 +223,8 @@ fn writers_who_began_together_do_not_exceed_a_quota() {
     let trouble = ExcludeListProto { container_ids: vec![7], ..Default::default() };
     assert_eq!(allocate(&mut om, Some(trouble)).status(), Status::Ok, "it was left half empty");
     let blocks = |length| vec![KeyLocation { length, ..block.clone() }];
-    let refused = om.refused(commit("d", open.id(), 4, blocks(4)));
-    assert!(refused.1.ends_with("quotaInBytes: 100 Bytes but diskspace consumed: 102 Bytes."));
+    let rejected = om.rejected(commit("d", open.id(), 4, blocks(4)));
+    assert!(rejected.1.ends_with("quotaInBytes: 100 Bytes but diskspace consumed: 102 Bytes."));
     om.ok(commit("d", open.id(), 3, blocks(3)));
 }
 
@@ -235,7 +235,7 @@ fn what_a_snapshot_may_hold_counts_after_it_was_deleted() {
     om.put("key", 20);
     om.ok(super::snapshots::cluster::create_snapshot("monday"));
     om.ok(delete_key("key", false));
-    assert_eq!(om.refused(create_key("next", 20)).0, Status::QuotaExceeded);
+    assert_eq!(om.rejected(create_key("next", 20)).0, Status::QuotaExceeded);
     om.put("next", 10);
 }
 

@@ -148,17 +148,17 @@ fn a_job_is_rejected_with_its_cause_and_no_client_can_log_a_step() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     for (kind, text) in [("EC", "xor-3-2-1024k"), ("EC", "rs-2-1-1024k"), ("STAND_ALONE", "ONE")] {
         let request = job_request(ReplicationConfig::parse(kind, text).unwrap(), "");
-        assert_eq!(om.refused(request).0, Status::InvalidRequest, "{text}");
+        assert_eq!(om.rejected(request).0, Status::InvalidRequest, "{text}");
     }
-    assert_eq!(om.refused(set_bucket(&[(PROPERTY, "{")])).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(set_bucket(&[(PROPERTY, "{")])).0, Status::InvalidRequest);
     let job = om.start_job(rs_3_2(), "");
     assert!(om.start_job(rs_3_2(), "").started > job.started);
     let step = Step::report(&job, None, None, None).into_request();
-    assert_eq!(om.refused(step).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(step).0, Status::InvalidRequest);
     om.ok(set_bucket(&[(PROPERTY, "")]));
     assert_eq!(conversion::work(&om.ns()).unwrap(), []);
     om.rules.agreed.level = FeatureLevel::BASE;
-    assert!(om.refused(job_request(rs_3_2(), "")).1.contains("older version"));
+    assert!(om.rejected(job_request(rs_3_2(), "")).1.contains("older version"));
 }
 
 #[test]

@@ -303,5 +303,5 @@ fn the_limit_on_buckets_counts_them_where_the_estimate_is_too_high() {
     om.rules.buckets_max = 2;
     om.ok(create_bucket("vol", "second", BucketLayoutProto::ObjectStore));
     let third = create_bucket("vol", "third", BucketLayoutProto::ObjectStore);
-    assert_eq!(om.refused(third).0, Status::TooManyBuckets);
+    assert_eq!(om.rejected(third).0, Status::TooManyBuckets);
 }

@@ -116,7 +116,7 @@ fn who_comes_by_a_link_gets_what_its_target_asks_for() {
     let mut request = link("other", "buck");
     let info = &mut request.create_bucket_request.as_mut().unwrap().bucket_info;
     info.beinfo = Some(cipher("key1"));
-    let (status, message) = om.refused(request);
+    let (status, message) = om.rejected(request);
     assert_eq!(status, Status::InvalidRequest);
     assert_eq!(message, "Encryption cannot be set for bucket links");
 }
@@ -137,7 +137,7 @@ fn all_parts_of_an_upload_share_its_data_key_and_so_does_the_key() {
         assert_eq!(done.file_encryption_info, Some(shared));
         let numbers = done.key_location_list[0].key_locations.iter().map(|block| block.part_number);
         assert!(numbers.eq([Some(1), Some(2)]), "readers must know where parts begin");
-        let (status, _) = om.refused(multipart::open_part("a/b", "none", 1, 10));
+        let (status, _) = om.rejected(multipart::open_part("a/b", "none", 1, 10));
         assert_eq!(status, Status::NoSuchMultipartUploadError);
     }
 }
@@ -166,13 +166,13 @@ fn a_bucket_can_be_encrypted_later_and_what_was_there_stays_as_it_is() {
 }
 
 #[test]
-fn without_a_key_provider_any_more_nobody_writes_plain_keys() {
+fn no_plain_keys_are_written_after_the_key_provider_is_removed() {
     let mut om = Om::with_encrypted_bucket(ObjectStore);
     om.rules.key_provider = false;
-    let (status, message) = om.refused(create_key("plain", 1));
+    let (status, message) = om.rejected(create_key("plain", 1));
     assert_eq!(status, Status::InvalidRequest);
     assert_eq!(message, "Attempting to create unencrypted file plain in encrypted bucket buck");
-    let (status, message) = om.refused(encrypted_bucket("other", ObjectStore));
+    let (status, message) = om.rejected(encrypted_bucket("other", ObjectStore));
     assert_eq!(status, Status::InvalidKmsProvider);
     let text = "Invalid KMS provider, check configuration hadoop.security.key.provider.path";
     assert_eq!(message, text);

@@ -83,10 +83,10 @@ fn folders_and_files_do_not_share_a_name() {
     om.ok(create_directory("dir/sub"));
     let again = om.write(create_directory("dir"));
     assert_eq!((again.status(), again.success), (Status::DirectoryAlreadyExists, Some(true)));
-    assert_eq!(om.refused(create_key("dir", 0)).0, Status::NotAFile);
+    assert_eq!(om.rejected(create_key("dir", 0)).0, Status::NotAFile);
     om.put("file", 0);
-    assert_eq!(om.refused(create_key("file/x", 0)).0, Status::NotAFile);
-    let (status, message) = om.refused(create_directory("file/x"));
+    assert_eq!(om.rejected(create_key("file/x", 0)).0, Status::NotAFile);
+    let (status, message) = om.rejected(create_directory("file/x"));
     assert_eq!(status, Status::FileAlreadyExists);
     assert_eq!(
         message,
@@ -106,23 +106,23 @@ fn create_file_minds_overwrite_and_missing_parents() {
         BucketLayoutProto::ObjectStore,
     ] {
         let mut om = Om::with_bucket(layout);
-        let refused = om.refused(create_file("a/file", false, false));
-        assert_eq!(refused.0, Status::DirectoryNotFound);
+        let rejected = om.rejected(create_file("a/file", false, false));
+        assert_eq!(rejected.0, Status::DirectoryNotFound);
         let open = om.ok(create_file("a/file", true, false)).create_file_response.unwrap();
         let blocks = &open.key_info.as_ref().unwrap().key_location_list[0].key_locations;
         assert_eq!(blocks.len(), 1);
         om.ok(commit("a/file", open.id(), 3, vec![KeyLocation { length: 3, ..blocks[0].clone() }]));
-        let refused = om.refused(create_file("a/file", true, false));
-        assert_eq!(refused, (Status::FileAlreadyExists, "File a/file already exists".into()));
+        let rejected = om.rejected(create_file("a/file", true, false));
+        assert_eq!(rejected, (Status::FileAlreadyExists, "File a/file already exists".into()));
         om.ok(create_file("a/file", true, true));
-        assert_eq!(om.refused(create_file("a", true, true)).0, Status::NotAFile, "{layout:?}");
+        assert_eq!(om.rejected(create_file("a", true, true)).0, Status::NotAFile, "{layout:?}");
         assert!(status(&om, "a").unwrap().1);
         assert_eq!(status(&om, "a/file").unwrap(), ("a/file".into(), false));
     }
 }
 
 #[test]
-fn a_status_tells_files_folders_and_the_root_apart() {
+fn a_status_distinguishes_files_directories_and_the_root() {
     let mut om = fso();
     om.ok(create_directory("dir"));
     assert_eq!(status(&om, "").unwrap(), (String::new(), true));
@@ -167,15 +167,15 @@ fn a_folder_is_renamed_in_one_step_with_all_in_it() {
     assert_eq!(om.info("dir/sub/file").status(), Status::KeyNotFound);
     om.ok(rename_key("moved", "target"));
     assert_eq!(om.info("target/moved/file").status(), Status::Ok);
-    let refused = om.refused(rename_key("target", "target/moved/x"));
+    let rejected = om.rejected(rename_key("target", "target/moved/x"));
     let message = "Cannot rename a directory to its own subdirectory";
-    assert_eq!(refused, (Status::KeyRenameError, message.into()));
-    let refused = om.refused(rename_key("target/moved/file", "nodir/f1"));
+    assert_eq!(rejected, (Status::KeyRenameError, message.into()));
+    let rejected = om.rejected(rename_key("target/moved/file", "nodir/f1"));
     let message = "Failed to get parent dir nodir/f1, nodir doesn't exist";
-    assert_eq!(refused, (Status::KeyRenameError, message.into()));
-    let refused = om.refused(rename_key("nope", "x"));
+    assert_eq!(rejected, (Status::KeyRenameError, message.into()));
+    let rejected = om.rejected(rename_key("nope", "x"));
     let message = "Unable to get file status: volume: vol bucket: buck key: nope";
-    assert_eq!(refused, (Status::KeyNotFound, message.into()));
+    assert_eq!(rejected, (Status::KeyNotFound, message.into()));
     om.ok(rename_key("target/moved/file", ""));
     assert_eq!(om.info("file").status(), Status::Ok);
 }
@@ -184,15 +184,15 @@ fn a_folder_is_renamed_in_one_step_with_all_in_it() {
 fn a_full_folder_goes_only_when_asked_to_with_all_in_it() {
     let mut om = fso();
     om.put("dir/file", 5);
-    let refused = om.refused(delete_key("dir", false));
-    assert_eq!(refused, (Status::DirectoryNotEmpty, "Directory is not empty. Key:dir".into()));
+    let rejected = om.rejected(delete_key("dir", false));
+    assert_eq!(rejected, (Status::DirectoryNotEmpty, "Directory is not empty. Key:dir".into()));
     om.ok(delete_key("dir", true));
     assert_eq!(om.info("dir/file").status(), Status::KeyNotFound);
     let trees = om.rows(&tables::DELETED_DIRECTORY);
     assert_eq!(trees.len(), 1);
-    let refused = om.refused(delete_key("dir", true));
+    let rejected = om.rejected(delete_key("dir", true));
     let message = "Unable to get file status: volume: vol bucket: buck key: dir";
-    assert_eq!(refused, (Status::KeyNotFound, message.into()));
+    assert_eq!(rejected, (Status::KeyNotFound, message.into()));
 
     let plan = deletion::TreeWalk::default().next(&om.ns(), 100).unwrap().unwrap();
     assert_eq!(plan.deleted_path[0].deleted_dir.as_deref(), Some(trees[0].as_str()));
@@ -323,7 +323,7 @@ fn a_file_whose_folder_went_away_cannot_be_committed() {
     let mut om = fso();
     let open = om.ok(create_key("dir/file", 0)).create_key_response.unwrap();
     om.ok(delete_key("dir", true));
-    assert_eq!(om.refused(commit_key("dir/file", &open, 0)).0, Status::DirectoryNotFound);
+    assert_eq!(om.rejected(commit_key("dir/file", &open, 0)).0, Status::DirectoryNotFound);
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn times_are_set_and_minus_one_keeps_them() {
         om.ok(set(-1));
         let key = om.info("dir/file").get_key_info_response.unwrap().key_info.unwrap();
         assert_eq!(key.modification_time, 5);
-        assert_eq!(om.refused(set(-2)).0, Status::InvalidRequest);
+        assert_eq!(om.rejected(set(-2)).0, Status::InvalidRequest);
     }
 }
 
@@ -431,7 +431,7 @@ fn where_a_file_and_a_folder_have_one_name_it_is_the_folder() {
             .and_then(|key| key.object_id)
     };
     assert_eq!(found(&om, "a"), Some(7));
-    assert_eq!(om.refused(commit("a", 1, 0, Vec::new())).0, Status::NotAFile);
+    assert_eq!(om.rejected(commit("a", 1, 0, Vec::new())).0, Status::NotAFile);
     om.ok(rename_key("a", "b"));
     assert_eq!((found(&om, "a"), found(&om, "b")), (file.object_id, Some(7)));
     om.ok(rename_key("b", "c"));
@@ -494,12 +494,12 @@ fn a_rewrite_of_what_is_a_folder_by_now_finds_no_key() {
     om.ok(create_directory("d"));
     let mut rewrite = create_key("d", 0);
     rewrite.create_key_request.as_mut().unwrap().key_args.expected_data_generation = Some(5);
-    assert_eq!(om.refused(rewrite).0, Status::KeyNotFound);
-    assert_eq!(om.refused(create_key("d", 0)).0, Status::NotAFile);
+    assert_eq!(om.rejected(rewrite).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(create_key("d", 0)).0, Status::NotAFile);
 }
 
 #[test]
-fn reads_tags_and_times_refuse_names_that_no_key_can_have() {
+fn reads_tags_and_times_reject_names_that_no_key_can_have() {
     let mut om = fso();
     let bad = (Status::InvalidKeyName, "Invalid KeyPath a/b:c".to_owned());
     let info = om.info("a/b:c");
@@ -509,10 +509,10 @@ fn reads_tags_and_times_refuse_names_that_no_key_can_have() {
         put_object_tagging_request: Some(Box::new(tags)),
         ..kind(Type::PutObjectTagging)
     };
-    assert_eq!(om.refused(tags), bad);
+    assert_eq!(om.rejected(tags), bad);
     let times = SetTimesRequest { key_args: args("a/b:c"), mtime: 1, atime: 1 };
     let times = OmRequest { set_times_request: Some(Box::new(times)), ..kind(Type::SetTimes) };
-    assert_eq!(om.refused(times), bad);
+    assert_eq!(om.rejected(times), bad);
     assert_eq!(om.info("/a//b").message.unwrap(), "Key:a/b not found");
 }
 

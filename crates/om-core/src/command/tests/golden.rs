@@ -38,7 +38,7 @@ fn same<V: Message + Default + PartialEq + std::fmt::Debug>(table: &Table<V>) {
 }
 
 #[test]
-fn rows_of_a_genuine_database_survive_decoding_and_encoding_byte_for_byte() {
+fn rows_of_a_java_database_survive_decoding_and_encoding_byte_for_byte() {
     same(&tables::USER);
     same(&tables::VOLUME);
     same(&tables::BUCKET);
@@ -54,11 +54,11 @@ fn the_transaction_row_is_read_as_java_writes_it() {
 }
 
 #[test]
-fn the_volume_of_s3_is_the_genuine_one_and_is_made_once() {
+fn the_volume_of_s3_is_the_java_one_and_is_made_once() {
     let golden = rows();
     let row = &golden[&("volumeTable".to_owned(), "/s3v".to_owned())];
-    let genuine = VolumeInfo::decode(row.as_slice()).unwrap();
-    let now = genuine.creation_time.unwrap();
+    let java = VolumeInfo::decode(row.as_slice()).unwrap();
+    let now = java.creation_time.unwrap();
     let om = Om::new();
     let make = || volume::s3_volume_rows(&om.cache, &om.rules, USER, Some(USER), now).unwrap();
     om.cache.apply(Applied::default(), make());
@@ -110,20 +110,20 @@ fn the_requests_of_the_recording_make_the_same_rows() {
         [("buck1", "three"), ("buck1", "one"), ("buck2", "dir/deep"), ("buck1", "empty")]
     {
         let row = format!("/vol1/{bucket}/{name}");
-        let genuine = key_of(&row);
-        om.index = (genuine.object_id.unwrap() & ((1 << 62) - 1)) / 256 - 1;
-        om.now = genuine.creation_time;
+        let java = key_of(&row);
+        om.index = (java.object_id.unwrap() & ((1 << 62) - 1)) / 256 - 1;
+        om.now = java.creation_time;
         let key_args = KeyArgs {
             volume_name: "vol1".into(),
             bucket_name: bucket.into(),
             key_name: name.into(),
-            data_size: Some(genuine.data_size),
-            r#type: (bucket == "buck1").then_some(genuine.r#type),
-            factor: genuine.factor.filter(|_| bucket == "buck1"),
+            data_size: Some(java.data_size),
+            r#type: (bucket == "buck1").then_some(java.r#type),
+            factor: java.factor.filter(|_| bucket == "buck1"),
             owner_name: Some(USER.into()),
             ..Default::default()
         };
-        let blocks: Vec<KeyLocation> = crate::key::blocks(&genuine).cloned().collect();
+        let blocks: Vec<KeyLocation> = crate::key::blocks(&java).cloned().collect();
         if let Some(block) = blocks.first() {
             om.blocks = block.block_id.container_block_id.local_id - 1;
         }
@@ -145,8 +145,8 @@ fn the_requests_of_the_recording_make_the_same_rows() {
         ns.put(&tables::OPEN_KEY, open_row.into_bytes(), &open);
         let edits = ns.into_edits();
         om.cache.apply(Applied { term: 1, index: om.index }, edits);
-        om.index = genuine.update_id.unwrap() - 1;
-        om.now = genuine.modification_time;
+        om.index = java.update_id.unwrap() - 1;
+        om.now = java.modification_time;
         let key_args = KeyArgs { key_locations: blocks, ..key_args };
         om.ok(OmRequest {
             commit_key_request: Some(Box::new(CommitKeyRequest {
@@ -157,7 +157,7 @@ fn the_requests_of_the_recording_make_the_same_rows() {
             ..kind(Type::CommitKey)
         });
         let rebuilt = om.row(&tables::KEY, &row).unwrap();
-        assert_eq!(rebuilt, genuine);
+        assert_eq!(rebuilt, java);
         assert_eq!(rebuilt.encode_to_vec(), stored("keyTable", &row));
     }
     let rebuilt = om.row(&tables::BUCKET, "/vol1/buck2").unwrap();

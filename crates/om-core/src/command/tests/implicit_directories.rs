@@ -62,7 +62,7 @@ fn a_directory_that_was_requested_later_stays() {
             om.write(request.clone());
             om.ok(s3(delete_key("a/b/1", false)));
             assert_eq!(names(&om), 1);
-            assert_eq!(om.refused(s3(create_key("a", 1))).0, Status::NotAFile);
+            assert_eq!(om.rejected(s3(create_key("a", 1))).0, Status::NotAFile);
         }
     }
 }
@@ -74,7 +74,7 @@ fn an_open_key_keeps_its_parents_until_it_is_committed_or_aborted() {
             put(&mut om, "a/b/1");
             let open = open(&mut om, "a/b/2");
             om.ok(s3(delete_key("a/b/1", false)));
-            assert_eq!(om.refused(s3(create_key("a", 1))).0, Status::NotAFile);
+            assert_eq!(om.rejected(s3(create_key("a", 1))).0, Status::NotAFile);
             if commits {
                 om.ok(s3(commit_key("a/b/2", &open, 1)));
             } else {
@@ -95,7 +95,7 @@ fn a_file_system_keeps_the_parents_until_an_object_takes_their_name() {
         put(&mut om, "a/b/1");
         om.ok(delete_key("a/b/1", false));
         assert_eq!(names(&om), 2);
-        assert_eq!(om.refused(create_key("a", 1)).0, Status::NotAFile);
+        assert_eq!(om.rejected(create_key("a", 1)).0, Status::NotAFile);
         put(&mut om, "a");
     }
 }

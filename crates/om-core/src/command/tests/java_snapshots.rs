@@ -95,7 +95,7 @@ fn a_purge_that_was_planned_before_a_snapshot_is_void() {
         })),
         ..kind(Type::PurgeKeys)
     };
-    let (status, message) = om.refused(purge(None, Vec::new()));
+    let (status, message) = om.rejected(purge(None, Vec::new()));
     assert_eq!(status, Status::InvalidRequest);
     assert!(message.ends_with("null but was 01234567-89ab-cdef-ffff-ffffffffffff"), "{message}");
     assert_eq!(om.rows(&tables::DELETED), std::slice::from_ref(&row));
@@ -119,7 +119,7 @@ fn what_java_found_out_about_a_snapshot_is_kept() {
         ..kind(Type::SetSnapshotProperty)
     };
     // Clients may not.
-    assert_eq!(om.refused(request.clone()).0, Status::NotSupportedOperation);
+    assert_eq!(om.rejected(request.clone()).0, Status::NotSupportedOperation);
     let Outcome { reply, changes, .. } =
         apply(Box::new(request), At { term: 1, index: 50 }, om.ns()).unwrap();
     assert_eq!(reply.status(), Status::Ok);

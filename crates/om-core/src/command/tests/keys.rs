@@ -30,22 +30,22 @@ fn a_key_is_invisible_until_it_is_committed() {
 }
 
 #[test]
-fn a_commit_without_its_open_key_is_refused() {
+fn a_commit_without_its_open_key_is_rejected() {
     let mut om = obs();
-    let refused = om.refused(commit("key", 12345, 0, Vec::new()));
+    let rejected = om.rejected(commit("key", 12345, 0, Vec::new()));
     let message =
         "Failed to commit key, as /vol/buck/key/12345 entry is not found in the OpenKey table";
-    assert_eq!(refused, (Status::KeyNotFound, message.into()));
+    assert_eq!(rejected, (Status::KeyNotFound, message.into()));
 }
 
 #[test]
-fn hsync_is_refused() {
+fn hsync_is_rejected() {
     let mut om = obs();
     let mut request = commit("key", 1, 0, Vec::new());
     request.commit_key_request.as_mut().unwrap().hsync = Some(true);
-    let refused = om.refused(request);
+    let rejected = om.rejected(request);
     let message = "Hsync is not enabled. To enable, set ozone.fs.hsync.enabled = true";
-    assert_eq!(refused, (Status::NotSupportedOperation, message.into()));
+    assert_eq!(rejected, (Status::NotSupportedOperation, message.into()));
 }
 
 #[test]
@@ -105,8 +105,8 @@ fn one_more_block_joins_the_open_key() {
     assert!(block.pipeline.is_some());
     om.ok(commit("key", open.id(), 3, vec![KeyLocation { length: 3, ..block }]));
     assert_eq!(om.bucket().used_bytes, Some(9));
-    let refused = om.refused(allocate(5));
-    assert_eq!(refused, (Status::KeyNotFound, "Open Key not found /vol/buck/key/5".into()));
+    let rejected = om.rejected(allocate(5));
+    assert_eq!(rejected, (Status::KeyNotFound, "Open Key not found /vol/buck/key/5".into()));
 }
 
 #[test]
@@ -121,16 +121,16 @@ fn atomic_writes_hold_to_their_generation_at_create_and_at_commit() {
     };
     let open = om.ok(expecting(Some(0), None)).create_key_response.unwrap();
     om.put("key", 5);
-    let refused = om.refused(commit_key("key", &open, 0));
+    let rejected = om.rejected(commit_key("key", &open, 0));
     let message = "Atomic create-if-not-exists conflicted with an existing key";
-    assert_eq!(refused, (Status::AtomicWriteConflict, message.into()));
-    let refused = om.refused(expecting(Some(0), None));
-    assert_eq!(refused, (Status::KeyAlreadyExists, "Key already exists".into()));
-    let refused = om.refused(expecting(Some(1), None));
+    assert_eq!(rejected, (Status::AtomicWriteConflict, message.into()));
+    let rejected = om.rejected(expecting(Some(0), None));
+    assert_eq!(rejected, (Status::KeyAlreadyExists, "Key already exists".into()));
+    let rejected = om.rejected(expecting(Some(1), None));
     let message = "Generation mismatch during expected rewrite";
-    assert_eq!(refused, (Status::KeyNotFound, message.into()));
-    let refused = om.refused(expecting(None, Some("x")));
-    assert_eq!(refused, (Status::EtagNotAvailable, "Key does not have an ETag".into()));
+    assert_eq!(rejected, (Status::KeyNotFound, message.into()));
+    let rejected = om.rejected(expecting(None, Some("x")));
+    assert_eq!(rejected, (Status::EtagNotAvailable, "Key does not have an ETag".into()));
 
     let generation = om.put("key", 5).update_id;
     let open = om.ok(expecting(generation, None)).create_key_response.unwrap();
@@ -145,17 +145,17 @@ fn a_key_is_deleted_only_if_it_has_the_expected_etag() {
         request.delete_key_request.as_mut().unwrap().key_args.delete_if_etag = Some(etag.into());
         request
     };
-    assert_eq!(om.refused(expecting("abc")).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(expecting("abc")).0, Status::KeyNotFound);
     om.put("key", 5);
-    assert_eq!(om.refused(expecting("abc")).0, Status::EtagNotAvailable);
+    assert_eq!(om.rejected(expecting("abc")).0, Status::EtagNotAvailable);
     let mut request = create_key("key", 0);
     let etag = KeyValue { key: "ETag".into(), value: Some("abc".into()) };
     request.create_key_request.as_mut().unwrap().key_args.metadata = vec![etag];
     let open = om.ok(request).create_key_response.unwrap();
     om.ok(commit_key("key", &open, 0));
-    assert_eq!(om.refused(expecting("other")).0, Status::EtagMismatch);
+    assert_eq!(om.rejected(expecting("other")).0, Status::EtagMismatch);
     om.ok(expecting("abc"));
-    assert_eq!(om.refused(delete_key("key", false)).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(delete_key("key", false)).0, Status::KeyNotFound);
 }
 
 #[test]
@@ -169,18 +169,18 @@ fn an_etag_in_the_metadata_is_what_if_match_compares() {
 }
 
 #[test]
-fn keys_of_missing_places_are_refused_by_the_place() {
+fn keys_of_missing_places_are_rejected_by_the_place() {
     let mut om = obs();
     let mut request = create_key("key", 0);
     request.create_key_request.as_mut().unwrap().key_args.bucket_name = "nope".into();
-    let refused = om.refused(request.clone());
-    assert_eq!(refused, (Status::BucketNotFound, "Bucket not found: vol/nope".into()));
+    let rejected = om.rejected(request.clone());
+    assert_eq!(rejected, (Status::BucketNotFound, "Bucket not found: vol/nope".into()));
     request.create_key_request.as_mut().unwrap().key_args.volume_name = "nope".into();
-    let refused = om.refused(request);
-    assert_eq!(refused, (Status::VolumeNotFound, "Volume not found: nope".into()));
-    let refused = om.refused(create_key(".snapshot/x", 0));
+    let rejected = om.rejected(request);
+    assert_eq!(rejected, (Status::VolumeNotFound, "Volume not found: nope".into()));
+    let rejected = om.rejected(create_key(".snapshot/x", 0));
     let message = "Cannot create key under path reserved for snapshot: .snapshot/";
-    assert_eq!(refused, (Status::InvalidKeyName, message.into()));
+    assert_eq!(rejected, (Status::InvalidKeyName, message.into()));
 }
 
 #[test]
@@ -188,17 +188,20 @@ fn a_rename_keeps_the_key_and_takes_only_a_free_name() {
     let mut om = obs();
     let before = om.put("one", 5);
     om.put("other", 5);
-    let refused = om.refused(rename_key("one", "other"));
-    assert_eq!(refused, (Status::KeyAlreadyExists, "Key already exists other".into()));
-    let refused = om.refused(rename_key("nope", "x"));
-    assert_eq!(refused, (Status::KeyNotFound, "Key not found /vol/buck/nope".into()));
-    let refused = om.refused(rename_key("one", ""));
-    assert_eq!(refused, (Status::InvalidKeyName, "Key name is empty".into()));
+    let rejected = om.rejected(rename_key("one", "other"));
+    assert_eq!(rejected, (Status::KeyAlreadyExists, "Key already exists other".into()));
+    let rejected = om.rejected(rename_key("nope", "x"));
+    assert_eq!(rejected, (Status::KeyNotFound, "Key not found /vol/buck/nope".into()));
+    let rejected = om.rejected(rename_key("one", ""));
+    assert_eq!(rejected, (Status::InvalidKeyName, "Key name is empty".into()));
     om.ok(rename_key("one", "two"));
     let after = om.info("two").get_key_info_response.unwrap().key_info.unwrap();
     assert_eq!(after.object_id, before.object_id);
     assert_eq!(om.info("one").status(), Status::KeyNotFound);
-    assert_eq!(om.refused(delete_key("one", false)), (Status::KeyNotFound, "Key not found".into()));
+    assert_eq!(
+        om.rejected(delete_key("one", false)),
+        (Status::KeyNotFound, "Key not found".into())
+    );
 }
 
 #[test]
@@ -281,16 +284,16 @@ fn a_listing_pages_through_flushed_and_unflushed_keys_in_byte_order() {
 #[test]
 fn what_is_not_served_says_so() {
     let mut om = obs();
-    let (status, _) = om.refused(kind(Type::CheckVolumeAccess));
+    let (status, _) = om.rejected(kind(Type::CheckVolumeAccess));
     assert_eq!(status, Status::NotSupportedOperation);
-    let refused = om.refused(kind(Type::UnknownCommand));
+    let rejected = om.rejected(kind(Type::UnknownCommand));
     let message = "Unrecognized write command type request UnknownCommand";
-    assert_eq!(refused, (Status::InvalidRequest, message.into()));
-    assert_eq!(om.refused(kind(Type::CreateKey)).0, Status::InvalidRequest);
+    assert_eq!(rejected, (Status::InvalidRequest, message.into()));
+    assert_eq!(om.rejected(kind(Type::CreateKey)).0, Status::InvalidRequest);
 }
 
 #[test]
-fn open_keys_that_are_given_up_leave_their_blocks_to_be_reclaimed() {
+fn abandoned_open_keys_leave_their_blocks_to_be_reclaimed() {
     let mut om = obs();
     let open = om.ok(create_key("key", 5)).create_key_response.unwrap();
     om.ok(OmRequest {
@@ -377,7 +380,7 @@ fn an_hsync_shows_the_data_and_keeps_the_file_open_until_it_is_committed() {
     assert_eq!((info.data_size, om.bucket().used_bytes), (5, Some(15)));
     assert_eq!(om.bucket().used_namespace, Some(2));
     assert_eq!(om.rows(&tables::OPEN_FILE).len(), 1);
-    assert_eq!(om.refused(rename_key("d/key", "d/other")).0, Status::RenameOpenFile);
+    assert_eq!(om.rejected(rename_key("d/key", "d/other")).0, Status::RenameOpenFile);
     om.ok(commit_key("d/key", &open, 9));
     let info = om.info("d/key").get_key_info_response.unwrap().key_info.unwrap();
     assert!(crate::key::hsync_client(&info).is_none());
@@ -390,15 +393,15 @@ fn a_recovered_lease_locks_the_writer_out_and_the_file_is_closed_by_the_recovere
     let mut om = Om::with_bucket(BucketLayoutProto::FileSystemOptimized);
     om.rules.hsync = true;
     let open = *om.ok(create_key("key", 9)).create_key_response.unwrap();
-    assert_eq!(om.refused(recover("key", true)).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(recover("key", true)).0, Status::KeyNotFound);
     om.ok(hsync("key", &open, 3, None));
-    assert_eq!(om.refused(recover("key", false)).0, Status::KeyUnderLeaseSoftLimitPeriod);
+    assert_eq!(om.rejected(recover("key", false)).0, Status::KeyUnderLeaseSoftLimitPeriod);
     om.now += om.rules.lease_soft_limit_ms + 1;
     let response = om.ok(recover("key", false)).recover_lease_response.unwrap();
     assert_eq!(response.key_info.unwrap().data_size, 3);
-    assert_eq!(om.refused(hsync("key", &open, 5, None)).0, Status::KeyUnderLeaseRecovery);
+    assert_eq!(om.rejected(hsync("key", &open, 5, None)).0, Status::KeyUnderLeaseRecovery);
     om.ok(hsync("key", &open, 4, Some(true)));
-    assert_eq!(om.refused(recover("key", true)).0, Status::KeyAlreadyClosed);
+    assert_eq!(om.rejected(recover("key", true)).0, Status::KeyAlreadyClosed);
     let info = om.info("key").get_key_info_response.unwrap().key_info.unwrap();
     assert!(info.metadata.is_empty());
     assert_eq!(om.bucket().used_bytes, Some(12));
@@ -411,13 +414,13 @@ fn the_writer_of_a_deleted_or_replaced_file_learns_that_it_is_gone() {
     let open = *om.ok(create_key("gone", 9)).create_key_response.unwrap();
     om.ok(hsync("gone", &open, 3, None));
     om.ok(delete_key("gone", false));
-    let (status, message) = om.refused(commit_key("gone", &open, 9));
+    let (status, message) = om.rejected(commit_key("gone", &open, 9));
     assert_eq!(status, Status::KeyNotFound);
     assert_eq!(message, "Open Key gone is already deleted/overwritten");
     let first = *om.ok(create_key("two", 9)).create_key_response.unwrap();
     om.ok(hsync("two", &first, 3, None));
     om.put("two", 5);
-    assert_eq!(om.refused(hsync("two", &first, 4, None)).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(hsync("two", &first, 4, None)).0, Status::KeyNotFound);
     // The open halves are given up by the clean-up, whatever their age.
     let plans = crate::deletion::expired_open_keys(&om.ns(), 0, 10).unwrap();
     assert_eq!(plans[0].open_keys_per_bucket[0].keys.len(), 2);
@@ -428,7 +431,7 @@ fn old_clients_are_spared_what_they_cannot_read_and_kept_from_writing_it_wrongly
     let mut om = Om::with_bucket(BucketLayoutProto::FileSystemOptimized);
     om.put("key", 5);
     let old = |request| OmRequest { version: Some(2), ..request };
-    assert_eq!(om.refused(old(create_key("new", 0))).0, Status::NotSupportedOperation);
+    assert_eq!(om.rejected(old(create_key("new", 0))).0, Status::NotSupportedOperation);
     let lookup = OmRequest {
         lookup_key_request: Some(Box::new(LookupKeyRequest { key_args: args("key") })),
         ..kind(Type::LookupKey)
@@ -470,8 +473,8 @@ fn where_slashes_part_folders_a_key_below_a_file_is_found_and_deleted() {
     assert!(om.info("a/b").get_key_info_response.is_some());
     // It may be opened, as it is there; committed it is not, for its folder is none.
     let open = om.ok(create_key("a/b", 5)).create_key_response.unwrap();
-    assert_eq!(om.refused(commit_key("a/b", &open, 5)).0, Status::DirectoryNotFound);
-    assert_eq!(om.refused(create_key("a/c", 5)).0, Status::NotAFile);
+    assert_eq!(om.rejected(commit_key("a/b", &open, 5)).0, Status::DirectoryNotFound);
+    assert_eq!(om.rejected(create_key("a/c", 5)).0, Status::NotAFile);
     om.ok(delete_key("a/b", false));
     assert_eq!(om.bucket().used_namespace, Some(1));
 }
@@ -484,7 +487,7 @@ fn where_slashes_part_folders_a_file_beside_a_folder_of_its_name_is_not_written_
     om.put("b", 10);
     om.ok(rename_key("b", "a"));
     let open = om.ok(create_key("a", 5)).create_key_response.unwrap();
-    assert_eq!(om.refused(commit_key("a", &open, 5)).0, Status::NotAFile);
+    assert_eq!(om.rejected(commit_key("a", &open, 5)).0, Status::NotAFile);
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn govern(om: &mut Om, rules: Vec<Rule>) {
     om.ok(set_bucket(&[(PROPERTY, &Rules { rules, day: DAY }.to_text())]));
 }
 
-fn requests(page: Page, governed: &lifecycle::Governed) -> Vec<OmRequest> {
+fn requests(page: Page, governed: &lifecycle::LifecycleBucket) -> Vec<OmRequest> {
     let deletes = page.deletes.map(|body| OmRequest {
         delete_versions_request: Some(Box::new(body)),
         agreed: Some(governed.condition()),
@@ -208,7 +208,7 @@ fn marks_alone_go_with_versions_of_other_names_around_them() {
 }
 
 #[test]
-fn uploads_end_that_nobody_completes() {
+fn incomplete_uploads_expire() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     let id = super::multipart::initiate(&mut om, "a/b");
     super::multipart::put_part(&mut om, "a/b", &id, 1, 10);
@@ -227,7 +227,7 @@ fn uploads_end_that_nobody_completes() {
 }
 
 #[test]
-fn nobody_but_the_ozone_manager_expires_keys() {
+fn only_the_ozone_manager_expires_keys() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
     let key = om.put("a", 10);
     let expired = ExpiredVersion {

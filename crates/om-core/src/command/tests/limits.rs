@@ -42,7 +42,7 @@ fn a_key_name_may_have_64_kb_and_no_byte_more() {
                 ..kind(Type::InitiateMultiPartUpload)
             },
         ] {
-            let (status, message) = om.refused(request);
+            let (status, message) = om.rejected(request);
             assert_eq!(status, Status::InvalidKeyName);
             assert!(message.contains("65537 bytes") && message.contains("limit is 65536"));
             assert!(message.len() < 400, "{message}");
@@ -65,7 +65,7 @@ fn lists_and_other_names_have_their_limits_too() {
         KeyArgs { acls: vec![crate::acl::of_user(&long_user)], ..args("k") },
         KeyArgs { owner_name: Some(long_user), ..args("k") },
     ] {
-        let (status, message) = om.refused(with(key_args));
+        let (status, message) = om.rejected(with(key_args));
         assert_eq!(status, Status::InvalidRequest);
         assert!(message.contains("the limit is") && message.len() < 400, "{message}");
     }
@@ -77,11 +77,11 @@ fn lists_and_other_names_have_their_limits_too() {
     }));
     let id = initiate(&mut om, "k");
     om.ok(open_part("k", &id, PART_NUMBER_MAX, 1));
-    assert_eq!(om.refused(open_part("k", &id, PART_NUMBER_MAX + 1, 1)).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(open_part("k", &id, PART_NUMBER_MAX + 1, 1)).0, Status::InvalidRequest);
     om.rules.strict_s3_names = false;
     om.ok(create_bucket("vol", &"b".repeat(BUCKET_NAME_BYTES_MAX), Legacy));
     let longer = create_bucket("vol", &"b".repeat(BUCKET_NAME_BYTES_MAX + 1), Legacy);
-    assert_eq!(om.refused(longer).0, Status::InvalidBucketName);
+    assert_eq!(om.rejected(longer).0, Status::InvalidBucketName);
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn what_is_added_bit_by_bit_comes_to_an_end() {
     };
     let body = AddAclRequest { obj, acl: crate::acl::of_user("more"), modification_time: None };
     let request = OmRequest { add_acl_request: Some(Box::new(body)), ..kind(Type::AddAcl) };
-    assert_eq!(om.refused(request).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(request).0, Status::InvalidRequest);
 
     let mut set = |key: &str| {
         let mut metadata = pairs(METADATA_BYTES_MAX / 2);
@@ -120,12 +120,12 @@ fn what_is_added_bit_by_bit_comes_to_an_end() {
 }
 
 #[test]
-fn too_many_volumes_are_told_with_their_number_and_the_setting() {
+fn too_many_volumes_are_reported_with_their_number_and_the_setting() {
     let mut om = Om::new();
     om.rules.agreed.volumes_per_user_max = 2;
     om.ok(create_volume("one"));
     om.ok(create_volume("two"));
-    let (status, message) = om.refused(create_volume("three"));
+    let (status, message) = om.rejected(create_volume("three"));
     assert_eq!(status, Status::UserTooManyVolumes);
     assert_eq!(
         message,
@@ -216,7 +216,7 @@ fn the_properties_of_s3_have_limits_of_their_own_beside_the_metadata_of_the_user
     om.ok(set_bucket(&[("s3.lifecycle", &"r".repeat(1 << 20))]));
     om.ok(set_bucket(&[("s3.policy", &"p".repeat(20 << 10))]));
     let too_long = set_bucket(&[("s3.cors", &"c".repeat(BUCKET_CONFIGURATION_BYTES_MAX))]);
-    let (status, message) = om.refused(too_long);
+    let (status, message) = om.rejected(too_long);
     assert_eq!(status, Status::InvalidRequest);
     assert!(message.contains("S3 settings of the bucket"), "{message}");
 
@@ -238,7 +238,7 @@ fn the_properties_of_s3_have_limits_of_their_own_beside_the_metadata_of_the_user
         }
     };
     om.ok(set(pair("Canned-ACL", 1000)));
-    assert!(om.refused(set(pair("more", 1))).1.contains("The metadata are too large"));
-    let (_, message) = om.refused(set(pair("Canned-ACL", OBJECT_PROPERTIES_BYTES_MAX)));
+    assert!(om.rejected(set(pair("more", 1))).1.contains("The metadata are too large"));
+    let (_, message) = om.rejected(set(pair("Canned-ACL", OBJECT_PROPERTIES_BYTES_MAX)));
     assert!(message.contains("S3 properties of the object"), "{message}");
 }

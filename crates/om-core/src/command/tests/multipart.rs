@@ -200,10 +200,10 @@ fn completing_over_a_key_replaces_its_data_and_keeps_its_identity() {
 }
 
 #[test]
-fn wrong_part_lists_are_refused_and_leave_the_upload_as_it_is() {
+fn wrong_part_lists_are_rejected_and_leave_the_upload_as_it_is() {
     let mut om = Om::with_bucket(ObjectStore);
     let id = initiate(&mut om, "key");
-    let status = |om: &mut Om, parts: &[(u32, &str)]| om.refused(complete("key", &id, parts)).0;
+    let status = |om: &mut Om, parts: &[(u32, &str)]| om.rejected(complete("key", &id, parts)).0;
     assert_eq!(status(&mut om, &[(1, "etag1")]), Status::InvalidPart);
     assert_eq!(status(&mut om, &[]), Status::InvalidRequest);
     put_part(&mut om, "key", &id, 1, 10);
@@ -213,7 +213,7 @@ fn wrong_part_lists_are_refused_and_leave_the_upload_as_it_is() {
     assert_eq!(status(&mut om, &[(1, "other")]), Status::InvalidPart);
     assert_eq!(status(&mut om, &[(3, "etag3")]), Status::InvalidPart);
     assert_eq!(status(&mut om, &[(1, "etag1"), (2, "etag2")]), Status::EntityTooSmall);
-    let (status, message) = om.refused(complete("key", "nope", &[(1, "etag1")]));
+    let (status, message) = om.rejected(complete("key", "nope", &[(1, "etag1")]));
     assert_eq!(status, Status::NoSuchMultipartUploadError);
     assert_eq!(message, "Complete Multipart Upload Failed: volume: vol bucket: buck key: key");
     let parts = list_parts(&om, "key", &id, 0, 10).list_multipart_upload_parts_response.unwrap();
@@ -221,7 +221,7 @@ fn wrong_part_lists_are_refused_and_leave_the_upload_as_it_is() {
 }
 
 #[test]
-fn a_part_committed_after_an_abort_is_refused_and_its_blocks_are_reclaimed() {
+fn a_part_committed_after_an_abort_is_rejected_and_its_blocks_are_reclaimed() {
     for layout in [ObjectStore, FileSystemOptimized] {
         let mut om = Om::with_bucket(layout);
         let id = initiate(&mut om, "d/key");
@@ -229,10 +229,10 @@ fn a_part_committed_after_an_abort_is_refused_and_its_blocks_are_reclaimed() {
         let late = written(&mut om, "d/key", &id, 2, 20);
         om.ok(abort("d/key", &id));
         assert_eq!(om.bucket().used_bytes, Some(0));
-        assert_eq!(om.refused(late).0, Status::NoSuchMultipartUploadError);
-        assert_eq!(om.refused(abort("d/key", &id)).0, Status::NoSuchMultipartUploadError);
-        let refused = om.refused(open_part("d/key", &id, 3, 1));
-        assert_eq!(refused.0, Status::NoSuchMultipartUploadError);
+        assert_eq!(om.rejected(late).0, Status::NoSuchMultipartUploadError);
+        assert_eq!(om.rejected(abort("d/key", &id)).0, Status::NoSuchMultipartUploadError);
+        let rejected = om.rejected(open_part("d/key", &id, 3, 1));
+        assert_eq!(rejected.0, Status::NoSuchMultipartUploadError);
         assert_eq!(om.rows(&tables::DELETED).len(), 2);
         assert!(om.rows(&tables::OPEN_KEY).is_empty() && om.rows(&tables::OPEN_FILE).is_empty());
     }
@@ -314,7 +314,7 @@ fn the_space_quota_counts_parts() {
     info.quota_in_bytes = Some(500);
     om.edit(|ns| ns.put_bucket(&info));
     om.ok(first);
-    assert_eq!(om.refused(second).0, Status::QuotaExceeded);
+    assert_eq!(om.rejected(second).0, Status::QuotaExceeded);
     assert_eq!(om.bucket().used_bytes, Some(300));
 }
 

@@ -318,7 +318,7 @@ fn a_locked_version_keeps_its_time_and_its_name_until_the_retention_ends() {
     om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled COMPLIANCE 1 Days")]));
     put(&mut om, "a", 5);
     for request in [set_times("a", 7), rename_batch("a", "b")] {
-        assert_eq!(om.refused(request).0, Status::PermissionDenied);
+        assert_eq!(om.rejected(request).0, Status::PermissionDenied);
     }
     om.now += 2 * s3_lifecycle::DAY;
     om.ok(set_times("a", 7));

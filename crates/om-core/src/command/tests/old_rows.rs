@@ -164,7 +164,7 @@ fn buckets_of_every_layout_are_made_in_an_old_volume() {
         let mut om = old_space();
         let mut request = create_bucket("vol", "new", layout);
         // Java, too, wants a quota where the volume has one, and 1.0 gave one to every volume.
-        assert_eq!(om.refused(request.clone()).0, Status::QuotaError);
+        assert_eq!(om.rejected(request.clone()).0, Status::QuotaError);
         request.create_bucket_request.as_mut().unwrap().bucket_info.quota_in_bytes = Some(1 << 30);
         om.ok(request);
         let key_args = KeyArgs { bucket_name: "new".into(), data_size: Some(0), ..args("d/key") };

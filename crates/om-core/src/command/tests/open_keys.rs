@@ -118,7 +118,7 @@ fn a_multipart_upload_ends_the_writer_of_the_file_that_it_replaces() {
         let mut om = Om::with_bucket(layout);
         let open = om.open_hsynced("key");
         upload(&mut om, "key");
-        assert_eq!(om.refused(commit_key("key", &open, 9)).0, Status::KeyNotFound);
+        assert_eq!(om.rejected(commit_key("key", &open, 9)).0, Status::KeyNotFound);
     }
 }
 
@@ -170,7 +170,7 @@ fn the_order_in_the_log_decides_between_abort_and_commit() {
         om.ok(commit_key("d/key", &committed, 9));
         om.delete_open_keys(late);
         om.delete_open_keys(om.plan_abort(&aborted, USER).unwrap());
-        assert_eq!(om.refused(commit_key("d/key", &aborted, 9)).0, Status::KeyNotFound);
+        assert_eq!(om.rejected(commit_key("d/key", &aborted, 9)).0, Status::KeyNotFound);
         assert_eq!((om.deleted_blocks(), local_ids(&om.key("d/key"))), ([2].into(), vec![1]));
     }
 }
@@ -226,11 +226,11 @@ fn an_hsynced_key_is_neither_renamed_nor_rewritten_while_it_is_open() {
     for layout in LAYOUTS {
         let mut om = Om::with_bucket(layout);
         let open = om.open_hsynced("log");
-        assert_eq!(om.refused(rename_key("log", "other")).0, Status::RenameOpenFile);
+        assert_eq!(om.rejected(rename_key("log", "other")).0, Status::RenameOpenFile);
         let mut rewrite = create_key("log", 3);
         let args = &mut rewrite.create_key_request.as_mut().unwrap().key_args;
         args.expected_data_generation = om.key("log").update_id;
-        assert_eq!(om.refused(rewrite).0, Status::InvalidRequest);
+        assert_eq!(om.rejected(rewrite).0, Status::InvalidRequest);
         om.ok(commit_key("log", &open, 9));
         om.ok(rename_key("log", "other"));
     }

@@ -80,7 +80,7 @@ fn parts_are_listed_replaced_counted_and_completed_wherever_they_are_stored() {
                 (2..=COUNT).map(|number| (number, format!("etag{number}"))).collect();
             let named: Vec<_> =
                 etags.iter().map(|(number, etag)| (*number, etag.as_str())).collect();
-            assert_eq!(om.refused(complete("d/k", &id, &[(2, "other")])).0, Status::InvalidPart);
+            assert_eq!(om.rejected(complete("d/k", &id, &[(2, "other")])).0, Status::InvalidPart);
             om.ok(complete("d/k", &id, &named));
             let key = om.info("d/k").get_key_info_response.unwrap().key_info.unwrap();
             let numbers = crate::key::blocks(&key).map(|block| block.part_number().cast_unsigned());

@@ -35,8 +35,8 @@ fn a_replacement_keeps_the_blocks_renews_the_times_and_needs_the_generation() {
     assert_eq!(after.key_location_list, before.key_location_list);
     assert!(after.modification_time > before.modification_time);
     assert_eq!(crate::key::metadata(&after, "colour"), Some("blue"));
-    assert_eq!(om.refused(replace(before.update_id)).0, Status::AtomicWriteConflict);
-    assert_eq!(om.refused(replace(None)).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(replace(before.update_id)).0, Status::AtomicWriteConflict);
+    assert_eq!(om.rejected(replace(None)).0, Status::InvalidRequest);
 }
 
 #[test]
@@ -45,8 +45,8 @@ fn a_replacement_is_rejected_beside_older_members_and_with_versioning() {
     om.put("a", 10);
     let request = replace(stored(&om).update_id);
     om.rules.agreed.level = FeatureLevel::BASE;
-    assert_eq!(om.refused(request.clone()).0, Status::NotSupportedOperation);
+    assert_eq!(om.rejected(request.clone()).0, Status::NotSupportedOperation);
     om.rules.agreed.level = FeatureLevel::CURRENT;
     om.ok(set_bucket(&[(VERSIONING, VERSIONS_ON)]));
-    assert_eq!(om.refused(request).0, Status::NotSupportedOperation);
+    assert_eq!(om.rejected(request).0, Status::NotSupportedOperation);
 }

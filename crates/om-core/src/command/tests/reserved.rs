@@ -23,7 +23,7 @@ fn unused(om: &Om) -> Vec<i64> {
 fn a_block_is_reserved_until_an_open_key_has_it() {
     let mut om = Om { log: Some(Vec::new()), ..Om::new() };
     om.ok(carrying(&om, create_volume("vol"), Some(7), &[]));
-    om.refused(carrying(&om, create_volume("vol"), Some(8), &[7]));
+    om.rejected(carrying(&om, create_volume("vol"), Some(8), &[7]));
     om.flush();
     om.crash();
     assert_eq!(unused(&om), [7]);

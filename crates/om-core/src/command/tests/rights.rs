@@ -58,7 +58,7 @@ fn info_bucket() -> OmRequest {
 }
 
 #[test]
-fn a_user_has_the_rights_of_all_his_groups() {
+fn a_user_has_the_rights_of_all_their_groups() {
     let mut om = strict(BucketLayoutProto::ObjectStore);
     for (kind, path) in [(ObjectType::Volume, "/vol"), (ObjectType::Bucket, "/vol/buck")] {
         om.grant(kind, path, acl::of_group("staff"));
@@ -80,7 +80,7 @@ fn an_administrator_on_the_blacklist_may_nothing() {
     assert_eq!(om.read(info_bucket()).status(), Status::PermissionDenied);
     om.ok(delete_key("one", false));
     om.rules.blacklist.users = vec![USER.into()];
-    assert_eq!(om.refused(delete_key("two", false)).0, Status::PermissionDenied);
+    assert_eq!(om.rejected(delete_key("two", false)).0, Status::PermissionDenied);
 }
 
 #[test]
@@ -121,10 +121,10 @@ fn a_folder_is_deleted_or_moved_only_with_rights_on_all_that_is_in_it() {
         om.put(name, 0);
     }
     for path in ["dir", "dir/one", "dir/sub", "dir/sub/two", "dir/sub/deep"] {
-        let refused = om.write_as("bob", &Host, delete_key("dir", true));
-        assert_eq!(refused.status(), Status::PermissionDenied, "before {path}");
-        let refused = om.write_as("bob", &Host, rename_key("dir", "moved"));
-        assert_eq!(refused.status(), Status::PermissionDenied, "before {path}");
+        let rejected = om.write_as("bob", &Host, delete_key("dir", true));
+        assert_eq!(rejected.status(), Status::PermissionDenied, "before {path}");
+        let rejected = om.write_as("bob", &Host, rename_key("dir", "moved"));
+        assert_eq!(rejected.status(), Status::PermissionDenied, "before {path}");
         om.grant(ObjectType::Key, &format!("/vol/buck/{path}"), acl::of_user("bob"));
     }
     om.grant(ObjectType::Key, "/vol/buck/dir/sub/deep/three", acl::of_user("bob"));
@@ -157,10 +157,10 @@ fn who_follows_a_link_needs_to_read_it() {
     };
     let body = GetKeyInfoRequest { key_args: args("key"), ..Default::default() };
     let read = OmRequest { get_key_info_request: Some(Box::new(body)), ..kind(Type::GetKeyInfo) };
-    let refused = om.read_as(&om.user("bob"), through("closed", read.clone()));
-    assert_eq!(refused.status(), Status::PermissionDenied);
-    let refused = om.write_as("bob", &Host, through("closed", delete_key("key", false)));
-    assert_eq!(refused.status(), Status::PermissionDenied);
+    let rejected = om.read_as(&om.user("bob"), through("closed", read.clone()));
+    assert_eq!(rejected.status(), Status::PermissionDenied);
+    let rejected = om.write_as("bob", &Host, through("closed", delete_key("key", false)));
+    assert_eq!(rejected.status(), Status::PermissionDenied);
     assert_eq!(om.read_as(&om.user("bob"), through("open", read)).status(), Status::Ok);
     let deleted = om.write_as("bob", &Host, through("open", delete_key("key", false)));
     assert_eq!(deleted.status(), Status::Ok);
@@ -252,7 +252,7 @@ fn it_is_said_what_lets_a_user_do_something_and_what_is_missing() {
 }
 
 #[test]
-fn who_is_refused_learns_what_is_missing() {
+fn who_is_rejected_learns_what_is_missing() {
     let mut om = strict(BucketLayoutProto::ObjectStore);
     om.put("key", 1);
     om.grant(ObjectType::Volume, "/vol", acl::of_user("bob"));
@@ -273,7 +273,7 @@ fn who_is_refused_learns_what_is_missing() {
 }
 
 #[test]
-fn only_administrators_send_what_removes_rows_or_tells_them_all() {
+fn only_administrators_send_what_removes_rows_or_returns_them_all() {
     let om = strict(BucketLayoutProto::ObjectStore);
     for request in [
         Type::PurgeKeys,

@@ -112,9 +112,9 @@ fn delete_object(name: &str) -> OmRequest {
 fn s3_deletes_neither_a_folder_with_an_open_file_nor_a_file_named_like_a_folder() {
     let mut om = Om::with_bucket(FileSystemOptimized);
     let open = om.ok(create_key("d/file", 1)).create_key_response.unwrap();
-    assert_eq!(om.refused(delete_object("d/")).0, Status::DirectoryNotEmpty);
+    assert_eq!(om.rejected(delete_object("d/")).0, Status::DirectoryNotEmpty);
     om.ok(commit_key("d/file", &open, 1));
-    assert_eq!(om.refused(delete_object("d/file/")).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(delete_object("d/file/")).0, Status::KeyNotFound);
     om.ok(delete_object("d/file"));
     initiate(&mut om, "d/upload");
     om.ok(delete_object("d/"));

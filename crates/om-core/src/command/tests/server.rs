@@ -95,9 +95,9 @@ fn the_table_of_requests_is_that_of_the_code() {
         let reply = if is_read(&request) { om.read(request) } else { om.write(request) };
         let message = reply.message.unwrap_or_default();
         let unknown = message.starts_with("Unrecognized write command");
-        let refused = unknown || message.ends_with("is not supported by this Ozone Manager");
-        assert_eq!(here == "refused", refused, "{name}: {message}");
-        assert_eq!(is_rejected || kind_of == Type::CheckVolumeAccess, refused, "{name}");
+        let rejected = unknown || message.ends_with("is not supported by this Ozone Manager");
+        assert_eq!(here == "refused", rejected, "{name}: {message}");
+        assert_eq!(is_rejected || kind_of == Type::CheckVolumeAccess, rejected, "{name}");
     }
     assert!(documented.is_empty(), "no such types: {documented:?}");
 }

@@ -52,9 +52,9 @@ fn names_limits_and_older_members_reject_a_snapshot_before_it_is_logged() {
     let mut cluster = Cluster::new(ObjectStore);
     cluster.snapshot("one");
     let om = &mut cluster.om;
-    assert_eq!(om.refused(create_snapshot("one")).0, Status::FileAlreadyExists);
+    assert_eq!(om.rejected(create_snapshot("one")).0, Status::FileAlreadyExists);
     let logged = om.index;
-    let (status, message) = om.refused(create_snapshot("A_b"));
+    let (status, message) = om.rejected(create_snapshot("A_b"));
     assert_eq!(
         (status, &*message),
         (
@@ -62,16 +62,16 @@ fn names_limits_and_older_members_reject_a_snapshot_before_it_is_logged() {
             "Invalid snapshot name: A_b\nsnapshot name does not support uppercase characters"
         )
     );
-    assert_eq!(om.refused(create_snapshot("a/b")).0, Status::InvalidSnapshotError);
+    assert_eq!(om.rejected(create_snapshot("a/b")).0, Status::InvalidSnapshotError);
     om.rules.snapshots_max = 1;
-    assert_eq!(om.refused(create_snapshot("two")).0, Status::TooManySnapshots);
+    assert_eq!(om.rejected(create_snapshot("two")).0, Status::TooManySnapshots);
     om.rules.agreed.level = FeatureLevel::OBJECT_MODEL;
     for (request, name) in [
         (create_snapshot("two"), "CreateSnapshot"),
         (delete_snapshot("one"), "DeleteSnapshot"),
         (restore("one", &[], false), "RestoreSnapshot"),
     ] {
-        let (status, message) = om.refused(request);
+        let (status, message) = om.rejected(request);
         assert!(status == Status::NotSupportedOperation && message.starts_with(name), "{message}");
     }
     assert_eq!(om.index, logged);
@@ -84,7 +84,7 @@ fn purging_a_snapshot_links_its_neighbours_in_both_chains() {
     assert_eq!(cluster.info("three").path_previous_snapshot_id, cluster.info("two").snapshot_id);
     cluster.om.ok(delete_snapshot("two"));
     assert_eq!(
-        cluster.om.refused(delete_snapshot("two")).1,
+        cluster.om.rejected(delete_snapshot("two")).1,
         "Snapshot is already deleted. Pending reclamation."
     );
     cluster.settle();
@@ -298,7 +298,7 @@ fn a_schedule_takes_one_snapshot_in_each_interval_and_retains_the_newest_of_its_
     let mut cluster = Cluster::new(ObjectStore);
     cluster.snapshot("manual");
     assert_eq!(
-        cluster.om.refused(set_bucket(&[(SCHEDULE_PROPERTY, r#"{"everySeconds":0,"keep":1}"#)])).0,
+        cluster.om.rejected(set_bucket(&[(SCHEDULE_PROPERTY, r#"{"everySeconds":0,"keep":1}"#)])).0,
         Status::InvalidRequest
     );
     cluster.om.ok(set_bucket(&[(

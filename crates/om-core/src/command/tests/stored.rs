@@ -16,7 +16,7 @@ fn both_ways(om: &Om, request: &OmRequest, args: impl Fn(&mut OmRequest) -> &mut
 }
 
 #[test]
-fn a_file_is_told_from_its_row_as_from_the_decoded_key() {
+fn a_file_is_returned_from_its_row_as_from_the_decoded_key() {
     for layout in [ObjectStore, Legacy, FileSystemOptimized] {
         let mut om = Om::with_bucket(layout);
         for (name, size) in [("top/folder/file", 300 << 20), ("empty", 0), ("top/ü", 7)] {

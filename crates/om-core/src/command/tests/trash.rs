@@ -97,7 +97,7 @@ fn a_checkpoint_whose_name_is_taken_gets_a_number() {
 }
 
 #[test]
-fn other_names_stay_and_are_told() {
+fn other_names_stay_and_are_reported() {
     let mut om = Om::with_bucket(BucketLayoutProto::Legacy);
     make_trash(&mut om, "ann");
     om.put(".Trash/ann/notes/one", 1);

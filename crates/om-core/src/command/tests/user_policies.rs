@@ -32,7 +32,7 @@ fn a_user_gets_rid_of_a_policy_by_no_new_secret() {
     let mut om = Om::new();
     om.rules.admins.users.push(USER.into());
     om.rules.s3_admins.users.push(USER.into());
-    assert_eq!(om.refused(set("a", Some("{}"))).0, Status::AccessIdNotFound);
+    assert_eq!(om.rejected(set("a", Some("{}"))).0, Status::AccessIdNotFound);
     secret(&mut om);
     om.ok(set("a", Some("{}")));
     om.ok(set("b", Some("{}")));
@@ -46,8 +46,8 @@ fn a_user_gets_rid_of_a_policy_by_no_new_secret() {
     secret(&mut om);
     assert_eq!(policies(&om), ["b", "a"]);
     om.ok(set("b", None));
-    assert_eq!(om.refused(set("b", None)).0, Status::KeyNotFound);
-    assert_eq!(om.refused(set("c", Some(&" ".repeat(40_000)))).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(set("b", None)).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(set("c", Some(&" ".repeat(40_000)))).0, Status::InvalidRequest);
     om.ok(set("a", None));
     assert_eq!(om.ns().get(&tables::USER_POLICY, b"bob").unwrap(), None);
 }

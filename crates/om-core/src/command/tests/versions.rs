@@ -124,11 +124,11 @@ fn what_is_replaced_or_deleted_stays_and_comes_back_when_the_newer_ones_go() {
     let marker = find(&om, "a", "").unwrap();
     assert!(crate::versions::is_marker(&marker));
     assert_eq!(om.list("", "", 9).0, [""; 0]);
-    assert_eq!(om.refused(delete_key("a", false)).0, Status::KeyNotFound);
+    assert_eq!(om.rejected(delete_key("a", false)).0, Status::KeyNotFound);
     let deletes = kind(Type::DeleteBucket);
     let body = DeleteBucketRequest { volume_name: "vol".into(), bucket_name: "buck".into() };
     let deletes = OmRequest { delete_bucket_request: Some(Box::new(body)), ..deletes };
-    assert_eq!(om.refused(deletes.clone()).0, Status::BucketNotEmpty);
+    assert_eq!(om.rejected(deletes.clone()).0, Status::BucketNotEmpty);
 
     let gone = removed(&mut om, &[("a", crate::versions::id(&marker))], false);
     assert_eq!(gone[0].is_marker, Some(true));
@@ -147,17 +147,17 @@ fn what_is_replaced_or_deleted_stays_and_comes_back_when_the_newer_ones_go() {
 fn a_bucket_keeps_versions_only_where_that_can_be_done_and_never_forgets_that_it_did() {
     let mut om = Om::with_bucket(BucketLayoutProto::FileSystemOptimized);
     let on = set_bucket(&[(VERSIONING, VERSIONS_ON)]);
-    assert_eq!(om.refused(on.clone()).0, Status::NotSupportedOperation);
+    assert_eq!(om.rejected(on.clone()).0, Status::NotSupportedOperation);
     let mut om = with_versions();
-    assert_eq!(om.refused(set_bucket(&[(VERSIONING, "")])).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(set_bucket(&[(VERSIONING, "")])).0, Status::InvalidRequest);
     let mut java = set_bucket(&[]);
     let body = java.set_bucket_property_request.as_mut().unwrap();
     body.bucket_args.as_mut().unwrap().is_version_enabled = Some(true);
-    assert_eq!(om.refused(java).0, Status::NotSupportedOperation);
+    assert_eq!(om.rejected(java).0, Status::NotSupportedOperation);
     om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled")]));
     let suspend = set_bucket(&[(VERSIONING, VERSIONS_SUSPENDED)]);
-    assert_eq!(om.refused(suspend).0, Status::InvalidRequest);
-    assert_eq!(om.refused(create_key("a\0b", 1)).0, Status::InvalidKeyName);
+    assert_eq!(om.rejected(suspend).0, Status::InvalidRequest);
+    assert_eq!(om.rejected(create_key("a\0b", 1)).0, Status::InvalidKeyName);
 }
 
 #[test]
@@ -182,27 +182,27 @@ fn a_locked_version_outlives_all_who_want_it_gone() {
         }
     };
     let until = |om: &Om, days: u64| Some((om.now + days * DAY).to_string());
-    let refusal = |gone: Vec<DeletedVersion>| gone[0].refusal;
+    let status_of = |gone: Vec<DeletedVersion>| gone[0].refusal;
     let denied = Some(i32::from(Status::PermissionDenied));
 
-    assert_eq!(om.refused(rename_key("a", "b")).0, Status::PermissionDenied);
+    assert_eq!(om.rejected(rename_key("a", "b")).0, Status::PermissionDenied);
     om.ok(delete_key("a", false));
-    assert_eq!(refusal(removed(&mut om, &[("a", &id)], false)), denied);
+    assert_eq!(status_of(removed(&mut om, &[("a", &id)], false)), denied);
     let shorter = change(&[(LOCK_UNTIL, until(&om, 1))], false);
-    assert_eq!(om.refused(shorter).0, Status::PermissionDenied);
+    assert_eq!(om.rejected(shorter).0, Status::PermissionDenied);
     assert_eq!(
-        om.refused(change(&[(LOCK_MODE, None), (LOCK_UNTIL, None)], false)).0,
+        om.rejected(change(&[(LOCK_MODE, None), (LOCK_UNTIL, None)], false)).0,
         Status::PermissionDenied
     );
     om.ok(change(&[(LOCK_UNTIL, until(&om, 1))], true));
     om.ok(change(&[(LOCK_MODE, Some(COMPLIANCE.into())), (LOCK_UNTIL, until(&om, 800))], true));
     om.now += 799 * DAY;
-    assert_eq!(refusal(removed(&mut om, &[("a", &id)], true)), denied);
+    assert_eq!(status_of(removed(&mut om, &[("a", &id)], true)), denied);
     om.now += 2 * DAY;
     om.ok(change(&[(LEGAL_HOLD, Some("ON".into()))], false));
-    assert_eq!(refusal(removed(&mut om, &[("a", &id)], true)), denied);
+    assert_eq!(status_of(removed(&mut om, &[("a", &id)], true)), denied);
     om.ok(change(&[(LEGAL_HOLD, None)], false));
-    assert_eq!(refusal(removed(&mut om, &[("a", &id)], false)), None);
+    assert_eq!(status_of(removed(&mut om, &[("a", &id)], false)), None);
     assert_eq!(find(&om, "a", &id), None);
 }
 
@@ -227,7 +227,7 @@ fn a_retention_is_not_weakened_by_a_property_that_is_given_twice() {
         [(LOCK_UNTIL, Some(later.as_str())), (LOCK_UNTIL, None)],
         [(LOCK_MODE, Some(COMPLIANCE)), (LOCK_MODE, Some(GOVERNANCE))],
     ] {
-        assert_eq!(om.refused(set_properties("a", &twice)).0, Status::InvalidRequest);
+        assert_eq!(om.rejected(set_properties("a", &twice)).0, Status::InvalidRequest);
     }
     assert_eq!(find(&om, "a", &id), before);
 }
@@ -247,7 +247,7 @@ fn a_locked_version_is_not_renamed_at_any_feature_level_whatever_its_modificatio
             om.ok(set_times(name, beyond));
             om.ok(set_properties(name, &lock));
             for rename in [rename_key, rename_batch] {
-                let (status, message) = om.refused(rename(name, "moved"));
+                let (status, message) = om.rejected(rename(name, "moved"));
                 assert_eq!(status, Status::PermissionDenied, "{name} at level {level}");
                 assert!(message.starts_with(name), "{message}");
             }

@@ -60,8 +60,8 @@ fn members_that_created_the_s3_volume_at_different_times_have_the_same_digests()
 fn a_volume_is_made_once_and_shows_who_owns_it() {
     let mut om = Om::new();
     om.ok(create_volume("vol1"));
-    let refused = om.refused(create_volume("vol1"));
-    assert_eq!(refused, (Status::VolumeAlreadyExists, "Volume already exists".into()));
+    let rejected = om.rejected(create_volume("vol1"));
+    assert_eq!(rejected, (Status::VolumeAlreadyExists, "Volume already exists".into()));
     let reply = om.read(OmRequest {
         info_volume_request: Some(Box::new(InfoVolumeRequest { volume_name: "vol1".into() })),
         ..kind(Type::InfoVolume)
@@ -74,7 +74,7 @@ fn a_volume_is_made_once_and_shows_who_owns_it() {
 }
 
 #[test]
-fn a_volume_of_somebody_whom_the_host_does_not_know_has_no_group() {
+fn a_volume_of_a_user_whom_the_host_does_not_know_has_no_group() {
     let mut om = Om::new();
     let mut request = create_volume("vol1");
     request.create_volume_request.as_mut().unwrap().volume_info.owner_name = "alice".into();
@@ -92,14 +92,14 @@ fn a_missing_volume_is_not_found() {
     });
     assert_eq!(reply.status(), Status::VolumeNotFound);
     assert_eq!(reply.message.as_deref(), Some("Volume nope is not found"));
-    let refused = om.refused(delete_volume("nope"));
-    assert_eq!(refused, (Status::VolumeNotFound, "Volume nope is not found".into()));
+    let rejected = om.rejected(delete_volume("nope"));
+    assert_eq!(rejected, (Status::VolumeNotFound, "Volume nope is not found".into()));
 }
 
 #[test]
 fn a_volume_with_buckets_stays() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
-    assert_eq!(om.refused(delete_volume("vol")), (Status::VolumeNotEmpty, String::new()));
+    assert_eq!(om.rejected(delete_volume("vol")), (Status::VolumeNotEmpty, String::new()));
     let delete = DeleteBucketRequest { volume_name: "vol".into(), bucket_name: "buck".into() };
     om.ok(OmRequest { delete_bucket_request: Some(Box::new(delete)), ..kind(Type::DeleteBucket) });
     om.ok(delete_volume("vol"));
@@ -131,9 +131,9 @@ fn a_listing_of_the_cluster_starts_behind_an_existing_volume_only() {
 }
 
 #[test]
-fn a_volume_quota_below_that_of_its_buckets_is_refused() {
+fn a_volume_quota_below_that_of_its_buckets_is_rejected() {
     let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
-    let (status, message) = om.refused(set_property("vol", None, Some(100)));
+    let (status, message) = om.rejected(set_property("vol", None, Some(100)));
     assert_eq!(status, Status::QuotaError);
     assert_eq!(
         message,

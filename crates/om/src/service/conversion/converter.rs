@@ -43,7 +43,7 @@ impl From<Stopped> for Failed {
 }
 
 /// What the keys of one job or one bucket's transitions have in common.
-pub(super) struct Order<'a> {
+pub(super) struct Conversion<'a> {
     /// Volume and bucket.
     pub bucket: (&'a str, &'a str),
     pub target: ReplicationConfig,
@@ -127,16 +127,20 @@ impl Converter {
     }
 
     /// A key that has changed since its scan, or changes meanwhile, is left as it is.
-    pub(super) async fn convert(&self, order: &Order<'_>, key: &Candidate) -> Result<(), Failed> {
-        let mut turn = Turn::new(&self.permits, &order.pace);
+    pub(super) async fn convert(
+        &self,
+        conversion: &Conversion<'_>,
+        key: &Candidate,
+    ) -> Result<(), Failed> {
+        let mut turn = Turn::new(&self.permits, &conversion.pace);
         turn.wait(key.size).await;
         let Some(slot) = (0..=u32::MAX).find_map(|number| self.slot(number)) else { return Ok(()) };
         let (bytes, metrics) = (key.size, &self.context.metrics.conversions);
-        let key = self.context.tables.look(|ns| key.find(ns, order.bucket, order.target));
+        let key = self.context.tables.look(|ns| key.find(ns, conversion.bucket, conversion.target));
         let Some(key) = key.map_err(|error| Failed::Key(error.to_string()))? else { return Ok(()) };
         self.discard(&slot).await?;
-        let blocks = Copy::new(self, order, &key, slot.number, turn).run().await?;
-        let swap = Step::swap(&key, (slot.number, now_ms()), blocks, order.job);
+        let blocks = Copy::new(self, conversion, &key, slot.number, turn).run().await?;
+        let swap = Step::swap(&key, (slot.number, now_ms()), blocks, conversion.job);
         let reply =
             self.context.raft.write_own(swap.into_request()).await.map_err(Stopped::from)?;
         match reply.status() {

@@ -11,7 +11,7 @@ use om_core::conversion::Step;
 use om_core::{key, replication};
 use om_proto::{KeyInfo, KeyLocation};
 
-use super::converter::{Converter, Failed, Order};
+use super::converter::{Conversion, Converter, Failed};
 use super::turn::Turn;
 use crate::ids::now_ms;
 use crate::users::process_user;
@@ -29,7 +29,7 @@ enum Fault {
 
 pub(super) struct Copy<'a> {
     converter: &'a Converter,
-    order: &'a Order<'a>,
+    conversion: &'a Conversion<'a>,
     key: &'a KeyInfo,
     slot: u32,
     turn: Turn<'a>,
@@ -45,14 +45,14 @@ fn located(block: &KeyLocation) -> BlockLocation {
 impl<'a> Copy<'a> {
     pub fn new(
         converter: &'a Converter,
-        order: &'a Order<'a>,
+        conversion: &'a Conversion<'a>,
         key: &'a KeyInfo,
         slot: u32,
         turn: Turn<'a>,
     ) -> Self {
         Self {
             converter,
-            order,
+            conversion,
             key,
             slot,
             turn,
@@ -84,7 +84,7 @@ impl<'a> Copy<'a> {
                 Err(_) if self.exclude.tolerate_lag() => continue,
                 allocated => allocated?,
             };
-            let writer = Writer::new(datanodes, &located(&block), self.order.target);
+            let writer = Writer::new(datanodes, &located(&block), self.conversion.target);
             let mut writer =
                 writer.map_err(failed)?.expecting(size - done).leaving_lagging(&self.exclude);
             let written = match self.fill(&mut writer, part, done, size).await {
@@ -118,7 +118,8 @@ impl<'a> Copy<'a> {
 
     /// A new block with its pipeline and token, which the log knows.
     async fn allocate(&self) -> Result<KeyLocation, Failed> {
-        let (Converter { pool, access, context, .. }, target) = (self.converter, self.order.target);
+        let (Converter { pool, access, context, .. }, target) =
+            (self.converter, self.conversion.target);
         let failed = |cause: &str| Failed::Cluster(format!("failed to allocate a block: {cause}"));
         let wanted =
             BlocksWanted { count: 1, replication: target, exclude: self.exclude.to_wire() };

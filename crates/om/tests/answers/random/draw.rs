@@ -19,13 +19,13 @@ pub struct Step {
 }
 
 /// Where keys are: a volume and a bucket.
-pub type Place = (&'static str, &'static str);
+pub type BucketPath = (&'static str, &'static str);
 
 /// A key that a step opened.
 #[derive(Clone)]
 pub struct OpenKey {
     pub step: usize,
-    pub place: Place,
+    pub bucket_path: BucketPath,
     pub key: String,
     pub size: u64,
     /// The upload that it is a part of, and the number of the part.
@@ -36,7 +36,7 @@ pub struct OpenKey {
 #[derive(Clone)]
 pub struct Upload {
     pub step: usize,
-    pub place: Place,
+    pub bucket_path: BucketPath,
     pub key: String,
     pub parts: Vec<u32>,
 }
@@ -47,15 +47,15 @@ pub enum Gives {
     Open(OpenKey),
     Upload(Upload),
     Part(usize, u32),
-    Generation(Place, String),
+    Generation(BucketPath, String),
 }
 
 /// How many open keys, uploads and names are remembered.
 const REMEMBERED_MAX: usize = 12;
 /// Buckets with contents, in the two volumes of every run.
-pub const PLACES: [Place; 4] = [("a", "obs"), ("a", "leg"), ("a", "fso"), ("b", "fso")];
+pub const BUCKETS: [BucketPath; 4] = [("a", "obs"), ("a", "leg"), ("a", "fso"), ("b", "fso")];
 /// Doors that lead to one of those, or nowhere.
-const DOORS: [Place; 5] =
+const LINKS: [BucketPath; 5] =
     [("b", "link"), ("b", "chain"), ("b", "nowhere"), ("b", "loop-a"), ("nosuch", "obs")];
 
 pub struct Draw {
@@ -63,9 +63,9 @@ pub struct Draw {
     pub users: &'static [&'static str],
     pub opens: Vec<OpenKey>,
     pub uploads: Vec<Upload>,
-    pub generations: Vec<(usize, Place, String)>,
+    pub generations: Vec<(usize, BucketPath, String)>,
     /// Names that were written to lately.
-    names: Vec<(Place, String)>,
+    names: Vec<(BucketPath, String)>,
     count: usize,
     gives: Gives,
     of: Option<usize>,
@@ -181,7 +181,7 @@ impl Draw {
         match std::mem::replace(&mut self.gives, Gives::Nothing) {
             Gives::Nothing => {}
             Gives::Open(open) => {
-                self.wrote(open.place, &open.key);
+                self.wrote(open.bucket_path, &open.key);
                 keep(&mut self.opens, open);
                 // Most writers come to an end at once.
                 if self.random.below(4) > 0 {
@@ -197,50 +197,53 @@ impl Draw {
                     upload.parts.push(part);
                 }
             }
-            Gives::Generation(place, name) => {
-                keep(&mut self.generations, (self.count, place, name))
+            Gives::Generation(bucket_path, name) => {
+                keep(&mut self.generations, (self.count, bucket_path, name))
             }
         }
     }
 
     /// Remembers a name that is there, or was.
-    pub fn wrote(&mut self, place: Place, name: &str) {
+    pub fn wrote(&mut self, bucket_path: BucketPath, name: &str) {
         // Keys without a name are refused here, and lie in a row that no listing shows there.
         if name.trim_matches('/').is_empty() {
             return;
         }
-        keep(&mut self.names, (place, name.to_owned()));
+        keep(&mut self.names, (bucket_path, name.to_owned()));
     }
 
     /// Mostly a bucket; else a link or something missing.
-    pub fn place(&mut self) -> Place {
+    pub fn bucket_path(&mut self) -> BucketPath {
         match self.random.below(12) {
-            0 => self.random.of(&DOORS),
-            1 => self.random.of(&DOORS[..2]),
-            _ => self.random.of(&PLACES),
+            0 => self.random.of(&LINKS),
+            1 => self.random.of(&LINKS[..2]),
+            _ => self.random.of(&BUCKETS),
         }
     }
 
     /// A key that was written, or any other.
-    pub fn target(&mut self) -> (Place, String) {
+    pub fn target(&mut self) -> (BucketPath, String) {
         if !self.names.is_empty() && self.random.below(5) < 3 {
-            let (place, name) = self.names[self.random.below(self.names.len())].clone();
+            let (bucket_path, name) = self.names[self.random.below(self.names.len())].clone();
             return match self.random.below(8) {
-                0 => (place, name.rsplit_once('/').map_or(name.clone(), |(up, _)| up.to_owned())),
-                1 => (place, format!("{name}/{}", self.random.of(&["a", "b"]))),
-                2 => (self.place(), name),
-                _ => (place, name),
+                0 => (
+                    bucket_path,
+                    name.rsplit_once('/').map_or(name.clone(), |(up, _)| up.to_owned()),
+                ),
+                1 => (bucket_path, format!("{name}/{}", self.random.of(&["a", "b"]))),
+                2 => (self.bucket_path(), name),
+                _ => (bucket_path, name),
             };
         }
-        (self.place(), self.random.name())
+        (self.bucket_path(), self.random.name())
     }
 
     /// A name to rename `from` to. Renames in a tree of what stays where it is end the genuine server.
-    pub fn other_name(&mut self, place: Place, from: &str) -> String {
+    pub fn other_name(&mut self, bucket_path: BucketPath, from: &str) -> String {
         loop {
             let to = if self.random.one_in(3) { self.target().1 } else { self.random.name() };
             let (old, new) = (normal(from), normal(&to));
-            let is_flat = matches!(place.1, "obs" | "leg");
+            let is_flat = matches!(bucket_path.1, "obs" | "leg");
             if is_flat || (old != new && !old.starts_with(&new)) {
                 return to;
             }
@@ -256,8 +259,8 @@ fn keep<T>(list: &mut Vec<T>, entry: T) {
 }
 
 /// A key with the script's name of its volume; [`Memory::real`] puts in that of the run.
-pub fn args(place: Place, key: &str) -> KeyArgs {
-    At(place.0, place.1).args(key)
+pub fn args(bucket_path: BucketPath, key: &str) -> KeyArgs {
+    At(bucket_path.0, bucket_path.1).args(key)
 }
 
 /// A request about one key.
@@ -268,7 +271,7 @@ pub fn about(args: KeyArgs, make: fn(KeyArgs) -> OmRequest) -> Make {
 /// The requests that every run begins with; links lead to different buckets.
 pub fn begin(draw: &mut Draw, strict: bool) -> Vec<Step> {
     use om_proto::BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
-    let target = draw.random.of(&PLACES);
+    let target = draw.random.of(&BUCKETS);
     let mut makes: Vec<Make> = Vec::new();
     for name in ["a", "b"] {
         let owner = if strict { "alice" } else { "root" };
@@ -278,7 +281,7 @@ pub fn begin(draw: &mut Draw, strict: bool) -> Vec<Step> {
         }));
     }
     for ((volume, bucket), layout) in
-        PLACES.into_iter().zip([ObjectStore, Legacy, FileSystemOptimized, FileSystemOptimized])
+        BUCKETS.into_iter().zip([ObjectStore, Legacy, FileSystemOptimized, FileSystemOptimized])
     {
         makes.push(Box::new(move |memory| {
             let volume = memory.volume(volume);
@@ -312,9 +315,9 @@ fn begin_rights() -> Vec<Make> {
             add_acl(object(Volume, &format!("/{}", memory.volume(name))), "u:bob:09")
         }));
     }
-    for (place, rights) in PLACES.into_iter().zip(["80", "0b", "80", "09"]) {
+    for (bucket_path, rights) in BUCKETS.into_iter().zip(["80", "0b", "80", "09"]) {
         makes.push(Box::new(move |memory| {
-            let path = format!("/{}/{}", memory.volume(place.0), place.1);
+            let path = format!("/{}/{}", memory.volume(bucket_path.0), bucket_path.1);
             add_acl(object(Bucket, &path), &format!("u:bob:{rights}"))
         }));
     }

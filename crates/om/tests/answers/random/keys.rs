@@ -2,7 +2,7 @@
 
 use om_proto::*;
 
-use super::draw::{Draw, Gives, Make, OpenKey, Place, about, args, is_normal, normalized};
+use super::draw::{BucketPath, Draw, Gives, Make, OpenKey, about, args, is_normal, normalized};
 use crate::keys::tags_of;
 use crate::requests::*;
 
@@ -42,11 +42,11 @@ impl Draw {
     }
 
     pub(super) fn open(&mut self) -> Make {
-        let (place, key) = self.target();
-        let mut args = self.dressed(args(place, &key));
+        let (bucket_path, key) = self.target();
+        let mut args = self.dressed(args(bucket_path, &key));
         let size = args.data_size.unwrap_or(0);
         let (step, part) = (self.number(), None);
-        self.give(Gives::Open(OpenKey { step, place, key: key.clone(), size, part }));
+        self.give(Gives::Open(OpenKey { step, bucket_path, key: key.clone(), size, part }));
         // In trees, the genuine server creates files under names as they are, even `..`: not asked.
         let is_plain = is_normal(&key);
         // A file is given a block even where it needs none: then the datanodes must be there.
@@ -71,13 +71,13 @@ impl Draw {
             return about(args, create_key);
         }
         let known = self.random.below(self.generations.len());
-        let (seen, place, key) = self.generations[known].clone();
+        let (seen, bucket_path, key) = self.generations[known].clone();
         let (step, size) = (self.number(), args.data_size.unwrap_or(0));
-        self.give(Gives::Open(OpenKey { step, place, key: key.clone(), size, part: None }));
+        self.give(Gives::Open(OpenKey { step, bucket_path, key: key.clone(), size, part: None }));
         let args = KeyArgs {
             key_name: key,
-            bucket_name: place.1.into(),
-            volume_name: place.0.into(),
+            bucket_name: bucket_path.1.into(),
+            volume_name: bucket_path.0.into(),
             ..args
         };
         Box::new(move |memory| {
@@ -113,12 +113,12 @@ impl Draw {
         }
         let size = if self.random.one_in(8) { open.size / 2 } else { open.size };
         // A size that is not that of the blocks leaves the genuine account of the bucket wrong for good.
-        let told = if size == 0 && self.random.one_in(4) { None } else { Some(size) };
+        let reported = if size == 0 && self.random.one_in(4) { None } else { Some(size) };
         let key = if self.random.one_in(30) { self.random.name() } else { open.key };
-        self.wrote(open.place, &key);
+        self.wrote(open.bucket_path, &key);
         let metadata =
             if self.random.one_in(8) { vec![pair("m", "n"), pair("ETag", "def")] } else { vec![] };
-        let args = KeyArgs { data_size: told, metadata, ..args(open.place, &key) };
+        let args = KeyArgs { data_size: reported, metadata, ..args(open.bucket_path, &key) };
         let sync = match self.random.below(20) {
             // After an hsync the genuine account counts the name again at each commit (`explained.tsv`): one in twenty.
             0 if self.random.one_in(2) => Some((true, false)),
@@ -128,7 +128,13 @@ impl Draw {
         };
         if sync == Some((true, false)) {
             let (step, part) = (open.step, None);
-            self.opens.push(OpenKey { step, place: open.place, key, size: open.size, part });
+            self.opens.push(OpenKey {
+                step,
+                bucket_path: open.bucket_path,
+                key,
+                size: open.size,
+                part,
+            });
         }
         Box::new(move |memory| {
             let client = memory.client(open.step);
@@ -149,14 +155,14 @@ impl Draw {
         let open = self.opens[chosen].clone();
         self.opens[chosen].size += 10;
         self.asks_block_of(open.step);
-        let args = args(open.place, &open.key);
+        let args = args(open.bucket_path, &open.key);
         Box::new(move |memory| allocate(memory.real(&args), memory.client(open.step)))
     }
 
     pub(super) fn delete(&mut self) -> Make {
-        let (place, key) = self.target();
+        let (bucket_path, key) = self.target();
         let recursive = if self.random.one_in(2) { Some(self.random.one_in(2)) } else { None };
-        let mut args = KeyArgs { recursive, ..args(place, &key) };
+        let mut args = KeyArgs { recursive, ..args(bucket_path, &key) };
         if self.random.one_in(20) {
             args.expected_e_tag = Some(self.random.of(&["abc", "x"]).into());
         }
@@ -164,12 +170,12 @@ impl Draw {
     }
 
     /// Names of one bucket, some of them missing or twice.
-    fn names_of(&mut self, place: Place) -> Vec<String> {
+    fn names_of(&mut self, bucket_path: BucketPath) -> Vec<String> {
         let count = self.random.of(&[0, 1, 2, 3, 5]);
         let mut names: Vec<String> = (0..count)
             .map(|_| {
                 let (of, name) = self.target();
-                if of == place { name } else { self.random.name() }
+                if of == bucket_path { name } else { self.random.name() }
             })
             .collect();
         // An unordered list of errors would differ by chance.
@@ -179,46 +185,46 @@ impl Draw {
     }
 
     pub(super) fn delete_batch(&mut self) -> Make {
-        let place = self.place();
-        let names = self.names_of(place);
+        let bucket_path = self.bucket_path();
+        let names = self.names_of(bucket_path);
         Box::new(move |memory| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            delete_keys(At(&memory.volume(place.0), place.1), &names)
+            delete_keys(At(&memory.volume(bucket_path.0), bucket_path.1), &names)
         })
     }
 
     pub(super) fn rename(&mut self) -> Make {
-        let (place, from) = self.target();
-        let to = self.other_name(place, &from);
-        self.wrote(place, &to);
-        let args = args(place, &from);
+        let (bucket_path, from) = self.target();
+        let to = self.other_name(bucket_path, &from);
+        self.wrote(bucket_path, &to);
+        let args = args(bucket_path, &from);
         Box::new(move |memory| rename(memory.real(&args), &to))
     }
 
     pub(super) fn rename_batch(&mut self) -> Make {
-        let place = self.place();
-        let names = self.names_of(place);
+        let bucket_path = self.bucket_path();
+        let names = self.names_of(bucket_path);
         let pairs: Vec<(String, String)> = names
             .into_iter()
             .map(|from| {
-                let to = self.other_name(place, &from);
+                let to = self.other_name(bucket_path, &from);
                 (from, to)
             })
             .collect();
         Box::new(move |memory| {
             let pairs: Vec<_> = pairs.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
-            rename_keys(At(&memory.volume(place.0), place.1), &pairs)
+            rename_keys(At(&memory.volume(bucket_path.0), bucket_path.1), &pairs)
         })
     }
 
     pub(super) fn make_folder(&mut self) -> Make {
-        let (place, mut key) = self.target();
-        if place.1 != "fso" {
+        let (bucket_path, mut key) = self.target();
+        if bucket_path.1 != "fso" {
             // Paths in flat layouts without normalisation: the genuine server makes folders beside them.
             key = normalized(&key);
         }
-        self.wrote(place, &key);
-        let mut args = args(place, &key);
+        self.wrote(bucket_path, &key);
+        let mut args = args(bucket_path, &key);
         if self.random.one_in(8) {
             args.acls = vec![acl(&self.random.acl())];
             args.owner_name = Some("bob".into());
@@ -231,8 +237,8 @@ impl Draw {
 
     /// Tags and times.
     pub(super) fn change(&mut self) -> Make {
-        let (place, key) = self.target();
-        let mut args = args(place, &key);
+        let (bucket_path, key) = self.target();
+        let mut args = args(bucket_path, &key);
         match self.random.below(6) {
             0 | 1 => {
                 let tags = [("t", "1"), ("u", "2"), ("t", "3")];
@@ -259,19 +265,19 @@ impl Draw {
 
     /// Leases and open files.
     pub(super) fn lease(&mut self) -> Make {
-        let (place, key) = self.target();
+        let (bucket_path, key) = self.target();
         let force = self.random.one_in(2);
-        let (place, key) = match self.opens.last() {
-            Some(open) if self.random.one_in(2) => (open.place, open.key.clone()),
-            _ => (place, key),
+        let (bucket_path, key) = match self.opens.last() {
+            Some(open) if self.random.one_in(2) => (open.bucket_path, open.key.clone()),
+            _ => (bucket_path, key),
         };
         if self.random.one_in(3) {
             let (depth, count) = (self.random.below(3), self.random.limit().unsigned_abs());
             return Box::new(move |memory| {
-                let volume = memory.volume(place.0);
+                let volume = memory.volume(bucket_path.0);
                 let path = match depth {
-                    0 => format!("/{volume}/{}", place.1),
-                    1 => format!("/{volume}/{}/{key}", place.1),
+                    0 => format!("/{volume}/{}", bucket_path.1),
+                    1 => format!("/{volume}/{}/{key}", bucket_path.1),
                     _ => format!("/{volume}"),
                 };
                 let body = ListOpenFilesRequest {
@@ -282,6 +288,8 @@ impl Draw {
                 request!(ListOpenFiles, list_open_files_request, body)
             });
         }
-        Box::new(move |memory| recover_lease(At(&memory.volume(place.0), place.1), &key, force))
+        Box::new(move |memory| {
+            recover_lease(At(&memory.volume(bucket_path.0), bucket_path.1), &key, force)
+        })
     }
 }

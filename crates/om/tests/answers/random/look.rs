@@ -2,7 +2,7 @@
 
 use om_proto::{OmRequest, OmResponse, Type};
 
-use super::draw::{PLACES, Place};
+use super::draw::{BUCKETS, BucketPath};
 use super::memory::Memory;
 use crate::requests::*;
 
@@ -13,7 +13,7 @@ pub fn requests(memory: &Memory) -> Vec<OmRequest> {
         requests.push(info_volume(&memory.volume(name)));
         requests.push(list_buckets(&memory.volume(name), "", "", 100));
     }
-    for (volume, bucket) in PLACES {
+    for (volume, bucket) in BUCKETS {
         let volume = memory.volume(volume);
         let at = At(&volume, bucket);
         requests.push(list_keys(false, at, "", "", 1000));
@@ -23,7 +23,7 @@ pub fn requests(memory: &Memory) -> Vec<OmRequest> {
 }
 
 /// One level of a tree.
-pub fn level((volume, bucket): Place, folder: &str, memory: &Memory) -> OmRequest {
+pub fn level((volume, bucket): BucketPath, folder: &str, memory: &Memory) -> OmRequest {
     let volume = memory.volume(volume);
     list_status(false, At(&volume, bucket).args(folder), false, "", 1000, false)
 }
@@ -101,13 +101,13 @@ pub fn unlocated(text: &str) -> String {
 }
 
 /// `explained-random.tsv`: command, what is in the genuine answer, what is in ours, reason.
-pub fn reason(command: &str, [genuine, ours]: &[String; 2]) -> Option<String> {
+pub fn reason(command: &str, [java, ours]: &[String; 2]) -> Option<String> {
     let table = include_str!("../../../../../golden/om/answers/explained-random.tsv");
     table.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
         let mut columns = line.splitn(4, '\t');
         let (of, theirs, our, reason) =
             (columns.next()?, columns.next()?, columns.next()?, columns.next()?);
-        let holds = (of == "*" || of == command) && genuine.contains(theirs) && ours.contains(our);
+        let holds = (of == "*" || of == command) && java.contains(theirs) && ours.contains(our);
         holds.then(|| reason.to_owned())
     })
 }

@@ -8,14 +8,14 @@ use crate::requests::*;
 
 impl Draw {
     pub(super) fn look(&mut self) -> Make {
-        let (place, key) = self.target();
+        let (bucket_path, key) = self.target();
         let r = &mut self.random;
         let args = KeyArgs {
             head_op: if r.one_in(5) { Some(true) } else { None },
             latest_version_location: if r.one_in(4) { Some(r.one_in(2)) } else { None },
             sort_datanodes: if r.one_in(8) { Some(true) } else { None },
             multipart_number: if r.one_in(12) { Some(r.of(&[0, 1, 2])) } else { None },
-            ..args(place, &key)
+            ..args(bucket_path, &key)
         };
         match self.random.below(8) {
             0 => about(args, lookup),
@@ -25,22 +25,22 @@ impl Draw {
                 about(args, if self.random.one_in(3) { lookup_file } else { status })
             }
             _ => {
-                self.give(Gives::Generation(place, key));
+                self.give(Gives::Generation(bucket_path, key));
                 about(args, key_info)
             }
         }
     }
 
     pub(super) fn list(&mut self) -> Make {
-        let place = self.place();
+        let bucket_path = self.bucket_path();
         let (light, limit) = (self.random.one_in(2), self.random.limit());
         let (start, prefix) = (self.random.prefix(), self.random.prefix());
         if self.random.one_in(3) {
             // Later than the prefix, where it is one: a start before it is explained elsewhere.
             let start = if start.is_empty() { start } else { format!("{prefix}{start}") };
             return Box::new(move |memory| {
-                let volume = memory.volume(place.0);
-                list_keys(light, At(&volume, place.1), &start, &prefix, limit)
+                let volume = memory.volume(bucket_path.0);
+                list_keys(light, At(&volume, bucket_path.1), &start, &prefix, limit)
             });
         }
         let folder = if self.random.one_in(2) { self.target().1 } else { prefix };
@@ -53,14 +53,14 @@ impl Draw {
             _ => String::new(),
         };
         let limit = u64::from(limit.unsigned_abs());
-        let args = args(place, &folder);
+        let args = args(bucket_path, &folder);
         Box::new(move |memory| {
             list_status(light, memory.real(&args), recursive, &start, limit, partial)
         })
     }
 
     pub(super) fn acl(&mut self) -> Make {
-        let (place, key) = self.target();
+        let (bucket_path, key) = self.target();
         let kind = self.random.of(&[
             ObjectType::Volume,
             ObjectType::Bucket,
@@ -79,11 +79,11 @@ impl Draw {
         let text = self.random.acl();
         let verb = self.random.below(6);
         Box::new(move |memory| {
-            let volume = memory.volume(place.0);
+            let volume = memory.volume(bucket_path.0);
             let path = match shape {
                 ObjectType::Volume => format!("/{volume}"),
-                ObjectType::Bucket => format!("/{volume}/{}", place.1),
-                _ => format!("/{volume}/{}/{}{slash}", place.1, key.trim_end_matches('/')),
+                ObjectType::Bucket => format!("/{volume}/{}", bucket_path.1),
+                _ => format!("/{volume}/{}/{}{slash}", bucket_path.1, key.trim_end_matches('/')),
             };
             let obj = object(kind, &path);
             match verb {

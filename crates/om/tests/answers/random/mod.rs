@@ -26,7 +26,7 @@ use om_proto::{OmRequest, OmResponse};
 use crate::Set;
 use crate::asker::Asker;
 use crate::transcript::text_of;
-use draw::{Draw, PLACES, Step};
+use draw::{BUCKETS, Draw, Step};
 use memory::Memory;
 
 /// How often a failing run is repeated with fewer steps.
@@ -62,7 +62,7 @@ struct Difference {
     /// The same for runs that show the same mistake.
     signature: String,
     request: String,
-    genuine: String,
+    java: String,
     ours: String,
     /// The request may have changed what later ones see.
     writes: bool,
@@ -137,9 +137,9 @@ fn is_head(request: &OmRequest) -> bool {
 }
 
 /// The field in which two answers differ first.
-fn first_field([genuine, ours]: &[String; 2]) -> String {
-    let longer = [genuine.lines().count(), ours.lines().count()];
-    let pairs = genuine.lines().zip(ours.lines());
+fn first_field([java, ours]: &[String; 2]) -> String {
+    let longer = [java.lines().count(), ours.lines().count()];
+    let pairs = java.lines().zip(ours.lines());
     let (line, _) = pairs.into_iter().find(|(a, b)| a != b).unwrap_or(("length", ""));
     let more = match longer[0].cmp(&longer[1]) {
         std::cmp::Ordering::Less => "+",
@@ -160,10 +160,9 @@ fn shortened(text: &str) -> String {
 impl Pair<'_> {
     /// Asks both; what differs without a reason comes back.
     async fn ask(&mut self, user: &str, requests: [OmRequest; 2]) -> Outcome {
-        let [genuine, ours] = &mut *self.askers;
-        let (genuine, ours) =
-            tokio::join!(genuine.ask(user, &requests[0]), ours.ask(user, &requests[1]));
-        for (whose, answer) in [("genuine", &genuine), ("our", &ours)] {
+        let [java, ours] = &mut *self.askers;
+        let (java, ours) = tokio::join!(java.ask(user, &requests[0]), ours.ask(user, &requests[1]));
+        for (whose, answer) in [("genuine", &java), ("our", &ours)] {
             if let Err(hadoop_rpc::client::CallError::Connection { message, .. }) = answer {
                 println!("{}", line_of(&requests[0], &self.memories[0]));
                 panic!("the {whose} server is gone: {message}");
@@ -171,7 +170,7 @@ impl Pair<'_> {
         }
         let text = [
             self.memories[0]
-                .without_world(&text_of(genuine.as_ref().map(look::settled).map_err(Clone::clone))),
+                .without_world(&text_of(java.as_ref().map(look::settled).map_err(Clone::clone))),
             self.memories[1]
                 .without_world(&text_of(ours.as_ref().map(look::settled).map_err(Clone::clone))),
         ];
@@ -185,7 +184,7 @@ impl Pair<'_> {
             None
         } else if let Some(reason) = look::reason(command.as_str_name(), &text) {
             *self.counts.explained.entry(reason).or_default() += 1;
-            parted = !look::is_read(command) && done(&genuine) != done(&ours);
+            parted = !look::is_read(command) && done(&java) != done(&ours);
             None
         } else {
             let status = |answer: &Result<OmResponse, _>| match answer {
@@ -195,17 +194,17 @@ impl Pair<'_> {
             Some(Difference {
                 signature: format!(
                     "{command:?} {} {} {}",
-                    status(&genuine),
+                    status(&java),
                     status(&ours),
                     first_field(&text)
                 ),
                 request: format!("{user}: {}", line_of(&requests[0], &self.memories[0])),
-                genuine: text[0].clone(),
+                java: text[0].clone(),
                 ours: text[1].clone(),
                 writes: !look::is_read(command),
             })
         };
-        let answers = [genuine.unwrap_or_default(), ours.unwrap_or_default()];
+        let answers = [java.unwrap_or_default(), ours.unwrap_or_default()];
         Outcome { answers, difference, parted }
     }
 
@@ -222,18 +221,18 @@ impl Pair<'_> {
     /// Looks at all there is.
     async fn look(&mut self) -> Option<Difference> {
         self.counts.looks += 1;
-        let [genuine, ours] =
-            [look::requests(&self.memories[0]), look::requests(&self.memories[1])];
-        for requests in genuine.into_iter().zip(ours) {
+        let [java, ours] = [look::requests(&self.memories[0]), look::requests(&self.memories[1])];
+        for requests in java.into_iter().zip(ours) {
             let difference = self.ask("root", requests.into()).await.difference;
             if difference.is_some() {
                 return difference.map(Difference::seen_later);
             }
         }
-        for place in PLACES.into_iter().filter(|(_, bucket)| *bucket == "fso") {
+        for bucket_path in BUCKETS.into_iter().filter(|(_, bucket)| *bucket == "fso") {
             let mut folders = vec![String::new()];
             while let Some(folder) = folders.pop() {
-                let requests = [0, 1].map(|side| look::level(place, &folder, &self.memories[side]));
+                let requests =
+                    [0, 1].map(|side| look::level(bucket_path, &folder, &self.memories[side]));
                 let outcome = self.ask("root", requests).await;
                 if outcome.difference.is_some() {
                     return outcome.difference.map(Difference::seen_later);
@@ -335,7 +334,7 @@ impl Campaign {
         println!("-- {}", difference.request);
         println!(
             "--- genuine\n{}\n--- ours\n{}",
-            shortened(&difference.genuine),
+            shortened(&difference.java),
             shortened(&difference.ours)
         );
     }
@@ -370,12 +369,12 @@ impl Campaign {
 ///
 /// # Panics
 /// Answers differed, and `explained-random.tsv` has no reason.
-pub async fn campaign(set: Set, genuine: SocketAddr, ours: SocketAddr, settings: Settings) {
+pub async fn campaign(set: Set, java: SocketAddr, ours: SocketAddr, settings: Settings) {
     let begin = Instant::now();
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
     let strict = set == Set::Strict;
     let mut campaign = Campaign {
-        askers: [Asker::new(genuine), Asker::new(ours)],
+        askers: [Asker::new(java), Asker::new(ours)],
         counts: Counts::default(),
         users: if strict {
             &["root", "alice", "bob", "mallory", "auditor"]

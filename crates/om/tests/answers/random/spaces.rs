@@ -4,32 +4,35 @@ use hdds_proto::hdds::DefaultReplicationConfig;
 use om_proto::list_volume_request::Scope;
 use om_proto::*;
 
-use super::draw::{Draw, Make, PLACES, Place};
+use super::draw::{BUCKETS, BucketPath, Draw, Make};
 use crate::requests::{self, *};
 
 impl Draw {
     /// A bucket with contents, a link, or one that comes and goes.
-    fn any_bucket(&mut self) -> Place {
+    fn any_bucket(&mut self) -> BucketPath {
         match self.random.below(8) {
             0 => ("b", "link"),
             1..=3 => (
                 self.random.of(&["a", "b"]),
                 self.random.of(&["extra", "spare", "x.y", "Bad", "no"]),
             ),
-            _ => self.random.of(&PLACES),
+            _ => self.random.of(&BUCKETS),
         }
     }
 
     pub(super) fn bucket(&mut self) -> Make {
-        let place = self.any_bucket();
+        let bucket_path = self.any_bucket();
         match self.random.below(10) {
-            0 | 1 => self.new_bucket(place),
+            0 | 1 => self.new_bucket(bucket_path),
             2 => {
                 // Those with contents stay: what a new one looks like depends on its request.
-                let place = if PLACES.contains(&place) { ("b", "chain") } else { place };
-                Box::new(move |memory| delete_bucket(At(&memory.volume(place.0), place.1)))
+                let bucket_path =
+                    if BUCKETS.contains(&bucket_path) { ("b", "chain") } else { bucket_path };
+                Box::new(move |memory| {
+                    delete_bucket(At(&memory.volume(bucket_path.0), bucket_path.1))
+                })
             }
-            3..=5 => self.set_bucket(place),
+            3..=5 => self.set_bucket(bucket_path),
             6 => {
                 let (start, prefix) = (
                     self.random.of(&["", "", "fso", "l", "z"]),
@@ -38,11 +41,13 @@ impl Draw {
                 let (volume, limit) = (self.random.of(&["a", "b", "nosuch"]), self.random.limit());
                 Box::new(move |memory| list_buckets(&memory.volume(volume), start, prefix, limit))
             }
-            _ => Box::new(move |memory| info_bucket(At(&memory.volume(place.0), place.1))),
+            _ => Box::new(move |memory| {
+                info_bucket(At(&memory.volume(bucket_path.0), bucket_path.1))
+            }),
         }
     }
 
-    fn new_bucket(&mut self, place: Place) -> Make {
+    fn new_bucket(&mut self, bucket_path: BucketPath) -> Make {
         let layout = self.random.of(&[
             None,
             Some(BucketLayoutProto::ObjectStore),
@@ -52,10 +57,10 @@ impl Draw {
         let (bytes, names) = (self.random.quota(), self.random.quota());
         let acls = if self.random.one_in(4) { vec![acl(&self.random.acl())] } else { vec![] };
         let owner = self.random.of(&[None, Some("alice"), Some("bob"), Some("")]);
-        let source = if self.random.one_in(4) { Some(self.random.of(&PLACES)) } else { None };
+        let source = if self.random.one_in(4) { Some(self.random.of(&BUCKETS)) } else { None };
         let versions = self.random.one_in(6);
         Box::new(move |memory| {
-            let volume = memory.volume(place.0);
+            let volume = memory.volume(bucket_path.0);
             create_bucket(BucketInfo {
                 quota_in_bytes: Some(bytes),
                 quota_in_namespace: Some(names),
@@ -64,16 +69,16 @@ impl Draw {
                 is_version_enabled: versions,
                 source_volume: source.map(|source| memory.volume(source.0)),
                 source_bucket: source.map(|source| source.1.into()),
-                ..requests::bucket(At(&volume, place.1), layout)
+                ..requests::bucket(At(&volume, bucket_path.1), layout)
             })
         })
     }
 
-    fn set_bucket(&mut self, place: Place) -> Make {
+    fn set_bucket(&mut self, bucket_path: BucketPath) -> Make {
         let r = &mut self.random;
         let mut args = BucketArgs {
-            bucket_name: place.1.into(),
-            volume_name: place.0.into(),
+            bucket_name: bucket_path.1.into(),
+            volume_name: bucket_path.0.into(),
             ..Default::default()
         };
         match r.below(8) {

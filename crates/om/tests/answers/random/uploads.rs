@@ -21,7 +21,7 @@ impl Draw {
             8 => self.list_parts_of(&upload),
             9 | 10 => self.list_uploads_of(&upload),
             _ => {
-                let args = args(upload.place, &self.renamed(&upload));
+                let args = args(upload.bucket_path, &self.renamed(&upload));
                 Box::new(move |memory| {
                     let id = memory.upload(upload.step);
                     abort(KeyArgs { multipart_upload_id: Some(id), ..memory.real(&args) })
@@ -37,21 +37,21 @@ impl Draw {
 
     fn begin_upload(&mut self) -> Make {
         // Some requests about uploads in trees take names as they are, others as they should be.
-        let (place, key) = loop {
-            let (place, key) = self.target();
+        let (bucket_path, key) = loop {
+            let (bucket_path, key) = self.target();
             if is_normal(&key) {
-                break (place, key);
+                break (bucket_path, key);
             }
         };
         let step = self.number();
-        self.give(Gives::Upload(Upload { step, place, key: key.clone(), parts: vec![] }));
+        self.give(Gives::Upload(Upload { step, bucket_path, key: key.clone(), parts: vec![] }));
         let r = &mut self.random;
         let args = KeyArgs {
             metadata: if r.one_in(4) { vec![pair("k", "v")] } else { vec![] },
             tags: if r.one_in(4) { vec![pair("t", "u")] } else { vec![] },
             owner_name: if r.one_in(4) { Some("alice".into()) } else { None },
             acls: if r.one_in(6) { vec![acl(&r.acl())] } else { vec![] },
-            ..args(place, &key)
+            ..args(bucket_path, &key)
         };
         about(args, initiate)
     }
@@ -63,13 +63,14 @@ impl Draw {
         // Numbers that are refused are rarer than others.
         let number = if self.random.one_in(4) { number } else { number.clamp(1, 3) };
         let size = self.random.of(&[PART_MIN, PART_MIN, PART_MIN + 1, 10, 0]);
-        let (step, place, part) = (self.number(), upload.place, Some((upload.step, number)));
-        self.give(Gives::Open(OpenKey { step, place, key: key.clone(), size, part }));
+        let (step, bucket_path, part) =
+            (self.number(), upload.bucket_path, Some((upload.step, number)));
+        self.give(Gives::Open(OpenKey { step, bucket_path, key: key.clone(), size, part }));
         let args = KeyArgs {
             data_size: Some(size),
             is_multipart_key: self.random.but_one_in(20, true),
             multipart_number: Some(number),
-            ..args(place, &key)
+            ..args(bucket_path, &key)
         };
         let of = upload.step;
         Box::new(move |memory| {
@@ -88,7 +89,7 @@ impl Draw {
             is_multipart_key: Some(true),
             multipart_number: Some(number),
             metadata,
-            ..args(open.place, &open.key)
+            ..args(open.bucket_path, &open.key)
         };
         Box::new(move |memory| {
             let args = KeyArgs {
@@ -103,7 +104,7 @@ impl Draw {
     fn complete_upload(&mut self, upload: Upload) -> Make {
         // Completed under another name in a tree, the genuine server counts folders that it does not make.
         let key = upload.key.clone();
-        self.wrote(upload.place, &key);
+        self.wrote(upload.bucket_path, &key);
         if !self.random.one_in(4) {
             self.uploads.retain(|known| known.step != upload.step);
         }
@@ -117,7 +118,7 @@ impl Draw {
             _ => {}
         }
         let wrong = self.random.one_in(12);
-        let args = args(upload.place, &key);
+        let args = args(upload.bucket_path, &key);
         Box::new(move |memory| {
             let etags: Vec<String> = parts
                 .iter()
@@ -135,17 +136,17 @@ impl Draw {
 
     fn list_parts_of(&mut self, upload: &Upload) -> Make {
         let key = self.renamed(upload);
-        let (of, place) = (upload.step, upload.place);
+        let (of, bucket_path) = (upload.step, upload.bucket_path);
         let marker = self.random.of(&[0, 0, 1, 2, 3]);
         let max = self.random.limit().unsigned_abs();
         Box::new(move |memory| {
-            let (volume, id) = (memory.volume(place.0), memory.upload(of));
-            list_parts(At(&volume, place.1), &key, &id, marker, max)
+            let (volume, id) = (memory.volume(bucket_path.0), memory.upload(of));
+            list_parts(At(&volume, bucket_path.1), &key, &id, marker, max)
         })
     }
 
     fn list_uploads_of(&mut self, upload: &Upload) -> Make {
-        let place = upload.place;
+        let bucket_path = upload.bucket_path;
         let prefix = self.random.prefix();
         let after = match self.random.below(3) {
             0 => upload.key.clone(),
@@ -155,7 +156,12 @@ impl Draw {
         let max = self.random.limit();
         Box::new(move |memory| {
             // Which of two uploads of a key comes first is a matter of chance: no id.
-            list_uploads(At(&memory.volume(place.0), place.1), &prefix, (&after, ""), max)
+            list_uploads(
+                At(&memory.volume(bucket_path.0), bucket_path.1),
+                &prefix,
+                (&after, ""),
+                max,
+            )
         })
     }
 }

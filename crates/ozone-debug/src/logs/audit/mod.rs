@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use rusqlite::functions::{self, FunctionFlags};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
@@ -118,7 +118,7 @@ fn load(database: &mut Connection, log: &Path) -> anyhow::Result<()> {
         log.display()
     );
     if duplicates > 0 {
-        tell!("Warning: {}: duplicate entries skipped: {duplicates}", log.display());
+        stderr_line!("Warning: {}: duplicate entries skipped: {duplicates}", log.display());
     }
     Ok(transaction.commit()?)
 }

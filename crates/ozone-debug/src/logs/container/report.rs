@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::ops::ControlFlow::{Break, Continue};
 
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use rusqlite::Connection;
 
 use super::event::Event;
@@ -115,7 +115,7 @@ pub(super) fn by_health(
         let Some(count) = history.replicas_if(health, factor) else { return Ok(Continue(())) };
         if listed == limit {
             out.flush()?;
-            tell!("{MORE}");
+            stderr_line!("{MORE}");
             return Ok(Break(()));
         }
         writeln!(out, "Container ID = {} - Count = {count}", history.container)?;

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write};
 use ozone_cli::address::{Address, Kind};
 use ozone_cli::failure::Failure;
 use ozone_cli::json;
-use ozone_cli::output::{tell, tell_part};
+use ozone_cli::output::{stderr_line, stderr_text};
 use ozone_client::key::KeySummary;
 use ozone_client::{Bucket, OzoneClient};
 
@@ -42,15 +42,15 @@ async fn of_bucket(
     let start = args.list.start.as_deref();
     let (count, more) = print(client, &bucket, &prefix, start, limit).await?;
     if more {
-        tell_more(limit);
+        print_truncation_note(limit);
     } else if session.verbose && snapshot.is_empty() {
-        tell_part!(
+        stderr_text!(
             "Found : {count} keys for bucket {} in volume : {} ",
             address.bucket,
             address.volume
         );
     } else if session.verbose {
-        tell_part!(
+        stderr_text!(
             "Found : {count} keys for snapshot {} under bucket {} in volume : {} ",
             snapshot.split('/').nth(1).unwrap_or_default(),
             address.bucket,
@@ -78,18 +78,18 @@ async fn of_volume(
         total += count;
         left -= count;
         if more || left == 0 && index + 1 < buckets.len() {
-            tell_more(total);
+            print_truncation_note(total);
             return Ok(());
         }
     }
     if session.verbose {
-        tell!("Found : {total} keys in volume : {} ", address.volume);
+        stderr_line!("Found : {total} keys in volume : {} ", address.volume);
     }
     Ok(())
 }
 
-fn tell_more(shown: usize) {
-    tell!(
+fn print_truncation_note(shown: usize) {
+    stderr_line!(
         "Listing first {shown} entries of the result. Use --length (-l) to override max returned \
          keys."
     );
@@ -115,12 +115,12 @@ async fn print(
         if !std::mem::replace(&mut began, true) {
             out.write_all(b"[")?;
         }
-        let room = limit - count;
-        for key in page.iter().take(room) {
+        let remaining = limit - count;
+        for key in page.iter().take(remaining) {
             put(&mut out, key, count)?;
             count += 1;
         }
-        if page.len() > room {
+        if page.len() > remaining {
             break true;
         }
         after = page.last().map(|key| key.name.clone()).or(after);

@@ -12,7 +12,7 @@ use om_proto::s3::Property;
 use ozone_cli::address::{Address, Kind};
 use ozone_cli::failure::Failure;
 use ozone_cli::outfile::{Existing, OutFile};
-use ozone_cli::output::tell;
+use ozone_cli::output::stderr_line;
 use ozone_cli::progress::Progress;
 use ozone_client::key::{Condition, KeyReader, KeyWriter, NewKey, gdpr};
 use ozone_client::{Bucket, OzoneClient};
@@ -246,7 +246,7 @@ pub fn rewrite(session: &Session, args: RewriteArgs) -> Result<(), Failure> {
         let wanted = options.given_or_configured(session)?;
         let Some(wanted) = wanted.filter(|wanted| Some(*wanted) != key.summary.replication) else {
             let now = key.summary.replication.map(|now| now.to_string()).unwrap_or_default();
-            tell!("Replication unchanged: {now}");
+            stderr_line!("Replication unchanged: {now}");
             return Ok(());
         };
         let mut writer = client.rewrite_key(&key, wanted).await?;

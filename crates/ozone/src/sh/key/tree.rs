@@ -112,12 +112,12 @@ fn file_of(
     if entry.file_type().is_dir() {
         return Ok(None);
     }
-    let refused = |why: &str| Failure::new(format!("{}: {why}", entry.path().display()));
+    let rejected = |why: &str| Failure::new(format!("{}: {why}", entry.path().display()));
     if !entry.file_type().is_file() {
-        return Err(refused("Not a regular file or directory"));
+        return Err(rejected("Not a regular file or directory"));
     }
     let below = entry.path().strip_prefix(root).ok().and_then(Path::to_str);
-    let below = below.ok_or_else(|| refused("File name is not valid UTF-8; rename the file"))?;
+    let below = below.ok_or_else(|| rejected("File name is not valid UTF-8; rename the file"))?;
     Ok(Some((format!("{prefix}{below}"), entry.into_path())))
 }
 

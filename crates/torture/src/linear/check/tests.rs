@@ -100,7 +100,7 @@ fn many_keys_are_deleted_at_once() {
 
 /// Half of the histories hold a read of what nobody wrote: the checker must find those, and must not find anything else.
 #[test]
-fn random_histories_are_judged_right() {
+fn random_histories_are_checked_right() {
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
     for seed in 0..30 {

@@ -63,7 +63,7 @@ pub fn parents(name: &str) -> impl DoubleEndedIterator<Item = &str> {
 
 /// What lies where a name points to.
 #[derive(PartialEq, Eq)]
-enum Place {
+enum NameKind {
     Free { missing: Vec<String> },
     File,
     Folder,
@@ -103,32 +103,32 @@ impl Model {
     }
 
     /// As those see it for whom `/` separates folders.
-    fn place(&self, name: &str) -> Place {
+    fn name_kind(&self, name: &str) -> NameKind {
         if self.files.contains_key(name) {
-            return if name.ends_with('/') { Place::Folder } else { Place::File };
+            return if name.ends_with('/') { NameKind::Folder } else { NameKind::File };
         }
         if self.has_folder(name) {
-            return Place::Folder;
+            return NameKind::Folder;
         }
         let mut missing = Vec::new();
         for folder in parents(name.trim_end_matches('/')).rev() {
             if self.files.contains_key(folder) {
-                return Place::BelowFile;
+                return NameKind::BelowFile;
             }
             if self.has_folder(folder) {
                 break;
             }
             missing.push(folder.to_owned());
         }
-        Place::Free { missing }
+        NameKind::Free { missing }
     }
 
     /// As keys see it: in kinds without folders there are none.
-    fn key_place(&self, name: &str) -> Place {
+    fn key_kind(&self, name: &str) -> NameKind {
         match self.kind {
-            Kind::Paths | Kind::Tree => self.place(name),
-            Kind::Objects | Kind::Legacy if self.files.contains_key(name) => Place::File,
-            Kind::Objects | Kind::Legacy => Place::Free { missing: Vec::new() },
+            Kind::Paths | Kind::Tree => self.name_kind(name),
+            Kind::Objects | Kind::Legacy if self.files.contains_key(name) => NameKind::File,
+            Kind::Objects | Kind::Legacy => NameKind::Free { missing: Vec::new() },
         }
     }
 
@@ -152,11 +152,17 @@ impl Model {
         }
     }
 
-    fn open(&mut self, name: &str, place: Place, size: u64, freed: (u64, u64)) -> Option<Open> {
-        let missing = match place {
-            Place::Folder | Place::BelowFile => return None,
-            Place::File => Vec::new(),
-            Place::Free { missing } => missing,
+    fn open(
+        &mut self,
+        name: &str,
+        name_kind: NameKind,
+        size: u64,
+        freed: (u64, u64),
+    ) -> Option<Open> {
+        let missing = match name_kind {
+            NameKind::Folder | NameKind::BelowFile => return None,
+            NameKind::File => Vec::new(),
+            NameKind::Free { missing } => missing,
         };
         if !self.fits((size * COPIES, missing.len() as u64 + 1), freed) {
             return None;
@@ -168,8 +174,8 @@ impl Model {
 
     /// `CreateKey` for so many bytes.
     pub fn create(&mut self, name: &str, size: u64) -> Option<Open> {
-        let place = self.key_place(name);
-        self.open(name, place, size, self.replaced(name))
+        let name_kind = self.key_kind(name);
+        self.open(name, name_kind, size, self.replaced(name))
     }
 
     /// `CreateFile`, which always gets a block; nobody knows then whether it means to fill it.
@@ -180,14 +186,14 @@ impl Model {
         overwrite: bool,
         recursive: bool,
     ) -> Option<Open> {
-        let place = self.place(name);
-        match &place {
-            Place::File if !overwrite => return None,
-            Place::Free { missing } if !recursive && !missing.is_empty() => return None,
+        let name_kind = self.name_kind(name);
+        match &name_kind {
+            NameKind::File if !overwrite => return None,
+            NameKind::Free { missing } if !recursive && !missing.is_empty() => return None,
             _ => {}
         }
         let size = if size == BLOCK { 0 } else { size };
-        self.open(name, place, size, self.replaced(name))
+        self.open(name, name_kind, size, self.replaced(name))
     }
 
     fn folder_in_the_way(&self, name: &str) -> bool {
@@ -225,10 +231,10 @@ impl Model {
     }
 
     pub fn make_folder(&mut self, name: &str) -> bool {
-        match self.place(name) {
-            Place::Folder => true,
-            Place::File | Place::BelowFile => false,
-            Place::Free { mut missing } => {
+        match self.name_kind(name) {
+            NameKind::Folder => true,
+            NameKind::File | NameKind::BelowFile => false,
+            NameKind::Free { mut missing } => {
                 missing.push(name.to_owned());
                 let fits = self.fits((0, missing.len() as u64), (0, 0));
                 if fits {
@@ -341,10 +347,10 @@ impl Model {
         if self.kind != Kind::Tree {
             return true;
         }
-        let missing = match self.place(name) {
-            Place::Folder | Place::BelowFile => return false,
-            Place::File => Vec::new(),
-            Place::Free { missing } => missing,
+        let missing = match self.name_kind(name) {
+            NameKind::Folder | NameKind::BelowFile => return false,
+            NameKind::File => Vec::new(),
+            NameKind::Free { missing } => missing,
         };
         let fits = missing.is_empty() || self.fits((0, missing.len() as u64), (0, 0));
         if fits {
@@ -355,11 +361,11 @@ impl Model {
 
     /// `CreateKey` of a part.
     pub fn open_part(&mut self, upload: &Upload, number: u32, size: u64) -> bool {
-        let place = self.key_place(&upload.name);
+        let name_kind = self.key_kind(&upload.name);
         let part = upload.parts.get(&number).copied().unwrap_or(0) * COPIES;
         // The key is replaced when the upload is complete.
         let freed = (part, self.replaced(&upload.name).1);
-        !upload.is_gone && self.open(&upload.name, place, size, freed).is_some()
+        !upload.is_gone && self.open(&upload.name, name_kind, size, freed).is_some()
     }
 
     /// `AllocateBlock` for a part without blocks.
@@ -381,9 +387,9 @@ impl Model {
     /// `CompleteMultiPartUpload` of these parts.
     pub fn complete(&mut self, upload: &mut Upload, numbers: &[u32]) -> bool {
         let name = upload.name.clone();
-        let place = self.key_place(&name);
-        let blocked =
-            self.folder_in_the_way(&name) || (self.kind == Kind::Tree && place == Place::BelowFile);
+        let name_kind = self.key_kind(&name);
+        let blocked = self.folder_in_the_way(&name)
+            || (self.kind == Kind::Tree && name_kind == NameKind::BelowFile);
         let sizes: Option<Vec<u64>> =
             numbers.iter().map(|number| upload.parts.get(number).copied()).collect();
         let Some(sizes) = sizes.filter(|sizes| !sizes.is_empty()) else { return false };
@@ -391,8 +397,8 @@ impl Model {
         if blocked || small || upload.is_gone {
             return false;
         }
-        let missing = match place {
-            Place::Free { missing } if self.kind == Kind::Tree => missing,
+        let missing = match name_kind {
+            NameKind::Free { missing } if self.kind == Kind::Tree => missing,
             _ => Vec::new(),
         };
         let exists = self.files.contains_key(&name);

@@ -10,7 +10,7 @@ use super::{BLOCK, Run};
 /// Open keys and uploads that are remembered at a time, at most.
 const REMEMBERED_MAX: usize = 6;
 /// Names of the bucket: itself, a link, and a link to that.
-const DOORS: [&str; 3] = ["buck", "link", "far"];
+const BUCKET_NAMES: [&str; 3] = ["buck", "link", "far"];
 
 /// An open key with what its commit takes.
 pub struct Writer {
@@ -26,8 +26,8 @@ fn ok(reply: &OmResponse) -> bool {
 
 impl Run {
     pub fn step(&mut self) -> String {
-        let via =
-            DOORS[if self.random.below(3) == 0 { 1 + self.random.below(2) as usize } else { 0 }];
+        let via = BUCKET_NAMES
+            [if self.random.below(3) == 0 { 1 + self.random.below(2) as usize } else { 0 }];
         match self.random.below(42) {
             0..=8 => self.put(via),
             9..=10 => self.open(via),
@@ -47,7 +47,7 @@ impl Run {
             36..=37 => self.flush(),
             38 => self.crash(),
             39..=40 => self.abort_key(),
-            _ => self.blind_door(),
+            _ => self.broken_link(),
         }
     }
 
@@ -467,13 +467,13 @@ impl Run {
     }
 
     /// Links that lead nowhere, or in circles, refuse.
-    fn blind_door(&mut self) -> String {
+    fn broken_link(&mut self) -> String {
         let name = self.name();
-        for (door, status) in
+        for (link, status) in
             [("nowhere", Status::BucketNotFound), ("loop", Status::DetectedLoopInBucketLinks)]
         {
             for request in [create_key(&name, 1), delete_key(&name, true), rename_key(&name, "x")] {
-                assert_eq!(self.subject.ask_via(door, request).status(), status, "{door}");
+                assert_eq!(self.subject.ask_via(link, request).status(), status, "{link}");
             }
         }
         "blind doors".to_owned()

@@ -1,0 +1,221 @@
+//! Sends a copy to another datanode, or fetches one.
+
+use std::io;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use bytes::Bytes;
+use container_store::{Container, ContainerStore, StoreError};
+use futures_util::{Stream, StreamExt};
+use hdds_proto::datanode::intra_datanode_protocol_service_client::IntraDatanodeProtocolServiceClient;
+use hdds_proto::datanode::{CopyContainerRequestProto, SendContainerRequest};
+use hdds_proto::hdds::DatanodeDetailsProto;
+use hdds_types::ContainerId;
+use ozone_daemon::archive::{self, PIECES_MAX, Pieces};
+use ozone_daemon::pace::Pace;
+use ozone_transport::{Channel, Dialer};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Endpoint;
+
+use super::{CONNECT_TIMEOUT, Compression, MESSAGE_BYTES_MAX, PORT};
+
+type Piece = io::Result<Bytes>;
+
+/// As Java asks for a whole container.
+const ALL: u64 = u64::MAX;
+
+/// A container as it is packed, piece by piece. An error is the last piece.
+pub(super) fn pack(
+    store: Arc<ContainerStore>,
+    container: Arc<Container>,
+    compression: Compression,
+) -> mpsc::Receiver<Piece> {
+    let (sender, pieces) = mpsc::channel(PIECES_MAX);
+    tokio::task::spawn_blocking(move || {
+        let out = archive::sender(sender.clone());
+        let packed =
+            compression.pack(out, |out| store.export(&container, out).map_err(Failed::from));
+        if let Err(Failed(error)) = packed {
+            // Whoever waits for the rest must not take what came for all.
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    pieces
+}
+
+/// An error on its way to the other side.
+struct Failed(io::Error);
+
+impl From<io::Error> for Failed {
+    fn from(error: io::Error) -> Self {
+        Self(error)
+    }
+}
+
+impl From<StoreError> for Failed {
+    fn from(error: StoreError) -> Self {
+        Self(io::Error::other(error.message))
+    }
+}
+
+/// The other datanode of a transfer, and how to reach it.
+pub(super) struct Peer<'a> {
+    pub datanode: &'a DatanodeDetailsProto,
+    pub by_name: bool,
+    pub dialer: &'a Dialer,
+}
+
+async fn connect(
+    Peer { datanode, by_name, dialer }: Peer<'_>,
+) -> anyhow::Result<IntraDatanodeProtocolServiceClient<Channel>> {
+    let host = if by_name { &datanode.host_name } else { &datanode.ip_address };
+    let port = datanode.ports.iter().find(|port| port.name == PORT).map(|port| port.value);
+    let port = port.with_context(|| format!("datanode {host} has no replication port"))?;
+    let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+    let endpoint = Endpoint::from_shared(format!("http://{host}:{port}"))?;
+    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+    let channel = dialer
+        .connect(&endpoint)
+        .await
+        .with_context(|| format!("failed to connect to {host}:{port}"))?;
+    Ok(IntraDatanodeProtocolServiceClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+/// Uploads a replica and waits for its import. Adds the bytes sent to `transferred`, also if it fails.
+pub(super) async fn push(
+    store: &Arc<ContainerStore>,
+    id: ContainerId,
+    target: Peer<'_>,
+    compression: Compression,
+    pace: Arc<Pace>,
+    transferred: &mut u64,
+) -> anyhow::Result<()> {
+    let container = store.require(id)?;
+    let size = store.check_export(&container)?.bytes;
+    let mut client = connect(target).await?;
+    let mut pieces = pack(store.clone(), container, compression);
+    let (sender, messages) = mpsc::channel(1);
+    let answer = client.upload(ReceiverStream::new(messages));
+    let send = async {
+        let mut offset = 0;
+        while let Some(piece) = pieces.recv().await {
+            let data = piece.context(SuspectSource)?;
+            let length = data.len() as u64;
+            pace.take(data.len()).await;
+            let message = SendContainerRequest {
+                container_id: id.0.cast_signed(),
+                offset,
+                data,
+                compression: Some(compression.to_wire()),
+                size: (offset == 0).then_some(size.cast_signed()),
+                ..SendContainerRequest::default()
+            };
+            if sender.send(message).await.is_err() {
+                // The answer says why.
+                return std::future::pending().await;
+            }
+            offset += length;
+            *transferred += length;
+        }
+        // Ends the call in order; after an error it is broken off instead.
+        drop(sender);
+        anyhow::Ok(())
+    };
+    let (sent, answered) = (send, async { answer.await.map_err(transfer_error) });
+    tokio::pin!(sent, answered);
+    tokio::select! {
+        answered = &mut answered => {
+            answered?;
+            bail!("the target datanode closed the stream before the upload was complete");
+        }
+        sent = &mut sent => {
+            sent?;
+            answered.await?;
+            Ok(())
+        }
+    }
+}
+
+/// The cause of a failed transfer lies with the replica that was sent.
+#[derive(Debug, thiserror::Error)]
+#[error("the source replica is corrupt or unreadable")]
+pub(super) struct SuspectSource;
+
+/// Java says only that it failed.
+fn transfer_error(status: tonic::Status) -> anyhow::Error {
+    if status.code() == tonic::Code::DataLoss {
+        return anyhow::anyhow!(status.message().to_owned()).context(SuspectSource);
+    }
+    match status.message() {
+        "" => anyhow::anyhow!(
+            "the peer datanode rejected the transfer ({}); see its log",
+            status.code()
+        ),
+        message => anyhow::anyhow!("the peer datanode rejected the transfer: {message}"),
+    }
+}
+
+/// Downloads and imports a replica. Adds the bytes received to `transferred`, also if it fails.
+pub(super) async fn pull(
+    store: &Arc<ContainerStore>,
+    id: ContainerId,
+    source: Peer<'_>,
+    compression: Compression,
+    reserve_bytes: u64,
+    transferred: &mut u64,
+) -> anyhow::Result<()> {
+    let mut client = connect(source).await?;
+    let request = CopyContainerRequestProto {
+        container_id: id.0.cast_signed(),
+        read_offset: 0,
+        len: Some(ALL),
+        compression: Some(compression.to_wire()),
+        ..CopyContainerRequestProto::default()
+    };
+    let parts = client.download(request).await.map_err(transfer_error)?.into_inner();
+    let pieces = parts.map(|part| {
+        let part = part.map_err(|status| io::Error::other(transfer_error(status).to_string()))?;
+        *transferred += part.data.len() as u64;
+        Ok(part.data)
+    });
+    take_in(store, id, reserve_bytes, compression, pieces).await?;
+    Ok(())
+}
+
+/// Unpacks a copy while it arrives.
+pub(super) async fn take_in(
+    store: &Arc<ContainerStore>,
+    id: ContainerId,
+    reserve_bytes: u64,
+    compression: Compression,
+    pieces: impl Stream<Item = Piece>,
+) -> Result<(), StoreError> {
+    let (sender, receiver) = mpsc::channel(PIECES_MAX);
+    let store = store.clone();
+    let importing = tokio::task::spawn_blocking(move || {
+        let archive = compression.unpack(Pieces::new(receiver));
+        let archive = archive
+            .map_err(|error| StoreError::io("failed to read the container archive", &error))?;
+        store.import(id, reserve_bytes, archive).map(drop)
+    });
+    let forward = async {
+        tokio::pin!(pieces);
+        while let Some(piece) = pieces.next().await {
+            let is_end = piece.is_err();
+            if sender.send(piece).await.is_err() || is_end {
+                return;
+            }
+        }
+        drop(sender);
+    };
+    tokio::pin!(importing);
+    let imported = tokio::select! {
+        imported = &mut importing => imported,
+        () = forward => importing.await,
+    };
+    imported.unwrap_or_else(|error| {
+        Err(StoreError::io("failed to import the replica", &io::Error::other(error)))
+    })
+}

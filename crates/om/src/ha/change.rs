@@ -1,0 +1,315 @@
+//! Taking members into the ring, letting them go, and handing leadership over.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
+use hadoop_rpc::server::RpcError;
+use hdds_client::addresses::HostPort;
+use om_core::OmError;
+use om_proto::{
+    BootstrapOmRequest, BootstrapOmResponse, DecommissionOmRequest, DecommissionOmResponse,
+    ErrorCode, NodeState, OmConfigurationResponse, OmNodeInfo, Status,
+};
+use ozone_config::Configuration;
+use ozone_http::{PageClient, digests};
+use prost::Message;
+use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
+
+use super::{Member, members};
+use crate::admin::{ADMIN, INTER_SERVICE};
+use crate::raft_handle::RaftHandle;
+use crate::settings::Settings;
+
+/// How long a new member looks for the leader.
+const JOIN_TRIES: u32 = 30;
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// The members of the HA service, and the changes to them.
+pub(crate) struct Membership {
+    pub settings: Arc<Settings>,
+    /// Where the settings come from.
+    pub conf: Configuration,
+    pub raft: Arc<RaftHandle>,
+    /// Calls the HTTP endpoints of the other members.
+    pub pages: PageClient,
+    /// The members that are known to run Ozonide.
+    pub ours: digests::OzonideMembers,
+    /// Held during a change of the members: each starts from the result of the last.
+    pub changing: tokio::sync::Mutex<()>,
+}
+
+impl Membership {
+    /// Who is in the ring now: voters, and members that only follow. Their addresses are those of the
+    /// configuration: an Ozone Manager that was alone may have had one that nobody else can reach.
+    fn group_members(&self) -> (Vec<RaftPeerProto>, Vec<RaftPeerProto>) {
+        let mut peers =
+            self.raft.server.info(self.raft.group).map(|info| info.peers).unwrap_or_default();
+        for peer in &mut peers {
+            let known =
+                self.settings.members.iter().find(|member| peer.id == member.node.as_bytes());
+            if let Some(known) = known {
+                peer.address = known.peer().address;
+            }
+        }
+        peers.into_iter().partition(|peer| peer.startup_role() != RaftPeerRole::Listener)
+    }
+
+    /// Takes a new Ozone Manager in. It must have been started to join.
+    ///
+    /// # Errors
+    /// Not the ready leader; everything else is in the answer.
+    pub(crate) async fn add_member(
+        &self,
+        request: BootstrapOmRequest,
+    ) -> Result<BootstrapOmResponse, RpcError> {
+        let _changing = self.changing.lock().await;
+        self.raft.check_leader()?;
+        let host = request.host_address.clone();
+        let port = u16::try_from(request.ratis_port).unwrap_or_default();
+        let role =
+            if request.is_listener() { RaftPeerRole::Listener } else { RaftPeerRole::Follower };
+        let new = RaftPeerProto {
+            id: Bytes::from(request.node_id.clone()),
+            address: HostPort { host, port }.to_string(),
+            startup_role: Some(role.into()),
+            ..RaftPeerProto::default()
+        };
+        let (mut voters, mut listeners) = self.group_members();
+        voters.retain(|peer| peer.id != new.id);
+        listeners.retain(|peer| peer.id != new.id);
+        if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
+        tracing::info!(node = request.node_id, ?role, "adding an Ozone Manager to the Raft group");
+        let joining = self.raft.levels.joining(&request.node_id);
+        let done = self.raft.server.set_configuration(self.raft.group, voters, listeners).await;
+        drop(joining);
+        Ok(match done {
+            Ok(()) => BootstrapOmResponse { success: true, error_code: None, error_msg: None },
+            Err(error) => BootstrapOmResponse {
+                success: false,
+                error_code: Some(ErrorCode::RatisBootstrapError.into()),
+                error_msg: Some(format!(
+                    "Failed to add {} to the Raft group: {error}",
+                    request.node_id
+                )),
+            },
+        })
+    }
+
+    /// Lets a member go for good.
+    ///
+    /// # Errors
+    /// Not the ready leader; everything else is in the answer.
+    pub(crate) async fn remove_member(
+        &self,
+        request: DecommissionOmRequest,
+    ) -> Result<DecommissionOmResponse, RpcError> {
+        let _changing = self.changing.lock().await;
+        self.raft.check_leader()?;
+        let node = request.node_id;
+        let rejected =
+            |message: String| DecommissionOmResponse { success: false, error_msg: Some(message) };
+        let (mut voters, mut listeners) = self.group_members();
+        let before = voters.len() + listeners.len();
+        voters.retain(|peer| peer.id != node.as_bytes());
+        listeners.retain(|peer| peer.id != node.as_bytes());
+        if voters.len() + listeners.len() == before {
+            return Ok(rejected("OM node not present in the OM peer list.".to_owned()));
+        }
+        if node == self.settings.node {
+            return Ok(rejected(format!(
+                "{node} is the leader: transfer leadership first, with `ozone admin om transfer`"
+            )));
+        }
+        tracing::info!(node, "decommissioning an Ozone Manager");
+        Ok(match self.raft.server.set_configuration(self.raft.group, voters, listeners).await {
+            Ok(()) => DecommissionOmResponse { success: true, error_msg: None },
+            Err(error) => rejected(error.to_string()),
+        })
+    }
+
+    /// Hands leadership to this member, or to any other if the name is empty.
+    ///
+    /// # Errors
+    /// There is no such member, or it did not take over.
+    pub(crate) async fn transfer_leadership(&self, to: &str) -> Result<(), OmError> {
+        let done = self.raft.server.hand_over(self.raft.group, to).await;
+        done.map_err(|message| OmError::new(Status::InternalError, message))
+    }
+
+    /// The members as this process knows them, and as the configuration says by now.
+    pub(crate) fn configuration(&self) -> OmConfigurationResponse {
+        let reloaded = self.conf.reloaded().map_err(anyhow::Error::from).and_then(|conf| {
+            let service = &self.settings.service;
+            let own = self.settings.members.iter().find(|member| member.node == self.settings.node);
+            let own = own.context("the service does not list this node")?;
+            let mut new: Vec<_> = listed(&conf, service, own)?.iter().map(active).collect();
+            for node in conf.list(&format!("ozone.om.decommissioned.nodes.{service}"))? {
+                let known = self.settings.members.iter().find(|member| member.node == node);
+                let gone = Some(NodeState::Decommissioned.into());
+                new.extend(known.map(|member| OmNodeInfo { node_state: gone, ..active(member) }));
+            }
+            Ok(new)
+        });
+        let (nodes_in_new_conf, error_msg) = match reloaded {
+            Ok(nodes) => (nodes, None),
+            Err(error) => (Vec::new(), Some(format!("{error:#}"))),
+        };
+        OmConfigurationResponse {
+            success: error_msg.is_none(),
+            error_msg,
+            nodes_in_memory: self.settings.members.iter().map(active).collect(),
+            nodes_in_new_conf,
+        }
+    }
+}
+
+/// The members of a service; of one that lists none, the only one.
+pub(crate) fn listed(
+    conf: &Configuration,
+    service: &str,
+    only: &Member,
+) -> anyhow::Result<Vec<Member>> {
+    if conf.is_set(&format!("ozone.om.nodes.{service}")) {
+        members(conf, service)
+    } else {
+        Ok(vec![only.clone()])
+    }
+}
+
+fn active(member: &Member) -> OmNodeInfo {
+    OmNodeInfo {
+        node_id: member.node.clone(),
+        host_address: member.rpc.host.clone(),
+        rpc_port: member.rpc.port.into(),
+        ratis_port: member.ratis_port.into(),
+        node_state: Some(NodeState::Active.into()),
+        is_listener: Some(member.is_listener),
+    }
+}
+
+/// Asks the ring of a service to take this Ozone Manager in.
+pub(crate) struct Bootstrapper<'a> {
+    conf: &'a Configuration,
+    user: String,
+    own: &'a Member,
+    others: Vec<&'a Member>,
+}
+
+impl<'a> Bootstrapper<'a> {
+    /// # Errors
+    /// The service does not list this node.
+    pub fn of(conf: &'a Configuration, settings: &'a Settings) -> anyhow::Result<Self> {
+        let (own, others): (Vec<&Member>, Vec<&Member>) =
+            settings.members.iter().partition(|member| member.node == settings.node);
+        let own = own.into_iter().next().context("the service does not list this node")?;
+        Ok(Self { conf, user: crate::users::process_user(), own, others })
+    }
+
+    /// Checks that every other member that runs has this one in its configuration: it could not get a checkpoint from
+    /// this one, or would drop it with the next change.
+    ///
+    /// # Errors
+    /// One does not, or none responds.
+    pub async fn check(&self) -> anyhow::Result<()> {
+        let rpc = self.client()?;
+        let mut unreachable = 0;
+        for member in &self.others {
+            let answer = match call(&rpc, member, ADMIN, "getOMConfiguration", Vec::new()).await {
+                Ok(answer) => answer,
+                Err(error) if unreachable + 1 == self.others.len() => {
+                    return Err(error.context("no other Ozone Manager responds; start one that has the service's state first"));
+                }
+                Err(error) => {
+                    tracing::warn!("failed to check the configuration of a member: {error:#}");
+                    unreachable += 1;
+                    continue;
+                }
+            };
+            let answer = OmConfigurationResponse::decode(answer)?;
+            let own = active(self.own);
+            let knows = answer.nodes_in_new_conf.iter().any(|node| {
+                node.node_id == own.node_id
+                    && node.rpc_port == own.rpc_port
+                    && node.ratis_port == own.ratis_port
+                    && node.node_state() == NodeState::Active
+            });
+            ensure!(
+                knows,
+                "{} does not have {} in its configuration, or with other ports; update its ozone-site.xml, or \
+                 use --force",
+                member.node,
+                own.node_id
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns once this one is a member.
+    ///
+    /// # Errors
+    /// The leader refuses, or is not found.
+    pub async fn join(&self, pages: &PageClient) -> anyhow::Result<()> {
+        let rpc = self.client()?;
+        let request = BootstrapOmRequest {
+            node_id: self.own.node.clone(),
+            host_address: self.own.rpc.host.clone(),
+            ratis_port: self.own.ratis_port.into(),
+            is_listener: Some(self.own.is_listener),
+        };
+        let mut last = None;
+        for _ in 0..JOIN_TRIES {
+            for member in &self.others {
+                // It would replace its own member of the same node id.
+                if digests::is_of_other_cluster(pages, &member.pages(pages).to_string()).await {
+                    bail!(
+                        "cluster id mismatch: {} at {} belongs to another cluster; check the OM and SCM addresses",
+                        member.node,
+                        member.rpc
+                    );
+                }
+                let asked =
+                    call(&rpc, member, INTER_SERVICE, "bootstrap", request.encode_to_vec()).await;
+                match asked {
+                    Ok(answer) => {
+                        let answer = BootstrapOmResponse::decode(answer)?;
+                        ensure!(
+                            answer.success,
+                            "{}; start again with --bootstrap",
+                            answer.error_msg()
+                        );
+                        return Ok(());
+                    }
+                    Err(error) => last = Some(error),
+                }
+            }
+            tokio::time::sleep(JOIN_PAUSE).await;
+        }
+        match last {
+            Some(error) => Err(error.context("the service has no leader (docs/recovery.md)")),
+            None => bail!("ozone.om.nodes.<service> lists no other node to join"),
+        }
+    }
+
+    fn client(&self) -> anyhow::Result<RpcClient> {
+        Ok(RpcClient::new(ClientSettings::read(self.conf)?, &*self.user))
+    }
+}
+
+async fn call(
+    rpc: &RpcClient,
+    member: &Member,
+    protocol: &'static str,
+    method: &'static str,
+    body: Vec<u8>,
+) -> anyhow::Result<Bytes> {
+    let address: SocketAddr = member.rpc.resolve().await?;
+    let answer = rpc.call(address, protocol, method, rpc.next_call(), Bytes::from(body)).await;
+    answer.map_err(|error: CallError| {
+        anyhow::Error::from(error)
+            .context(format!("request to {} at {} failed", member.node, member.rpc))
+    })
+}

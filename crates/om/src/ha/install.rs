@@ -1,0 +1,269 @@
+//! Puts the state of the leader in the place of `om.db`, while everything runs.
+//!
+//! ```text
+//!  fetched files ─► om.db.fetched/om.db, held against its checksums ─► om.db away, that one in its place ─► opened
+//!                        (a crash here leaves the old one)
+//! ```
+//! Nothing is applied meanwhile, and reads are sent to the other members. A start after a crash in the middle
+//! goes on with the old database, and is healed again.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use multiraft::TermIndex;
+use om_core::Applied;
+use ozone_daemon::discard::{Reason, discard};
+use ozone_daemon::durable;
+use ozone_daemon::exchange::{Exchanged, await_readers, exchange, sync_directory};
+use ozone_http::PageClient;
+use ozone_http::checkpoint::{self, Fetched, FileMap, SOURCE};
+use parking_lot::Mutex;
+
+use super::member::Member;
+use crate::current::CurrentTables;
+use crate::database;
+use crate::snapshots::{self, SnapshotCheckpoints};
+use crate::upgrade::Upgrade;
+
+/// Where files arrive.
+const FOLDER: &str = "om.db.fetched";
+/// Which files of `om.db` came from which leader, so that they need not come again.
+pub(crate) const ORIGIN: &str = "om.db.origin";
+/// Between two attempts: the leader asks again at once.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Exchanges the state of this Ozone Manager.
+pub(crate) struct Installer {
+    pub tables: CurrentTables,
+    pub upgrade: Arc<Upgrade>,
+    pub members: Vec<Member>,
+    pub checkpoints: Arc<SnapshotCheckpoints>,
+    /// Holds `om.db`.
+    pub directory: PathBuf,
+    /// Asks the pages of the others.
+    pub pages: PageClient,
+    /// Up to where the log is in the tables. Held while entries are applied.
+    pub last_applied: Mutex<Option<TermIndex>>,
+}
+
+impl Installer {
+    /// Fetches the state of the member `leader` and puts it in the place of the own one; says where it stands.
+    ///
+    /// # Errors
+    /// It cannot be had, or not be used here; the own state is as it was.
+    pub async fn install(self: Arc<Self>, leader: &str) -> anyhow::Result<TermIndex> {
+        let installed = self.clone().try_install(leader).await;
+        if installed.is_err() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        installed
+    }
+
+    async fn try_install(self: Arc<Self>, leader: &str) -> anyhow::Result<TermIndex> {
+        let source =
+            self.members.iter().find(|member| member.node == leader).with_context(|| {
+                format!(
+                    "the leader {leader} is not in this node's configuration; add it to ozone.om.nodes.<service>"
+                )
+            })?;
+        let begun = Instant::now();
+        let folder = self.directory.join(FOLDER);
+        let source = source.pages(&self.pages).to_string();
+        recall(&self.directory, &folder, &source)?;
+        prepare_download(&source, &folder)?;
+        let Fetched { file_map, received } =
+            checkpoint::fetch(&self.pages, &source, &folder, false).await?;
+        let at = tokio::task::spawn_blocking(move || self.exchange(&file_map, &source)).await??;
+        let took = begun.elapsed();
+        tracing::info!(leader, %at, ?took, received, "installed a Raft snapshot from the leader");
+        Ok(at)
+    }
+
+    fn exchange(&self, file_map: &FileMap, source: &str) -> anyhow::Result<TermIndex> {
+        let folder = self.directory.join(FOLDER);
+        let new = database::path(&folder);
+        let own = database::path(&self.directory);
+        discard(&new, Reason::Download, &own)?;
+        let (received, aside) =
+            (folder.join(snapshots::FOLDER), folder.join("db.snapshots.replaced"));
+        discard(&received, Reason::Download, &own)?;
+        discard(&aside, Reason::Superseded, &own)?;
+        assemble(file_map, &folder, &new)?;
+        let at = inspect_or_discard(&self.directory)?;
+        let mut last_applied = self.last_applied.lock();
+        if let Some(own) = *last_applied
+            && own >= at
+        {
+            tracing::info!(%own, leader = %at, "the leader's checkpoint is not newer than om.db");
+            discard_download(&folder)?;
+            return Ok(own);
+        }
+        // From here on the files of `om.db` may be other ones with the same names.
+        durable::remove(&self.directory.join(ORIGIN))?;
+        self.upgrade.before_install(&database::look(&new)?)?;
+        // First, so that no crash leaves the new database without them. The old one is too far behind to lead.
+        self.checkpoints.install(&received, &aside)?;
+        let old = self.tables.close();
+        if let Err(error) = await_readers(&old, "om.db") {
+            self.tables.put(old);
+            return Err(error);
+        }
+        drop(old);
+        let exchanged = exchange(&own, &new, || Ok(database::open(&self.directory)?));
+        match exchanged.unwrap_or_else(|error| stop(&error)) {
+            Exchanged::New(tables) => self.tables.put(Arc::new(tables)),
+            Exchanged::Old(tables, error) => {
+                self.tables.put(Arc::new(tables));
+                return Err(error).context("failed to open the leader's checkpoint");
+            }
+        }
+        *last_applied = Some(at);
+        self.upgrade.follow(&**self.tables.get().store())?;
+        drop(last_applied);
+        note_origin(&self.directory, file_map, source)?;
+        discard_download(&folder)?;
+        Ok(at)
+    }
+}
+
+/// Empties the folder unless its files are of this source.
+fn prepare_download(source: &str, folder: &Path) -> anyhow::Result<()> {
+    let mark = folder.join(SOURCE);
+    if fs::read_to_string(&mark).ok().as_deref() != Some(source) {
+        discard_download(folder)?;
+        fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+        fs::write(&mark, source)?;
+    }
+    Ok(())
+}
+
+/// Removes the folder, which is beside `om.db`.
+fn discard_download(folder: &Path) -> io::Result<()> {
+    discard(folder, Reason::Download, &folder.with_file_name(database::path(Path::new(""))))
+}
+
+/// Neither database is open, so nothing can be applied. The next start recovers one of them.
+fn stop(error: &anyhow::Error) -> ! {
+    tracing::error!(
+        error = format!("{error:#}"),
+        "failed to replace om.db; this Ozone Manager stops"
+    );
+    std::process::abort();
+}
+
+/// Checks the assembled database. If it is corrupt, its files are dropped: otherwise every retry would reuse them.
+fn inspect_or_discard(directory: &Path) -> anyhow::Result<TermIndex> {
+    let folder = directory.join(FOLDER);
+    let inspected = inspect(&database::path(&folder));
+    if inspected.is_err() {
+        durable::remove(&directory.join(ORIGIN))?;
+        discard_download(&folder)?;
+    }
+    inspected.context("failed to load the leader's checkpoint")
+}
+
+/// Makes the database, and the snapshots in Java Ozone's format, of the files that arrived, by hard links.
+fn assemble(file_map: &FileMap, folder: &Path, new: &Path) -> anyhow::Result<()> {
+    let mut directories = std::collections::BTreeSet::from([folder.to_owned(), new.to_owned()]);
+    fs::create_dir_all(new)?;
+    for (relative_path, file) in file_map {
+        let target = match relative_path.strip_prefix("om.db/") {
+            Some(name) if !name.contains('/') => new.join(name),
+            _ if Path::new(relative_path).starts_with(snapshots::FOLDER) => {
+                folder.join(relative_path)
+            }
+            _ => continue,
+        };
+        for directory in target.ancestors().skip(1) {
+            if !directories.insert(directory.to_owned()) {
+                break;
+            }
+            fs::create_dir_all(directory)?;
+        }
+        fs::hard_link(file, &target).with_context(|| {
+            format!("{relative_path} is missing from the download: expected {}", file.display())
+        })?;
+    }
+    for directory in directories {
+        sync_directory(&directory)?;
+    }
+    Ok(())
+}
+
+/// Looks at every checksum; says where the state stands.
+fn inspect(path: &Path) -> anyhow::Result<TermIndex> {
+    let store = database::look(path)?;
+    store.verify()?;
+    let at = Applied::in_store(&store)?.context("the checkpoint has no transaction info")?;
+    tracing::debug!(?at, "verified the leader's checkpoint");
+    Ok(TermIndex::new(at.term, at.index))
+}
+
+/// Notes which files came from where.
+fn note_origin(directory: &Path, file_map: &FileMap, source: &str) -> io::Result<()> {
+    let mut text = format!("{source}\n");
+    for (relative_path, file) in file_map {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        if relative_path.ends_with(".sst") {
+            // Relative to `om.db`.
+            let own = relative_path
+                .strip_prefix("om.db/")
+                .map_or_else(|| format!("../{relative_path}"), str::to_owned);
+            text.push_str(&format!("{own}\t{name}\n"));
+        }
+    }
+    durable::replace(&directory.join(ORIGIN), text.as_bytes())
+}
+
+/// Puts the files of `om.db` that came from `source` before beside those that arrive. Their numbers are never
+/// used again, so one of the same name is the same.
+fn recall(directory: &Path, folder: &Path, source: &str) -> anyhow::Result<()> {
+    let Ok(text) = fs::read_to_string(directory.join(ORIGIN)) else { return Ok(()) };
+    let mut lines = text.lines();
+    if lines.next() != Some(source) {
+        return Ok(());
+    }
+    prepare_download(source, folder)?;
+    let own = database::path(directory);
+    for (file, name) in lines.filter_map(|line| line.split_once('\t')) {
+        match fs::hard_link(own.join(file), folder.join(name)) {
+            Err(error)
+                if !matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists
+                ) =>
+            {
+                return Err(error.into());
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_a_corrupt_download_are_not_reused() {
+        let home = tempfile::tempdir().unwrap();
+        let (directory, folder) = (home.path(), home.path().join(FOLDER));
+        drop(database::open(directory).unwrap());
+        fs::write(database::path(directory).join("000099.sst"), "of another leader").unwrap();
+        fs::write(directory.join(ORIGIN), "om1\n000099.sst\tinode-7\n").unwrap();
+        recall(directory, &folder, "om1").unwrap();
+        let file_map = FileMap::from([("om.db/CURRENT".to_owned(), folder.join("inode-7"))]);
+        assemble(&file_map, &folder, &database::path(&folder)).unwrap();
+
+        inspect_or_discard(directory).unwrap_err();
+
+        recall(directory, &folder, "om1").unwrap();
+        assert!(!folder.join("inode-7").exists());
+        database::open(directory).unwrap();
+    }
+}

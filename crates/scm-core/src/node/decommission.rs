@@ -1,0 +1,473 @@
+//! Datanodes that leave for good, or are away for a while (`NodeDecommissionManager`, `DatanodeAdminMonitorImpl`).
+//!
+//! ```text
+//!  decommission ─► DECOMMISSIONING ─► pipelines gone, every container has its copies elsewhere ─► DECOMMISSIONED
+//!  maintenance  ─► ENTERING_MAINTENANCE ─► the same, with fewer copies ─► IN_MAINTENANCE ─► its end ─► IN_SERVICE
+//! ```
+//! The state lives on the datanode itself, which reports it: a new leader, or an SCM that was started anew, goes on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hdds_types::{
+    ContainerId, ContainerState, DatanodeId, NodeHealth, OperationalState, ReplicationConfig,
+};
+
+use super::{Command, Node, NodeIndex};
+use crate::ledger::Container;
+use crate::{Core, Millis};
+
+/// Containers looked at under one lock.
+const EXAMINED_PER_STEP_MAX: usize = 500;
+
+/// A host as an operator named it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostName {
+    /// The whole text.
+    pub text: String,
+    /// Without the port.
+    pub host: String,
+    /// Any port of the datanode; tells several on one host apart.
+    pub port: Option<u32>,
+    /// What the name resolves to.
+    pub addresses: Vec<String>,
+}
+
+/// Why a host was not taken up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostFailure {
+    /// The host as it was named, or `AllHosts`.
+    pub host: String,
+    /// Why.
+    pub error: String,
+}
+
+/// What datanodes are meant to do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Task {
+    /// Leave for good.
+    Decommission,
+    /// Be away until then, in seconds since the epoch; 0: until told otherwise.
+    Maintenance {
+        /// When it ends.
+        until: i64,
+    },
+}
+
+/// How far a datanode is that leaves.
+#[derive(Clone, Default, Debug)]
+pub struct DecommissionProgress {
+    /// When it began, by the wall clock.
+    pub since_ms: Millis,
+    pub(super) began: Millis,
+    /// Pipelines that it still belongs to.
+    pub pipelines: usize,
+    /// When the last of them will be removed.
+    pub(super) pipelines_go_ms: Millis,
+    /// Containers that lack copies elsewhere.
+    pub lacking: BTreeSet<ContainerId>,
+    /// Containers that are not closed.
+    pub unclosed: BTreeSet<ContainerId>,
+    /// Containers that can do without it.
+    pub ready: usize,
+    /// Bytes of all its containers when it began, and of those that can do without it by now.
+    pub bytes: u64,
+    /// Of them, no longer needed here.
+    pub bytes_ready: u64,
+    /// Of containers of which a copy is on its way.
+    pub(super) bytes_coming: u64,
+    /// What datanodes had sent when it began.
+    pub(super) sent_before: u64,
+    /// To be looked at in this round.
+    round: Option<Round>,
+    /// It is all done but for the datanode's own word.
+    is_clear: bool,
+}
+
+/// One look at all containers of a datanode.
+#[derive(Clone, Default, Debug)]
+struct Round {
+    rest: Vec<ContainerId>,
+    seen: ContainerTally,
+}
+
+/// What a round has found so far.
+#[derive(Clone, Default, Debug)]
+struct ContainerTally {
+    lacking: BTreeSet<ContainerId>,
+    unclosed: BTreeSet<ContainerId>,
+    ready: usize,
+    bytes: u64,
+    bytes_ready: u64,
+    bytes_coming: u64,
+}
+
+impl DecommissionProgress {
+    /// No container needs it any more.
+    pub(super) fn is_ready(&self) -> bool {
+        self.bytes > 0 && self.bytes_ready >= self.bytes
+    }
+}
+
+impl Core {
+    /// Datanodes that are on their way out, in maintenance, or back.
+    pub fn decommissions(&self) -> impl Iterator<Item = (&Node, &DecommissionProgress)> {
+        self.decommissions
+            .iter()
+            .filter_map(|(id, progress)| Some((self.nodes.get(*id)?, progress)))
+    }
+
+    /// Gives datanodes another task. What could not be taken up comes back with its reason; the others are on their way.
+    pub fn dismiss(
+        &mut self,
+        hosts: &[HostName],
+        task: Task,
+        force: bool,
+        now: Millis,
+    ) -> Vec<HostFailure> {
+        let (nodes, mut failures) = self.named(hosts);
+        if !failures.is_empty() {
+            return failures;
+        }
+        if !force && let Some(error) = self.too_few_without(&nodes, task) {
+            return vec![HostFailure { host: "AllHosts".to_owned(), error }];
+        }
+        for (host, id) in nodes {
+            if let Err(error) = self.dismiss_one(id, task, now) {
+                failures.push(HostFailure { host, error });
+            }
+        }
+        failures
+    }
+
+    fn dismiss_one(&mut self, id: DatanodeId, task: Task, now: Millis) -> Result<(), String> {
+        let Some(node) = self.nodes.get(id) else { return Ok(()) };
+        let (state, name) = (node.operational, full_name(node));
+        use OperationalState as S;
+        match (task, state) {
+            (Task::Decommission, S::InService) => self.assign(id, S::Decommissioning, 0, now),
+            (Task::Decommission, S::Decommissioning | S::Decommissioned) => {}
+            (Task::Decommission, _) => {
+                return Err(format!("Cannot decommission node {name} in state {state}"));
+            }
+            (Task::Maintenance { until }, S::InService) => {
+                self.assign(id, S::EnteringMaintenance, until, now);
+            }
+            // Another end.
+            (Task::Maintenance { until }, S::EnteringMaintenance | S::InMaintenance) => {
+                self.assign(id, state, until, now);
+            }
+            (Task::Maintenance { .. }, _) => {
+                return Err(format!("Cannot start maintenance on node {name} in state {state}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes datanodes back into service.
+    pub fn recommission(&mut self, hosts: &[HostName], now: Millis) -> Vec<HostFailure> {
+        let (nodes, failures) = self.named(hosts);
+        if failures.is_empty() {
+            for (_, id) in nodes {
+                self.assign(id, OperationalState::InService, 0, now);
+            }
+        }
+        failures
+    }
+
+    /// Datanodes by the names that operators use for them.
+    fn named(&self, hosts: &[HostName]) -> (Vec<(String, DatanodeId)>, Vec<HostFailure>) {
+        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
+        for host in hosts {
+            match self.find_host(host) {
+                Ok(id) => nodes.push((host.text.clone(), id)),
+                Err(error) => failures.push(HostFailure { host: host.text.clone(), error }),
+            }
+        }
+        (nodes, failures)
+    }
+
+    fn find_host(&self, host: &HostName) -> Result<DatanodeId, String> {
+        let is_here = |node: &&Node| {
+            node.details.host_name == host.host
+                || node.details.ip_address == host.host
+                || host.addresses.contains(&node.details.ip_address)
+        };
+        let has_port = |node: &&Node| {
+            host.port.is_none_or(|port| node.details.ports.iter().any(|own| own.value == port))
+        };
+        let here: Vec<&Node> = self.nodes.iter().filter(is_here).collect();
+        let matching: Vec<&Node> = here.iter().copied().filter(has_port).collect();
+        let (name, text) = (&host.host, "Please check the");
+        match (&here[..], &matching[..]) {
+            ([], _) => {
+                let address = host.addresses.first().unwrap_or(name);
+                Err(format!(
+                    "Host {name} ({address}) is not running any datanodes registered with SCM. {text} host name."
+                ))
+            }
+            (_, [only]) => Ok(only.id),
+            ([_], []) => Err(format!(
+                "Host {name} is running a datanode registered with SCM, but the port number doesn't match. {text} \
+                 port number."
+            )),
+            // Formatted anew, it has another id and the same ports: the one that was heard last is there.
+            (_, [first, others @ ..]) if others.iter().all(|other| same_ports(first, other)) => {
+                let last = matching.iter().map(|node| node.last_heartbeat).max();
+                let mut newest = matching.iter().filter(|node| Some(node.last_heartbeat) == last);
+                match (newest.next(), newest.next()) {
+                    (Some(node), None) => Ok(node.id),
+                    _ => Err(format!(
+                        "Host {name} has multiple datanodes registered with SCM with the same port numbers, but none \
+                         have a newest heartbeat."
+                    )),
+                }
+            }
+            _ => Err(format!(
+                "Host {name} is running multiple datanodes registered with SCM, but no port numbers match. {text} port \
+                 number."
+            )),
+        }
+    }
+
+    /// Why those that stay could not hold all copies.
+    fn too_few_without(&self, nodes: &[(String, DatanodeId)], task: Task) -> Option<String> {
+        let least = |replication: ReplicationConfig| match (task, replication) {
+            (Task::Decommission, _) => replication.required_nodes(),
+            (_, ReplicationConfig::Ec(ec)) => {
+                (ec.data + self.rules.maintenance_parts_spare) as usize
+            }
+            _ => self.rules.maintenance_copies_min.min(replication.required_nodes()),
+        };
+        let needed = self.ledger.replications().map(least).max().unwrap_or(0);
+        let serving = self.nodes.usable();
+        let going = nodes.iter().filter_map(|(_, id)| self.nodes.get(*id));
+        let going = going.filter(|node| node.is_usable()).count();
+        if going == 0 || serving - going >= needed {
+            return None;
+        }
+        let (verb, cannot, after) = match task {
+            Task::Decommission => ("decommission", "decommission", "decommission"),
+            Task::Maintenance { .. } => {
+                ("start maintenance for", "enter maintenance mode", "maintenance")
+            }
+        };
+        let others = self.nodes.len() - serving;
+        Some(format!(
+            "Insufficient nodes. Tried to {verb} {} nodes out of {serving} IN-SERVICE HEALTHY and {others} not \
+             IN-SERVICE or not HEALTHY nodes. Cannot {cannot} as a minimum of {needed} IN-SERVICE HEALTHY nodes are \
+             required to maintain replication after {after}. ",
+            nodes.len()
+        ))
+    }
+
+    /// Sets what a datanode is meant to do, and tells it.
+    fn assign(&mut self, id: DatanodeId, state: OperationalState, expiry: i64, now: Millis) {
+        let Some(node) = self.nodes.get_mut(id) else { return };
+        if (node.operational, node.operational_expiry) == (state, expiry) {
+            return;
+        }
+        let (index, before, health) = (node.index, node.operational, node.health);
+        (node.operational, node.operational_expiry) = (state, expiry);
+        self.note(format!("datanode {id} changed from {before} to {state}"));
+        self.send(id, Command::SetOperationalState { state, expiry });
+        self.task_has_changed(index);
+        if state == OperationalState::InService {
+            self.decommissions.remove(&id);
+            self.want_pipelines();
+            if health == NodeHealth::Dead {
+                // Its copies counted while it was away on purpose.
+                self.bury(id, now);
+            }
+        }
+    }
+
+    /// A datanode has another task: its copies count otherwise.
+    pub(crate) fn task_has_changed(&mut self, node: NodeIndex) {
+        self.nodes.count(node);
+        self.review_node(node);
+    }
+
+    /// Follows datanodes that leave or are away. True when there is more to do right now.
+    pub fn monitor_decommission(&mut self, now: Millis) -> bool {
+        if self.leader_term.is_none() {
+            return false;
+        }
+        let absent: Vec<(DatanodeId, OperationalState)> = self
+            .nodes
+            .iter()
+            .filter(|node| node.operational != OperationalState::InService)
+            .map(|node| (node.id, node.operational))
+            .collect();
+        if self.safe_mode.is_active() {
+            // Their pipelines do not count towards the end of safe mode, and may use up the pipeline limit.
+            for (id, _) in absent {
+                self.close_pipelines_of(id, now);
+                self.remove_closed_pipelines_of(id, now);
+            }
+            return false;
+        }
+        // These first: a datanode that leaves must not count on copies that are given up in the same turn.
+        let (back, absent): (Vec<_>, Vec<_>) =
+            absent.into_iter().partition(|(id, _)| self.is_back(*id, now));
+        for (id, _) in back {
+            self.assign(id, OperationalState::InService, 0, now);
+        }
+        let mut is_busy = false;
+        for (id, state) in absent {
+            if let OperationalState::Decommissioning | OperationalState::EnteringMaintenance = state
+            {
+                is_busy |= self.follow_one(id, now);
+            }
+        }
+        let stays = |id: &DatanodeId, nodes: &super::Nodes| {
+            nodes.get(*id).is_some_and(|node| node.operational != OperationalState::InService)
+        };
+        let nodes = &self.nodes;
+        self.decommissions.retain(|id, _| stays(id, nodes));
+        is_busy
+    }
+
+    /// Its maintenance is over, or it died before it could leave: then it is like any other dead one.
+    fn is_back(&self, id: DatanodeId, now: Millis) -> bool {
+        let Some(node) = self.nodes.get(id) else { return false };
+        let until = node.operational_expiry.max(0).cast_unsigned().saturating_mul(1000);
+        match node.operational {
+            OperationalState::EnteringMaintenance | OperationalState::InMaintenance
+                if until > 0 && self.ledger.wall(now) >= until =>
+            {
+                true
+            }
+            OperationalState::Decommissioning | OperationalState::EnteringMaintenance => {
+                node.health == NodeHealth::Dead
+            }
+            _ => false,
+        }
+    }
+
+    fn follow_one(&mut self, id: DatanodeId, now: Millis) -> bool {
+        self.close_pipelines_of(id, now);
+        self.remove_closed_pipelines_of(id, now);
+        let pipelines = self.ledger.pipelines_of(id).count();
+        let Some(node) = self.nodes.get(id) else { return false };
+        let (state, persisted) = (node.operational, node.persisted);
+        let wall = self.ledger.wall(now);
+        let mut progress = self.decommissions.remove(&id).unwrap_or_else(|| DecommissionProgress {
+            since_ms: wall,
+            began: now,
+            sent_before: self.bytes_sent,
+            ..DecommissionProgress::default()
+        });
+        progress.pipelines = pipelines;
+        let closed = self.ledger.pipelines_of(id).map(|pipeline| pipeline.state_entered_ms).max();
+        // They stay while containers close through them.
+        let close_wait = if progress.unclosed.is_empty() { 0 } else { self.rules.close_wait_ms };
+        progress.pipelines_go_ms = closed
+            .unwrap_or(now)
+            .saturating_add(self.rules.pipeline_destroy_timeout_ms.max(close_wait));
+        let is_busy = self.check_containers_of(id, &mut progress, now);
+        let is_clear = progress.is_clear || planted!(self, GoesWithItsCopies);
+        let is_done = is_clear && pipelines == 0 && persisted == state;
+        self.decommissions.insert(id, progress);
+        if is_done {
+            let (next, expiry) = match state {
+                OperationalState::Decommissioning => (OperationalState::Decommissioned, 0),
+                _ => (
+                    OperationalState::InMaintenance,
+                    self.nodes.get(id).map_or(0, |node| node.operational_expiry),
+                ),
+            };
+            self.assign(id, next, expiry, now);
+        }
+        is_busy
+    }
+
+    /// Goes on with the round over the containers of a datanode, or begins one.
+    fn check_containers_of(
+        &self,
+        id: DatanodeId,
+        progress: &mut DecommissionProgress,
+        now: Millis,
+    ) -> bool {
+        let Some(node) = self.nodes.get(id) else { return false };
+        let mut round = progress.round.take().unwrap_or_else(|| Round {
+            rest: node.containers.iter().copied().collect(),
+            seen: ContainerTally::default(),
+        });
+        let rest = round.rest.len().saturating_sub(EXAMINED_PER_STEP_MAX);
+        for container in round.rest.split_off(rest) {
+            if let Some(container) = self.ledger.container(container) {
+                self.tally_container(node, container, &mut round.seen, now);
+            }
+        }
+        if !round.rest.is_empty() {
+            progress.round = Some(round);
+            return true;
+        }
+        let seen = round.seen;
+        progress.is_clear = seen.lacking.is_empty() && seen.unclosed.is_empty();
+        (progress.lacking, progress.unclosed) = (seen.lacking, seen.unclosed);
+        (progress.ready, progress.bytes, progress.bytes_ready) =
+            (seen.ready, seen.bytes, seen.bytes_ready);
+        progress.bytes_coming = seen.bytes_coming;
+        false
+    }
+
+    fn tally_container(
+        &self,
+        node: &Node,
+        container: &Container,
+        seen: &mut ContainerTally,
+        now: Millis,
+    ) {
+        match container.state {
+            ContainerState::Deleting | ContainerState::Deleted => return,
+            ContainerState::Open | ContainerState::Closing => {
+                seen.unclosed.insert(container.id);
+                seen.bytes += container.used_bytes;
+                return;
+            }
+            ContainerState::QuasiClosed | ContainerState::Closed => {}
+        }
+        seen.bytes += container.used_bytes;
+        if self.can_do_without(node, container, now) {
+            seen.ready += 1;
+            seen.bytes_ready += container.used_bytes;
+        } else {
+            if self.is_being_copied(container.id) {
+                seen.bytes_coming += container.used_bytes;
+            }
+            seen.lacking.insert(container.id);
+        }
+    }
+
+    /// Whether a container has what it needs elsewhere.
+    fn can_do_without(&self, node: &Node, container: &Container, now: Millis) -> bool {
+        if !matches!(container.replication, ReplicationConfig::Ec(_)) {
+            return !self.examine(container, &[], now).health.lacks_copies()
+                && !self.awaits_close(container, node.index, now);
+        }
+        // Parts that others lost do not keep it here.
+        self.is_index_elsewhere(container, node.index, now)
+            || node.operational == OperationalState::EnteringMaintenance
+                && !self.examine(container, &[], now).health.lacks_copies()
+    }
+
+    /// Its closed pipelines go as soon as their members had their time, not with the next round over all.
+    fn remove_closed_pipelines_of(&mut self, id: DatanodeId, now: Millis) {
+        for pipeline in self.spent_pipelines(self.ledger.pipelines_of(id), now) {
+            self.remove_pipeline(pipeline);
+        }
+    }
+}
+
+/// As Java prints a datanode.
+fn full_name(node: &Node) -> String {
+    format!("{}({}/{})", node.id, node.details.host_name, node.details.ip_address)
+}
+
+fn same_ports(one: &Node, other: &Node) -> bool {
+    let ports = |node: &Node| -> BTreeMap<String, u32> {
+        node.details.ports.iter().map(|port| (port.name.clone(), port.value)).collect()
+    };
+    ports(one) == ports(other)
+}

@@ -1,0 +1,41 @@
+//! Whether the other SCMs hold the same rows.
+
+use std::sync::Arc;
+
+use ozone_daemon::diverged;
+use ozone_http::PageClient;
+use ozone_http::digests::{Comparison, Other, OzonideMembers};
+use ozone_http::suspension::Suspension;
+use tokio_util::sync::CancellationToken;
+
+use super::Member;
+use crate::machine::Machine;
+
+/// Compares while this SCM runs, and stops it when a majority holds other rows.
+pub async fn watch(
+    machine: Arc<Machine>,
+    pages: PageClient,
+    own: Member,
+    members: Vec<Member>,
+    suspension: Suspension,
+    stop: CancellationToken,
+) {
+    let others: Vec<Other> = members
+        .into_iter()
+        .filter(|member| member.node.node != own.node.node)
+        .map(|member| {
+            let address = if pages.is_secure() { &member.https } else { &member.http };
+            Other { address: address.to_string(), name: member.node.node }
+        })
+        .collect();
+    if others.is_empty() {
+        return;
+    }
+    let compared = Comparison::new(pages, others, OzonideMembers::default(), suspension)
+        .until_diverged(|| machine.digests());
+    let Some(reason) = stop.run_until_cancelled(compared).await else { return };
+    if let Err(error) = diverged::note(machine.directory(), "scm", &reason) {
+        tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");
+    }
+    machine.stop(format!("scm.db has diverged from the majority: {reason}"));
+}

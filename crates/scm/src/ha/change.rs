@@ -1,0 +1,117 @@
+//! Taking members in, letting them go, and handing leadership over.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hdds_client::scm::ScmBlockClient;
+use hdds_proto::hdds::AddScmRequestProto;
+use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
+use tokio_util::sync::CancellationToken;
+
+use super::{HaManager, Member};
+use crate::machine::Machine;
+
+/// Between two attempts to be taken in.
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
+
+impl HaManager {
+    /// Adds an SCM, which must have been started. It replaces a member at the same address: that one has lost its disk.
+    ///
+    /// # Errors
+    /// Not the leader, or the new one does not answer.
+    pub async fn add_member(&self, id: &str, address: &str) -> Result<(), String> {
+        let _changing = self.changing.lock().await;
+        let mut peers = self.peers();
+        if let Some(old) = peers.iter().find(|it| it.address == address && it.id != id.as_bytes()) {
+            if old.id == self.own_id().as_bytes() {
+                return Err(format!("{address} is the address of the leader"));
+            }
+            tracing::info!(old = %old.id.escape_ascii(), new = id, address, "replacing an SCM");
+        }
+        peers.retain(|peer| peer.id != id.as_bytes() && peer.address != address);
+        peers.push(peer(id, address));
+        tracing::info!(scm = id, address, "adding an SCM to the Raft group");
+        self.set(peers).await
+    }
+
+    /// Lets a member go for good.
+    ///
+    /// # Errors
+    /// It leads, or is none; or the others are no majority.
+    pub async fn remove_member(&self, id: &str) -> Result<(), String> {
+        if id == self.own_id() {
+            return Err("Cannot remove current leader.".to_owned());
+        }
+        let _changing = self.changing.lock().await;
+        let mut peers = self.peers();
+        let before = peers.len();
+        peers.retain(|peer| peer.id != id.as_bytes());
+        if peers.len() == before {
+            return Err(format!("ScmId {id} supplied for scm removal not in Ratis Peer list"));
+        }
+        tracing::info!(scm = id, "removing an SCM from the Raft group");
+        self.set(peers).await
+    }
+
+    async fn set(&self, peers: Vec<RaftPeerProto>) -> Result<(), String> {
+        let (listeners, voters) =
+            peers.into_iter().partition(|peer| peer.startup_role() == RaftPeerRole::Listener);
+        let done = self.raft().set_configuration(self.group(), voters, listeners).await;
+        done.map_err(|error| error.to_string())
+    }
+
+    /// Hands leadership to this member, or to any other if the name is empty.
+    ///
+    /// # Errors
+    /// There is no such member, or it did not take over.
+    pub async fn transfer_leadership(&self, to: &str) -> Result<(), String> {
+        self.raft().hand_over(self.group(), to).await
+    }
+
+    /// Lets another member lead as long as scm.db takes no rows: this one would refuse every change.
+    pub async fn give_way_without_disk(self, machine: Arc<Machine>, stop: CancellationToken) {
+        let is_unfit = || machine.is_in_trouble();
+        stop.run_until_cancelled(self.raft().give_way_while(self.group(), is_unfit)).await;
+    }
+
+    /// Asks the others to take this SCM in, until they did.
+    pub async fn join(
+        self,
+        own: Member,
+        cluster_id: String,
+        client: ScmBlockClient,
+        stop: CancellationToken,
+    ) {
+        while !self.is_member() {
+            let request = AddScmRequestProto {
+                cluster_id: cluster_id.clone(),
+                scm_id: self.own_id().to_owned(),
+                ratis_addr: own.ratis.to_string(),
+            };
+            let asked = tokio::select! {
+                () = stop.cancelled() => return,
+                asked = client.add_scm(request) => asked,
+            };
+            match asked {
+                Ok(_) => {
+                    tracing::info!("joined the SCM Raft group");
+                    return;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to join the SCM Raft group; retrying");
+                }
+            }
+            tokio::time::sleep(JOIN_PAUSE).await;
+        }
+    }
+}
+
+/// As the Raft group knows an SCM.
+pub fn peer(id: &str, address: &str) -> RaftPeerProto {
+    RaftPeerProto {
+        id: id.as_bytes().to_vec().into(),
+        address: address.to_owned(),
+        startup_role: Some(RaftPeerRole::Follower.into()),
+        ..RaftPeerProto::default()
+    }
+}

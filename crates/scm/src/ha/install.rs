@@ -1,0 +1,151 @@
+//! Fetches the tables of the leader, and puts them in the place of the own ones while everything runs.
+//!
+//! What this SCM has observed of datanodes stays. Those that told of containers which it did not know are asked to
+//! register again, and bring everything at once.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use hdds_client::addresses::HostPort;
+use hdds_proto::scm_log::CopyDbCheckpointRequestProto;
+use hdds_proto::scm_log::inter_scm_protocol_service_client::InterScmProtocolServiceClient;
+use multiraft::{PeerId, TermIndex};
+use ozone_daemon::archive::{COMPLETE, PIECES_MAX, Pieces, file_name, save};
+use ozone_daemon::discard::{Reason, discard};
+use ozone_daemon::exchange::sync_directory;
+use ozone_transport::Dialer;
+use scm_core::{Ledger, Millis, tables};
+use tar::Archive;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tonic::transport::Endpoint;
+
+use super::HaManager;
+use crate::database;
+use crate::machine::Machine;
+
+/// Beside `scm.db`.
+const FOLDER: &str = "scm.db.fetched";
+/// How long the leader may be silent.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The configuration that names the leader comes with its first message.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Between two attempts: the leader asks again at once.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Java sends parts of 1 MiB, ours are a little longer.
+const MESSAGE_BYTES_MAX: usize = 33 << 20;
+
+/// Takes over the state of `leader`; says where it stands.
+///
+/// # Errors
+/// It cannot be had, or not be used here; the own state is as it was.
+pub async fn install(
+    machine: Arc<Machine>,
+    ha: HaManager,
+    leader: PeerId,
+) -> anyhow::Result<TermIndex> {
+    let installed = try_install(machine, ha, &leader.to_string()).await;
+    if installed.is_err() {
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    installed
+}
+
+async fn try_install(
+    machine: Arc<Machine>,
+    ha: HaManager,
+    leader: &str,
+) -> anyhow::Result<TermIndex> {
+    let source = source(&ha, leader).await?;
+    let begun = Instant::now();
+    let folder = machine.directory().join(FOLDER);
+    discard(&folder, Reason::Download, &machine.database())?;
+    fetch(&source, &folder, &machine.dialer()).await?;
+    let at = tokio::task::spawn_blocking(move || {
+        let at = machine.exchange(&folder)?;
+        discard(&folder, Reason::Download, &machine.database())?;
+        anyhow::Ok(at)
+    });
+    let at = at.await??;
+    tracing::info!(leader, %at, took = ?begun.elapsed(), "installed the leader's checkpoint");
+    Ok(at)
+}
+
+/// Where the leader hands out its tables.
+async fn source(ha: &HaManager, leader: &str) -> anyhow::Result<HostPort> {
+    let end = Instant::now() + LEADER_TIMEOUT;
+    loop {
+        let peer = ha.peers().into_iter().find(|peer| peer.id == leader.as_bytes());
+        if let Some(peer) = peer {
+            return ha.at(&peer.address).map(|member| member.grpc.clone()).with_context(|| {
+                format!(
+                    "no SCM in ozone.scm.nodes matches the leader's Raft address {}; correct its address, or ozone.scm.ratis.port",
+                    peer.address
+                )
+            });
+        }
+        ensure!(Instant::now() < end, "the leader {leader} is not in the Raft configuration");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Result<()> {
+    std::fs::create_dir_all(folder)?;
+    let broken = || format!("failed to download a checkpoint from the SCM at {source}");
+    let endpoint = Endpoint::from_shared(format!("http://{source}"))?;
+    let channel =
+        timeout(SILENCE_TIMEOUT, dialer.connect(&endpoint)).await?.with_context(broken)?;
+    let mut client =
+        InterScmProtocolServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let request = CopyDbCheckpointRequestProto { flush: true };
+    let mut parts = timeout(SILENCE_TIMEOUT, client.download(request))
+        .await?
+        .with_context(broken)?
+        .into_inner();
+    let (pieces, rest) = mpsc::channel(PIECES_MAX);
+    let target = folder.to_owned();
+    let unpacking = tokio::task::spawn_blocking(move || unpack(Pieces::new(rest), &target));
+    loop {
+        let part = match timeout(SILENCE_TIMEOUT, parts.message()).await {
+            Ok(Ok(None)) => break,
+            Ok(Ok(Some(part))) => Ok(part.data),
+            Ok(Err(status)) => Err(io::Error::other(status)),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the download timed out")),
+        };
+        let is_end = part.is_err();
+        if pieces.send(part).await.is_err() || is_end {
+            break;
+        }
+    }
+    drop(pieces);
+    unpacking.await?.with_context(broken)
+}
+
+fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<()> {
+    let mut is_complete = false;
+    for entry in Archive::new(archive).entries()? {
+        let mut entry = entry?;
+        let name = file_name(&entry)?;
+        if name == COMPLETE {
+            is_complete = true;
+        } else {
+            save(&mut entry, &folder.join(name))?;
+        }
+    }
+    ensure!(is_complete, "the checkpoint is incomplete");
+    Ok(sync_directory(folder)?)
+}
+
+/// Reads every table; says where they stand.
+///
+/// # Errors
+/// They are damaged, or hold what is not understood.
+pub fn inspect(path: &Path, now: Millis) -> anyhow::Result<(Ledger, TermIndex)> {
+    let store = database::look(path)?;
+    let ledger = Ledger::load(&store, now)?;
+    let at = tables::transaction_info(&store)?.context("the checkpoint has no transaction info")?;
+    Ok((ledger, TermIndex::new(at.0, at.1)))
+}
