@@ -38,6 +38,7 @@ impl Daemon {
     /// It cannot be started.
     pub fn spawn(command: &mut Command) -> Self {
         let log = NamedTempFile::new().expect("a temporary file");
+        command.env(invariant::VARIABLE, "1");
         command.stdout(Stdio::piped()).stderr(log.reopen().expect("the log"));
         let mut child = command.spawn().expect("the program");
         let output = BufReader::new(child.stdout.take().expect("a pipe"));

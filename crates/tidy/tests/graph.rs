@@ -35,6 +35,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("bulk-buffers", &[]),
     ("hash-lanes", &[]),
     ("ozone-host", &[]),
+    ("invariant", &[]),
     // engines
     ("ozone-db", &[]),
     ("ozone-db-rocks", &["ozone-db", "ozone-host", "ozone-metrics"]),
@@ -48,12 +49,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["hadoop-groups", "hadoop-auth", "proto-build", "ozone-config", "ozone-metrics"],
     ),
     ("ratis-proto", &["proto-build"]),
-    ("ratis-core", &["ratis-proto"]),
-    ("ratis-log", &["ozone-host", "ratis-proto", "ozone-metrics"]),
+    ("ratis-core", &["invariant", "ratis-proto"]),
+    ("ratis-log", &["invariant", "ozone-host", "ratis-proto", "ozone-metrics"]),
     ("ratis", &["ratis-proto", "bulk-buffers", "ozone-transport"]),
     (
         "multiraft",
-        &["ratis-proto", "ratis-core", "ratis-log", "ratis", "ozone-metrics", "ozone-transport"],
+        &[
+            "invariant",
+            "ratis-proto",
+            "ratis-core",
+            "ratis-log",
+            "ratis",
+            "ozone-metrics",
+            "ozone-transport",
+        ],
     ),
     // block layer
     ("hdds-types", &[]),
@@ -64,7 +73,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["hadoop-auth", "hdds-proto", "hdds-types", "ozone-config", "ozone-transport"],
     ),
     ("ozone-reconfig", &["hadoop-rpc", "hdds-proto", "ozone-config"]),
-    ("scm-core", &["hdds-proto", "hdds-types", "ozone-db"]),
+    ("scm-core", &["invariant", "hdds-proto", "hdds-types", "ozone-db"]),
     (
         "scm",
         &[
@@ -109,6 +118,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "container-store",
         &[
+            "invariant",
             "ozone-host",
             "bulk-buffers",
             "hdds-proto",
@@ -124,6 +134,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "datanode",
         &[
+            "invariant",
             "erasure-code",
             "hadoop-groups",
             "ozone-reconfig",
@@ -157,6 +168,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om-core",
         &[
+            "invariant",
             "om-proto",
             "hdds-proto",
             "hdds-types",
@@ -288,7 +300,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     // build and test only
     ("test-kms", &["hadoop-kms"]),
-    ("test-support", &[]),
+    ("test-support", &["invariant"]),
     ("block-volume", &["om-proto", "ozone-client", "s3-lifecycle"]),
     (
         "hdfs-gateway",
@@ -319,6 +331,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "hdds-sim",
         &[
+            "invariant",
             "erasure-code",
             "chunk-checksum",
             "container-store",
