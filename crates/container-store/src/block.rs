@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 
 use hdds_proto::datanode::{BlockData, ChunkInfo, DatanodeBlockId};
 use hdds_types::ContainerId;
+use invariant::invariant;
 use ozone_db::{Batch, Durability};
 use prost::Message;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -509,6 +510,8 @@ impl<'a> PutBatch<'a> {
             return Ok(());
         }
         for Effect { container, bcsid, new_blocks, packed } in effects.values() {
+            invariant!(*bcsid >= container.bcsid(), "the BCSID of a replica never decreases");
+            invariant!(container.blocks() >= 0, "a block count is never negative");
             let rows = container.rows()?;
             if *bcsid > 0 {
                 rows.put_counter(&mut batch, tables::BCSID, bcsid.cast_signed());

@@ -18,7 +18,7 @@ use bulk_buffers::{Buffers, PAGE_BYTES, is_aligned};
 use bytes::Bytes;
 use ozone_host::{Host, OpenMode};
 
-use crate::sync::{Epoch, SharedSync};
+use crate::shared_sync::{Epoch, SharedSync};
 
 /// Unaligned data is copied in pieces of this size to where the disk can take it from, in bytes.
 const COPY_BYTES: usize = 4 << 20;

@@ -5,23 +5,17 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
 use hdds_proto::datanode::{BlockData, ChunkInfo};
-use hdds_types::ContainerId;
-use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
 
 use crate::block_file::BlockFile;
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError};
 
 /// Largest piece that one call reads or writes (`OZONE_SCM_CHUNK_MAX_SIZE`), in bytes.
 pub const CHUNK_BYTES_MAX: u64 = 32 << 20;
-/// Block files kept open for writing per disk; the one not used for longest is closed.
-const OPEN_BLOCKS_MAX: usize = 256;
 
 /// A chunk to be written.
 #[derive(Clone, Debug)]
@@ -41,58 +35,6 @@ pub(crate) enum SyncPoint {
     Now,
     /// With the next snapshot of the pipeline, or when the container closes.
     Snapshot,
-}
-
-/// Block files open for writing, by last use.
-#[derive(Default)]
-pub(crate) struct OpenBlocks {
-    files: Mutex<(u64, FxHashMap<(ContainerId, i64), (u64, Arc<BlockFile>)>)>,
-}
-
-impl OpenBlocks {
-    fn get(&self, container: &Container, local_id: i64) -> io::Result<Arc<BlockFile>> {
-        let key = (container.id(), local_id);
-        {
-            let mut guard = self.files.lock();
-            let (clock, files) = &mut *guard;
-            *clock += 1;
-            if let Some((used, file)) = files.get_mut(&key) {
-                *used = *clock;
-                return Ok(file.clone());
-            }
-        }
-        let file = Arc::new(container.open_file(container.block_path(local_id))?);
-        let mut guard = self.files.lock();
-        let (clock, files) = &mut *guard;
-        if files.len() >= OPEN_BLOCKS_MAX
-            && let Some(oldest) =
-                files.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key)
-        {
-            files.remove(&oldest);
-        }
-        files.insert(key, (*clock, file.clone()));
-        Ok(file)
-    }
-
-    /// The open file of a block; with `close` it is let go.
-    fn find(&self, container: ContainerId, local_id: i64, close: bool) -> Option<Arc<BlockFile>> {
-        let mut files = self.files.lock();
-        let key = (container, local_id);
-        match close {
-            true => files.1.remove(&key).map(|(_, file)| file),
-            false => files.1.get(&key).map(|(_, file)| file.clone()),
-        }
-    }
-
-    /// The block is complete or removed.
-    pub(crate) fn close(&self, container: ContainerId, local_id: i64) -> Option<Arc<BlockFile>> {
-        self.files.lock().1.remove(&(container, local_id)).map(|(_, file)| file)
-    }
-
-    /// The container is closed or removed.
-    pub(crate) fn close_all(&self, container: ContainerId) {
-        self.files.lock().1.retain(|(id, _), _| *id != container);
-    }
 }
 
 impl Container {
@@ -216,7 +158,8 @@ impl ContainerStore {
             self.write_failed(container, &container.block_path(local_id), &error)
         };
         let volume = container.volume();
-        let opened = volume.persist(|| volume.open_blocks.get(container, local_id));
+        let open = || container.open_file(container.block_path(local_id));
+        let opened = volume.persist(|| volume.open_blocks.get(container.id(), local_id, open));
         let file = opened.map_err(fail)?;
         let before = volume.persist(|| file.len()).map_err(fail)?;
         let end = info.offset.checked_add(info.len).ok_or_else(|| {
@@ -412,6 +355,10 @@ mod tests {
     use std::time::Duration;
 
     use ozone_db::{MemoryStore, Store};
+
+    use std::sync::Arc;
+
+    use hdds_types::ContainerId;
 
     use super::*;
     use crate::{

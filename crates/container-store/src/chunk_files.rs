@@ -17,45 +17,10 @@ use hdds_proto::datanode::{BlockData, ChunkInfo};
 use crate::block::stored_block;
 use crate::chunk::{SyncPoint, check_size};
 use crate::destroy::{self, BlockFileRemoval};
-use crate::{Code, Container, ContainerStore, StoreError};
+use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError};
 
 /// Between a chunk's name and term and index of the entry that wrote it.
 const TEMPORARY: &str = ".tmp.";
-
-/// Far from the numbers that Java may come to use.
-const PACKED_VERSION: u32 = 1001;
-
-/// Layout version of a container.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ChunkLayout {
-    /// A file for each chunk.
-    FilePerChunk,
-    /// A file for each block.
-    FilePerBlock,
-    /// A file for each large block, and one for many small ones.
-    Packed,
-}
-
-impl ChunkLayout {
-    /// From the descriptor; `None` for one that is not known.
-    pub fn from_version(version: u32) -> Option<Self> {
-        match version {
-            1 => Some(Self::FilePerChunk),
-            2 => Some(Self::FilePerBlock),
-            PACKED_VERSION => Some(Self::Packed),
-            _ => None,
-        }
-    }
-
-    /// As the descriptor says it.
-    pub fn version(self) -> u32 {
-        match self {
-            Self::FilePerChunk => 1,
-            Self::FilePerBlock => 2,
-            Self::Packed => PACKED_VERSION,
-        }
-    }
-}
 
 impl Container {
     /// The file of a chunk in a container that has one for each.

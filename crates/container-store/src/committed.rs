@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use invariant::invariant;
+
 /// Ids that are known one by one.
 const HIGHEST_MAX: usize = 4096;
 
@@ -27,6 +29,10 @@ impl Committed {
         if self.highest.len() > HIGHEST_MAX
             && let Some(lowest) = self.highest.pop_first()
         {
+            invariant!(
+                lowest > self.floor,
+                "the floor only rises, so no committed block is forgotten"
+            );
             self.floor = lowest;
         }
         is_first

@@ -14,11 +14,10 @@ use rustc_hash::FxHashSet;
 use crate::committed::Committed;
 use crate::descriptor::Descriptor;
 use crate::own_database::OwnDatabase;
+use crate::pack::PackDir;
 use crate::rows::{Database, Rows};
-use crate::scanner::undecodable_count;
 use crate::schema::Keys;
-use crate::seal::LogEnd;
-use crate::sync::Unsynced;
+use crate::shared_sync::Unsynced;
 use crate::{ChunkLayout, Code, ReplicaState, Schema, StoreError, Volume};
 
 /// Figures of a container. Those with a row in the block table are kept equal to it by `block` and
@@ -71,6 +70,13 @@ pub(crate) struct Form {
     pub(crate) layout: ChunkLayout,
     pub(crate) schema: Schema,
     pub(crate) own: Option<Arc<OwnDatabase>>,
+}
+
+/// What a replica records of the end of its Raft log: see `seal`.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct LogEnd {
+    pub committed_bcsid: Option<u64>,
+    pub last_term: Option<u64>,
 }
 
 /// A container.
@@ -166,7 +172,7 @@ impl Container {
             finalized: RwLock::default(),
             content: RwLock::default(),
             counters: Counters {
-                undecodable_blocks: undecodable_count(&descriptor).into(),
+                undecodable_blocks: descriptor.undecodable_count().into(),
                 ..Counters::default()
             },
             descriptor: Mutex::new(descriptor),
@@ -359,6 +365,11 @@ impl Container {
         self.dir.join("chunks")
     }
 
+    /// Where its packs are.
+    pub(crate) fn pack_dir(&self) -> PackDir<'_> {
+        PackDir { container: self.id, host: self.host(), chunks: self.chunks_dir() }
+    }
+
     /// Whether there are data.
     pub(crate) fn has_files(&self) -> bool {
         !self.host().entries(&self.chunks_dir()).is_empty()
@@ -433,6 +444,16 @@ impl Container {
         descriptor_path(&self.dir, self.id)
     }
 
+    /// Replaces its `.container` file. The caller holds the lock of `descriptor`.
+    pub(crate) fn write_descriptor(&self, descriptor: &Descriptor) -> Result<(), StoreError> {
+        let written = descriptor.write(self.host(), &self.descriptor_path());
+        written.map_err(|error| self.descriptor_not_written(&error))
+    }
+
+    pub(crate) fn descriptor_not_written(&self, error: &std::io::Error) -> StoreError {
+        StoreError::io(format!("failed to write {}", self.descriptor_path().display()), error)
+    }
+
     /// Bytes that were written to its files (positive) or removed from them; keeps the promises and
     /// the use of the disk in step.
     pub(crate) fn add_bytes(&self, delta: i64) {
@@ -469,4 +490,12 @@ pub fn database_path(dir: &Path, id: ContainerId) -> PathBuf {
 /// The descriptor's place in a container's directory.
 pub fn descriptor_path(dir: &Path, id: ContainerId) -> PathBuf {
     dir.join(format!("metadata/{id}.container"))
+}
+
+/// An open replica has space reserved on its volume while it is served.
+pub(crate) fn reserve_space(container: &Container, sign: i64) {
+    if container.state() == ReplicaState::Open {
+        let bytes = container.promise(container.bytes_used());
+        container.volume().space.add_open(sign, bytes);
+    }
 }

@@ -15,9 +15,8 @@ use std::sync::atomic::Ordering;
 use hdds_types::ContainerId;
 use ozone_host::{Host, parent};
 
-use crate::container::{Form, Presence, database_path};
+use crate::container::{Form, Presence, database_path, reserve_space};
 use crate::descriptor::Descriptor;
-use crate::shadowed::reserve_space;
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume, volume,
 };

@@ -18,6 +18,9 @@ use thiserror::Error;
 
 use crate::ReplicaState;
 
+/// Metadata of a descriptor: the number of blocks that could not be decoded, and the first of their local ids.
+pub(crate) const UNDECODABLE_COUNT: &str = "undecodableBlockCount";
+pub(crate) const UNDECODABLE_IDS: &str = "undecodableBlocks";
 const TAG: &str = "!<KeyValueContainerData>";
 /// How SnakeYAML prints a string of 64 NULs.
 const NULL_CHECKSUM: &str = "checksum: !!binary |-\n  \
@@ -162,6 +165,11 @@ impl Descriptor {
     /// The disk refuses.
     pub fn write(&self, host: &Host, path: &Path) -> std::io::Result<()> {
         host.replace(path, &path.with_extension("container.tmp"), self.to_text().as_bytes())
+    }
+
+    /// The number of blocks that the last reconstruction or repair could not decode.
+    pub(crate) fn undecodable_count(&self) -> u64 {
+        self.metadata.get(UNDECODABLE_COUNT).and_then(|count| count.parse().ok()).unwrap_or(0)
     }
 
     /// Whether it marks a replica that was being deleted, or a full replica that was being imported.

@@ -28,7 +28,7 @@ use crate::container::Presence;
 use crate::create::is_bare;
 use crate::descriptor::Descriptor;
 use crate::pack::{self, PackLocation};
-use crate::packing::verify_record;
+use crate::pack_verify::verify_record;
 use crate::rows::Rows;
 use crate::{
     Code, Container, ContainerStore, ReplicaEvent, ReplicaState, Schema, StoreError, Volume, tables,
@@ -53,8 +53,6 @@ pub(crate) enum BlockFileRemoval<'a> {
     Deleted,
     /// The durable row of this block points into a pack.
     Packed(&'a Rows<'a>, i64),
-    /// A reconstruction has written some cells of this block, and cannot decode the others.
-    Undecodable(&'a Rows<'a>, i64),
 }
 
 impl ContainerStore {
@@ -254,12 +252,19 @@ pub(crate) fn block_file(
                 planted!(PackOffsetsTravel) || verify_record(container, rows, local_id)?;
             ensure(is_packed, id, &format!("block {local_id} is not in its pack"))?;
         }
-        BlockFileRemoval::Undecodable(rows, local_id) => {
-            let is_committed = rows.has(tables::BLOCK_DATA, local_id)?;
-            ensure(!is_committed, id, &format!("block {local_id} is committed"))?;
-        }
     }
     ignore_missing(container.host().remove_file(path)).map_err(|error| failed(path, &error))
+}
+
+/// Removes the cells that a reconstruction wrote of a block that it cannot decode. A committed block stays.
+pub(crate) fn uncommitted_cells(container: &Container, local_id: i64) -> Result<(), StoreError> {
+    if container.rows()?.has(tables::BLOCK_DATA, local_id)? {
+        return Ok(());
+    }
+    container.volume().open_blocks.close(container.id(), local_id);
+    let path = container.block_path(local_id);
+    ignore_missing(container.host().remove_file(&path)).map_err(|error| failed(&path, &error))?;
+    container.sync_chunks_dir()
 }
 
 /// Removes packs whose blocks are elsewhere by durable rows.

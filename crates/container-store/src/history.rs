@@ -2,10 +2,7 @@
 
 use tracing::Level;
 
-use crate::{Container, ContainerStore};
-
-/// Receives the level and the fields of each event; must not block.
-pub type ContainerLog = Box<dyn Fn(Level, Vec<String>) + Send + Sync>;
+use crate::{Container, ContainerLog, ContainerStore};
 
 impl ContainerStore {
     /// Sends all further events to `log`. Only the first call has an effect.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use invariant::invariant;
 use ozone_db::{Batch, Durability};
 
 use crate::committed::Committed;
@@ -91,7 +92,7 @@ impl ContainerStore {
                 return Ok(());
             }
             descriptor.state = container.state();
-            return Err(StoreError::io(format!("failed to write {}", path.display()), &error));
+            return Err(container.descriptor_not_written(&error));
         }
         if !is_unconditional {
             self.enter_state(container, from, to, reason);
@@ -106,6 +107,16 @@ impl ContainerStore {
         to: ReplicaState,
         reason: Option<&str>,
     ) {
+        invariant!(from != ReplicaState::Deleted, "a deleted replica stays deleted");
+        invariant!(
+            !matches!(to, ReplicaState::Open | ReplicaState::Recovering),
+            "a replica is OPEN or RECOVERING only from its creation"
+        );
+        invariant!(
+            from != ReplicaState::Closed
+                || matches!(to, ReplicaState::Unhealthy | ReplicaState::Deleted),
+            "a closed replica never reopens"
+        );
         if to == ReplicaState::Closed {
             container.clear_log_end();
         }
@@ -197,10 +208,7 @@ impl ContainerStore {
         let mut descriptor = container.descriptor.lock();
         let mut changed = descriptor.clone();
         changed.metadata.extend(metadata);
-        let path = container.descriptor_path();
-        changed.write(container.host(), &path).map_err(|error| {
-            StoreError::io(format!("failed to write {}", path.display()), &error)
-        })?;
+        container.write_descriptor(&changed)?;
         *descriptor = changed;
         Ok(())
     }

@@ -13,16 +13,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hdds_types::ContainerId;
+use hdds_types::{ContainerId, SMALL_BLOCK_BYTES_MAX};
+use invariant::invariant;
 use ozone_host::{File, Host, OpenMode};
 use parking_lot::Mutex;
 use prost::Message;
 use rustc_hash::FxHashMap;
-
-use crate::Container;
-
-/// Blocks of at most so many bytes are packed.
-pub const PACKED_BYTES_MAX: usize = 64 << 10;
 
 const MAGIC: &[u8; 4] = b"OZP1";
 /// Bytes before the data of a record.
@@ -73,6 +69,13 @@ impl PackLocation {
     }
 }
 
+/// Where the packs of a container are.
+pub(crate) struct PackDir<'a> {
+    pub container: ContainerId,
+    pub host: &'a Host,
+    pub chunks: PathBuf,
+}
+
 /// A pack that is written to.
 pub(crate) struct Pack {
     file: File,
@@ -109,7 +112,12 @@ impl Pack {
         for (local_id, data) in blocks {
             locations.push(self.location_after(records.len(), data));
             put_record(&mut records, *local_id, data);
+            invariant!(data.len() <= SMALL_BLOCK_BYTES_MAX, "a commit packs only small blocks");
         }
+        invariant!(
+            are_adjacent(self.end, &locations, self.end + records.len() as u64),
+            "new records follow the end of their pack and do not overlap"
+        );
         self.write(&records).map(|()| locations)
     }
 
@@ -170,35 +178,35 @@ impl OpenPacks {
     /// Writes blocks, and returns where they are.
     pub fn append(
         &self,
-        container: &Container,
+        dir: &PackDir<'_>,
         blocks: &[(i64, Bytes)],
     ) -> io::Result<Vec<PackLocation>> {
-        self.newest(container)?.lock().append_all(blocks)
+        self.newest(dir)?.lock().append_all(blocks)
     }
 
     /// Writes a block again where its row has it.
     pub fn rewrite(
         &self,
-        container: &Container,
+        dir: &PackDir<'_>,
         location: PackLocation,
         local_id: i64,
         data: &[u8],
     ) -> io::Result<()> {
-        let (record, newest) = (record(local_id, data), self.newest(container)?);
+        let (record, newest) = (record(local_id, data), self.newest(dir)?);
         let mut newest = newest.lock();
         if newest.number == location.pack {
             return newest.rewrite(location, &record);
         }
-        let mut older = Pack::open(container.host(), &container.chunks_dir(), location.pack)?;
+        let mut older = Pack::open(dir.host, &dir.chunks, location.pack)?;
         older.rewrite(location, &record).and_then(|()| older.sync())
     }
 
-    fn newest(&self, container: &Container) -> io::Result<Arc<Mutex<Pack>>> {
-        if let Some(known) = self.packs.lock().get(&container.id()) {
+    fn newest(&self, dir: &PackDir<'_>) -> io::Result<Arc<Mutex<Pack>>> {
+        if let Some(known) = self.packs.lock().get(&dir.container) {
             return Ok(known.clone());
         }
-        let opened = Arc::new(Mutex::new(open_newest(container)?));
-        Ok(self.packs.lock().entry(container.id()).or_insert(opened).clone())
+        let opened = Arc::new(Mutex::new(open_newest(dir)?));
+        Ok(self.packs.lock().entry(dir.container).or_insert(opened).clone())
     }
 
     /// Keeps the data of a block until its commit, which follows at once.
@@ -231,6 +239,12 @@ pub(crate) fn record(local_id: i64, data: &[u8]) -> Vec<u8> {
     record
 }
 
+/// Whether these records cover `begin..end` exactly.
+fn are_adjacent(begin: u64, locations: &[PackLocation], end: u64) -> bool {
+    let next = |at, it: &PackLocation| (it.record_offset() == at).then_some(it.end());
+    locations.iter().try_fold(begin, next) == Some(end)
+}
+
 fn put_record(out: &mut Vec<u8>, local_id: i64, data: &[u8]) {
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
     for part in [MAGIC.as_slice(), &length.to_be_bytes(), &local_id.to_be_bytes(), data] {
@@ -250,15 +264,15 @@ pub(crate) fn number_of(path: &Path) -> Option<u32> {
 }
 
 /// The packs of a container.
-pub(crate) fn numbers(container: &Container) -> io::Result<Vec<u32>> {
-    let entries = container.host().read_dir(&container.chunks_dir())?;
+pub(crate) fn numbers(dir: &PackDir<'_>) -> io::Result<Vec<u32>> {
+    let entries = dir.host.read_dir(&dir.chunks)?;
     Ok(entries.iter().filter_map(|entry| number_of(&entry.path)).collect())
 }
 
 /// Opens the pack of a container that new blocks go to.
-pub(crate) fn open_newest(container: &Container) -> io::Result<Pack> {
-    let newest = numbers(container)?.into_iter().max().unwrap_or(0);
-    Pack::open(container.host(), &container.chunks_dir(), newest)
+pub(crate) fn open_newest(dir: &PackDir<'_>) -> io::Result<Pack> {
+    let newest = numbers(dir)?.into_iter().max().unwrap_or(0);
+    Pack::open(dir.host, &dir.chunks, newest)
 }
 
 #[cfg(test)]

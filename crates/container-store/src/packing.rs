@@ -6,13 +6,14 @@ use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use hdds_proto::datanode::{BlockData, ChunkInfo};
-use hdds_types::ContainerId;
+use hdds_proto::datanode::BlockData;
+use hdds_types::{ContainerId, SMALL_BLOCK_BYTES_MAX};
 use ozone_db::{Batch, Durability};
 use prost::Message;
 
 use crate::chunk::SyncPoint;
-use crate::pack::{self, PACKED_BYTES_MAX, Pack, PackLocation};
+use crate::pack::{self, Pack, PackLocation};
+use crate::pack_verify::has_checksums_of;
 use crate::rows::{Rows, decode};
 use crate::tables::{self, BLOCK_DATA};
 use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, PutBlock, StoreError, destroy};
@@ -58,7 +59,7 @@ impl ContainerStore {
         let is_packed = self.packs_into(container)
             && write.info.offset == 0
             && !write.data.is_empty()
-            && write.data.len() <= PACKED_BYTES_MAX;
+            && write.data.len() <= SMALL_BLOCK_BYTES_MAX;
         if !is_packed {
             return self.write_logged(container, write);
         }
@@ -109,7 +110,7 @@ impl ContainerStore {
     ) -> Result<(), StoreError> {
         let local_id = write.local_id;
         if container.layout() != ChunkLayout::Packed
-            || !(1..=PACKED_BYTES_MAX as u64).contains(&write.info.offset)
+            || !(1..=SMALL_BLOCK_BYTES_MAX as u64).contains(&write.info.offset)
             || container.has_block_file(local_id)
         {
             return Ok(());
@@ -144,7 +145,8 @@ impl ContainerStore {
         for (container, positions, fresh) in together.into_values() {
             let (volume, chunks) = (container.volume(), container.chunks_dir());
             let written = container.check_writable().and_then(|()| {
-                let written = volume.persist(|| volume.open_packs.append(container, &fresh));
+                let written =
+                    volume.persist(|| volume.open_packs.append(&container.pack_dir(), &fresh));
                 written.map_err(|error| self.write_failed(container, &chunks, &error))
             });
             for (number, at) in positions.into_iter().enumerate() {
@@ -175,7 +177,9 @@ impl ContainerStore {
         let (volume, ChunkWrite { local_id, info, data }) = (container.volume(), write);
         match rows.location(*local_id)?.filter(|_| container.layout() == ChunkLayout::Packed) {
             Some(location) => volume
-                .persist(|| volume.open_packs.rewrite(container, location, *local_id, data))
+                .persist(|| {
+                    volume.open_packs.rewrite(&container.pack_dir(), location, *local_id, data)
+                })
                 .map_err(|error| self.write_failed(container, &container.chunks_dir(), &error)),
             None => {
                 self.put_bytes(container, *local_id, info, data, SyncPoint::Snapshot)?;
@@ -209,7 +213,9 @@ impl ContainerStore {
         if location.size.unsigned_abs() == data.len() as u64 && has_checksums_of(&block, data) {
             let volume = container.volume();
             volume
-                .persist(|| volume.open_packs.rewrite(container, location, *local_id, data))
+                .persist(|| {
+                    volume.open_packs.rewrite(&container.pack_dir(), location, *local_id, data)
+                })
                 .map_err(|error| self.write_failed(container, &container.chunks_dir(), &error))?;
         }
         // The power cut may have torn that file too.
@@ -258,7 +264,7 @@ impl ContainerStore {
         let chunks = container.chunks_dir();
         let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
         let host = container.host();
-        let old = pack::numbers(container).map_err(fail)?;
+        let old = pack::numbers(&container.pack_dir()).map_err(fail)?;
         let sizes = old.iter().map(|number| host.metadata(&pack::path(&chunks, *number)));
         let sizes: Vec<u64> =
             sizes.map(|found| Ok(found?.len)).collect::<io::Result<_>>().map_err(fail)?;
@@ -323,7 +329,7 @@ impl ContainerStore {
         rows.database.write(batch, Durability::Synced)?;
         container.set_packed(false).map_err(fail)?;
         container.volume().open_packs.forget(container.id());
-        destroy::packs(container, &rows, &pack::numbers(container).map_err(fail)?)?;
+        destroy::packs(container, &rows, &pack::numbers(&container.pack_dir()).map_err(fail)?)?;
         Ok(count)
     }
 
@@ -421,41 +427,6 @@ pub(crate) fn read_location(container: &Container, location: PackLocation) -> io
     let path = pack::path(&container.chunks_dir(), location.pack);
     let len = usize::try_from(location.size).map_err(|_| io::ErrorKind::UnexpectedEof)?;
     container.volume().block_io.read(&path, location.offset, len)
-}
-
-/// Whether the pack holds the record that the row of a block names, with the right checksums.
-pub(crate) fn verify_record(
-    container: &Container,
-    rows: &Rows<'_>,
-    local_id: i64,
-) -> Result<bool, StoreError> {
-    let (Some(block), Some(location)) = (rows.block(local_id)?, rows.location(local_id)?) else {
-        return Ok(false);
-    };
-    let path = pack::path(&container.chunks_dir(), location.pack);
-    let len = usize::try_from(location.record_bytes()).unwrap_or(0).min(2 * PACKED_BYTES_MAX);
-    let record = match container.volume().block_io.read(&path, location.record_offset(), len) {
-        Ok(record) => record,
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) =>
-        {
-            return Ok(false);
-        }
-        Err(error) => {
-            return Err(StoreError::io(format!("failed to read {}", path.display()), &error));
-        }
-    };
-    let data = &record[len.saturating_sub(location.size.unsigned_abs() as usize)..];
-    Ok(record == pack::record(local_id, data) && has_checksums_of(&block, data))
-}
-
-fn has_checksums_of(block: &BlockData, data: &[u8]) -> bool {
-    let matches = |chunk: &ChunkInfo| {
-        let range = chunk.offset as usize..chunk.offset.saturating_add(chunk.len) as usize;
-        data.get(range)
-            .is_some_and(|it| chunk_checksum::verify(&chunk.checksum_data, 0, it).is_ok())
-    };
-    block.chunks.iter().all(matches)
 }
 
 /// A row of the block table without its pack offset, which means nothing on another datanode.

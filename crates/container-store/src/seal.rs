@@ -13,16 +13,10 @@ use std::sync::atomic::Ordering;
 
 use ozone_db::{Batch, Durability};
 
+use crate::container::LogEnd;
 use crate::rows::Rows;
 use crate::tables::{self, METADATA};
 use crate::{Container, ContainerStore, ReplicaEvent, ReplicaState, StoreError};
-
-/// What a replica records of the end of its Raft log.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct LogEnd {
-    pub committed_bcsid: Option<u64>,
-    last_term: Option<u64>,
-}
 
 impl Container {
     /// The highest BCSID that is known to be committed.
@@ -147,12 +141,10 @@ impl ContainerStore {
         self.begin_salvage(container)?;
         container.check_writable()?;
         // A full disk may have left the state in memory only. After a restart, the replica would close without the block.
-        let (host, path) = (container.host(), container.descriptor_path());
-        let recorded = container.descriptor.lock().write(host, &path);
-        recorded.map_err(|error| {
-            StoreError::io(format!("failed to write {}", path.display()), &error)
-        })?;
+        container.write_descriptor(&container.descriptor.lock())?;
         self.mark_in_doubt(container)?;
+        // A put outside Raft must not write the earlier BCSID behind this one.
+        let _commit = container.volume().commit.lock();
         container.put_counter(tables::BCSID, container.bcsid().max(index))?;
         container.counters.bcsid.fetch_max(index, Ordering::AcqRel);
         Ok(())

@@ -9,7 +9,7 @@ use ozone_daemon::location::Location;
 use ozone_db::{DbError, Store};
 use ozone_host::Host;
 
-use crate::volume::StorageType;
+use crate::storage_type::StorageType;
 
 const DATA_DIRS: &str = "hdds.datanode.dir";
 const DATABASE_DIRS: &str = "hdds.datanode.container.db.dir";

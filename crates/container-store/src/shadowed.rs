@@ -7,25 +7,20 @@ use std::sync::Arc;
 
 use hdds_types::ContainerId;
 
+use crate::container::reserve_space;
 use crate::destroy::is_obsolete;
 use crate::{Container, ContainerStore, ReplicaState};
 
-/// An open replica has space reserved on its volume while it is served.
-pub(crate) fn reserve_space(container: &Container, sign: i64) {
-    if container.state() == ReplicaState::Open {
-        let bytes = container.promise(container.bytes_used());
-        container.volume().space.add_open(sign, bytes);
-    }
-}
-
-fn rank(container: &Container) -> (u8, u64) {
+/// Orders replicas with the same replica index. An erasure-coded one has no BCSID, so its blocks count.
+fn rank(container: &Container) -> (bool, u8, u64, i64) {
     let state = match container.state() {
         ReplicaState::Closed => 3,
         ReplicaState::QuasiClosed => 2,
         ReplicaState::Unhealthy | ReplicaState::Invalid => 0,
         _ => 1,
     };
-    (state, container.bcsid())
+    let blocks = if container.replica_index() > 0 { container.blocks() } else { 0 };
+    (blocks > 0, state, container.bcsid(), blocks)
 }
 
 fn is_empty(container: &Container) -> bool {
@@ -39,15 +34,11 @@ impl ContainerStore {
         let container = Arc::new(container);
         let mut containers = self.containers.write();
         if let Some(other) = containers.get(&container.id()) {
-            let is_coded = other.replica_index() > 0 || container.replica_index() > 0;
             let is_last = |it: &Container| Some(it.replica_index()) == last_index;
-            let first_stays = match is_coded {
-                true if other.replica_index() == container.replica_index() => {
-                    let rank = |it: &Container| (it.blocks() > 0, rank(it), it.blocks());
-                    rank(other) >= rank(&container)
-                }
-                true => is_last(other) || !is_last(&container),
-                false => rank(other) >= rank(&container),
+            let first_stays = if other.replica_index() == container.replica_index() {
+                rank(other) >= rank(&container)
+            } else {
+                is_last(other) || !is_last(&container)
             };
             let (kept, left) = if first_stays { (other, &container) } else { (&container, other) };
             tracing::error!(

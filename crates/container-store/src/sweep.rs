@@ -12,11 +12,12 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use hdds_proto::datanode::BlockData;
+use hdds_types::SMALL_BLOCK_BYTES_MAX;
 use ozone_db::{Batch, Durability};
 
 use crate::destroy::{self, BlockFileRemoval};
-use crate::pack::{self, PACKED_BYTES_MAX};
-use crate::packing::verify_record;
+use crate::pack;
+use crate::pack_verify::verify_record;
 use crate::rows::Rows;
 use crate::{ChunkLayout, Container, ContainerStore, ReplicaState, StoreError, tables};
 
@@ -95,7 +96,7 @@ impl ContainerStore {
             }
             container.set_packed(true).map_err(fail)?;
         }
-        let mut pack = pack::open_newest(container).map_err(fail)?;
+        let mut pack = pack::open_newest(&container.pack_dir()).map_err(fail)?;
         let mut bytes = container.counters.packed_bytes.load(Ordering::Acquire);
         let (mut batch, mut packed) = (Batch::default(), Vec::new());
         for &local_id in blocks {
@@ -129,7 +130,7 @@ fn small_files(container: &Container) -> io::Result<Vec<i64>> {
     let mut blocks = Vec::new();
     let host = container.host();
     for entry in host.read_dir(&container.chunks_dir())? {
-        if host.metadata(&entry.path).is_ok_and(|file| file.len <= PACKED_BYTES_MAX as u64) {
+        if host.metadata(&entry.path).is_ok_and(|file| file.len <= SMALL_BLOCK_BYTES_MAX as u64) {
             blocks.extend(crate::scanner::block_of(&entry));
         }
     }

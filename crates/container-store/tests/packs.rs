@@ -9,11 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::{BLOCKS, ID, Node, block_id, content, filled, put};
 use container_store::{
-    ChunkLayout, Code, Container, ContainerStore, NewContainer, PACKED_BYTES_MAX, ReplicaDeletion,
-    Scanned,
+    ChunkLayout, Code, Container, ContainerStore, NewContainer, ReplicaDeletion, Scanned,
 };
 use hdds_proto::hdds::DeletedBlocksTransaction;
-use hdds_types::ContainerId;
+use hdds_types::{ContainerId, SMALL_BLOCK_BYTES_MAX};
 
 fn start(node: &Node) -> ContainerStore {
     let store = node.start("dn-1");
@@ -71,7 +70,7 @@ fn small_blocks_share_a_file_and_large_ones_have_their_own() {
         for local_id in 1..=BLOCKS {
             put(&store, &container, local_id, &content(local_id));
         }
-        let large = vec![7; PACKED_BYTES_MAX + 1];
+        let large = vec![7; SMALL_BLOCK_BYTES_MAX + 1];
         put(&store, &container, BLOCKS + 1, &large);
         assert_eq!(names(&container), ["0.pack", "41.block"]);
         assert_eq!(store.read_chunk(&container, BLOCKS + 1, 0, large.len() as u64).unwrap(), large);

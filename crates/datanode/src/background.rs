@@ -17,6 +17,10 @@ use crate::heartbeat::reports;
 use crate::node::{Node, Services};
 use crate::replication::Scrubber;
 
+/// Why a datanode ends by itself.
+pub(crate) const NO_DISK_LEFT: &str =
+    "every volume of hdds.datanode.dir has failed: repair a disk and restart the datanode";
+
 /// How often it is looked whether a disk was given up.
 const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -124,7 +128,7 @@ fn report_volume_failure(node: &Node, services: &Services, lost: &[Arc<Container
         node.outbox.close_pipeline(PipelineId(id), Reason::PipelineFailed, detail);
     }
     if services.store.volumes().iter().all(|volume| volume.is_failed()) {
-        stop::give_up(crate::NO_DISK_LEFT);
+        stop::give_up(NO_DISK_LEFT);
     }
 }
 

@@ -15,6 +15,7 @@ use hdds_proto::hdds::DatanodeDetailsProto;
 use hdds_types::{DatanodeId, OperationalState};
 use ozone_daemon::{durable, properties};
 use prost::Message;
+use yaml_rust2::parser::{Event, Parser};
 
 const TAG: &str =
     "!!org.apache.hadoop.ozone.container.common.helpers.DatanodeIdYaml$DatanodeDetailsYaml";
@@ -184,18 +185,28 @@ impl Identity {
     }
 }
 
-/// Flow or block mapping, nested ones flattened; the last of equal keys wins.
+/// The scalars of the outermost mapping, up to a syntax error; the last of equal keys wins. Events keep numbers as they are
+/// written, and expand no aliases.
 fn values(text: &str) -> BTreeMap<String, String> {
-    let body = text.split_once(TAG).map_or(text, |(_, body)| body);
-    body.split(['\n', ','])
-        .filter_map(|line| line.split_once(':'))
-        .map(|(key, value)| {
-            let clean = |s: &str| {
-                s.trim_matches(|c: char| c.is_whitespace() || "{}\"'".contains(c)).to_owned()
-            };
-            (clean(key), clean(value))
-        })
-        .collect()
+    let mut parser = Parser::new_from_str(text);
+    let (mut values, mut key, mut depth) = (BTreeMap::new(), None, 0);
+    while let Ok((event, _)) = parser.next_token() {
+        match event {
+            Event::MappingStart(..) | Event::SequenceStart(..) => (key, depth) = (None, depth + 1),
+            Event::MappingEnd | Event::SequenceEnd => depth -= 1,
+            Event::Alias(_) => key = None,
+            Event::Scalar(scalar, ..) if depth == 1 => match key.take() {
+                Some(key) => drop(values.insert(key, scalar)),
+                None => key = Some(scalar),
+            },
+            Event::DocumentEnd | Event::StreamEnd => break,
+            _ => {}
+        }
+    }
+    // No field has other characters, and `to_text` does not escape them.
+    values
+        .retain(|_, value| value.chars().all(|c| c.is_ascii_graphic() && !"'\",[]{}".contains(c)));
+    values
 }
 
 /// An IPv4 address is a plain scalar: two dots make it no number.
@@ -239,6 +250,28 @@ mod tests {
         assert_eq!(identity.id.to_string(), "9e2a6c2c-63bd-4fd1-b240-21bbd3834ecf");
         assert_eq!((identity.host_name.as_str(), identity.initial_version), ("127.0.0.1", 3));
         assert_eq!(identity.state, OperationalState::InService);
+    }
+
+    #[test]
+    fn every_form_of_address_and_serial_is_read_back() {
+        for address in [
+            "dn-1.example.com",
+            "dn_1",
+            "10.0.0.1",
+            "::1",
+            "fe80::1%eth0",
+            "2001:db8::",
+            "1234",
+            "",
+        ] {
+            let identity = Identity {
+                host_name: address.to_owned(),
+                ip_address: address.to_owned(),
+                certificate: Some("0123456789012345678901234567890".to_owned()),
+                ..Identity::new(DatanodeId::random())
+            };
+            assert_eq!(Identity::parse(&identity.to_text()).unwrap(), identity);
+        }
     }
 
     fn load(path: &Path, disks: &[PathBuf]) -> anyhow::Result<Identity> {

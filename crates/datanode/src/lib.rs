@@ -4,7 +4,7 @@
 //!  9858 Ratis clients ─► multiraft ─► pipeline::ContainerStateMachine ─┐
 //!  9859 gRPC ─► grpc ─► dispatch::Dispatcher ──────────────────────────┴─► container-store ─► disks
 //!  9861 of every SCM ◄─ heartbeat::Endpoint ◄─ Outbox (changes, actions, command results)
-//!                              └─► commands::Executor ─► pipelines, containers, deletions
+//!                              └─► heartbeat::Executor ─► pipelines, containers, deletions
 //! ```
 //! Invariants: nothing is served before an SCM has named the cluster; the async runtime never waits
 //! for a disk; what SCM must know is in the outbox before the client has its answer.
@@ -23,7 +23,6 @@ mod known_volumes;
 pub mod layout;
 mod metrics;
 pub mod node;
-mod pace;
 pub mod pipeline;
 mod raft_logs;
 mod readiness;
@@ -31,7 +30,9 @@ mod reconfig;
 pub mod replication;
 pub mod scanner;
 mod security;
+mod services;
 pub mod settings;
+mod throttle;
 pub mod unpack;
 
 use std::net::SocketAddr;
@@ -49,9 +50,8 @@ use ozone_daemon::audit::AuditLog;
 use ozone_http::{HttpServer, Ports};
 use tokio::net::{TcpListener, lookup_host};
 
-use heartbeat::Outbox;
-use heartbeat::commands::Commands;
 use heartbeat::endpoint::Endpoint;
+use heartbeat::{Commands, Outbox};
 use identity::Identity;
 use node::Node;
 use security::Security;
@@ -61,9 +61,6 @@ use settings::DatanodeSettings;
 const USER: &str = "hdds";
 /// How long a stop waits for calls under way.
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
-/// Why a datanode ends by itself.
-const NO_DISK_LEFT: &str =
-    "every volume of hdds.datanode.dir has failed: repair a disk and restart the datanode";
 
 /// A running datanode.
 pub struct Datanode {
@@ -192,7 +189,7 @@ impl Datanode {
         let Some(services) = self.node.services() else { return Ok(()) };
         services.raft.shutdown().await;
         let closed = tokio::task::spawn_blocking(move || services.store.close()).await?;
-        anyhow::ensure!(has_disk, NO_DISK_LEFT);
+        anyhow::ensure!(has_disk, background::NO_DISK_LEFT);
         closed?;
         Ok(())
     }

@@ -1,44 +1,34 @@
-//! What one datanode process holds, and how its services start.
-//!
-//! As in the genuine datanode, the disks are opened and the services started by the first answer of
-//! an SCM: only then is it known which cluster the disks must belong to.
+//! What one datanode process holds. `start` starts its services.
 
-use std::io::ErrorKind;
+mod start;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
-use container_store::{ContainerStore, OpenDatabase, StoreSettings};
-use hadoop_rpc::server::{Protocol, RpcServer};
-use multiraft::MultiRaft;
+use container_store::OpenDatabase;
+use hadoop_rpc::server::Protocol;
 use ozone_daemon::audit::AuditLog;
-use ozone_daemon::permissions;
+use ozone_daemon::now_ms;
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_reconfig::Interval;
-use ozone_transport::{Addressee, Dialer, Peers};
+use ozone_transport::{Addressee, Dialer};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::background;
-use crate::disk_balancer::{self, DiskBalancer};
-use crate::dispatch::Dispatcher;
-use crate::grpc;
-use crate::heartbeat::commands::Commands;
-use crate::heartbeat::{Leadership, Outbox};
+use crate::disk_balancer::DiskBalancer;
+use crate::heartbeat::{Commands, Leadership, Outbox};
 use crate::identity::Identity;
-use crate::known_volumes::{self, KnownVolumes};
-use crate::layout::{self, LayoutHints};
 use crate::metrics::HeartbeatMetrics;
-use crate::pipeline::Pipelines;
-use crate::pipeline::stream::Streams;
-use crate::replication::{self, ReplicationSupervisor};
-use crate::scanner::{self, ScannerMetrics};
+use crate::replication::ReplicationSupervisor;
+use crate::scanner::ScannerMetrics;
 use crate::security::Security;
+pub use crate::services::Services;
 use crate::settings::DatanodeSettings;
 
 /// Where SCM sees this node in the topology.
@@ -48,38 +38,6 @@ pub struct Network {
     pub name: Option<String>,
     /// Its rack.
     pub location: Option<String>,
-}
-
-/// What runs once the cluster is known.
-pub struct Services {
-    /// Containers.
-    pub store: Arc<ContainerStore>,
-    /// Container commands.
-    pub dispatcher: Arc<Dispatcher>,
-    /// Pipelines.
-    pub raft: MultiRaft,
-    /// `CID-<uuid>`.
-    pub cluster_id: String,
-    /// Where other datanodes send and fetch copies.
-    pub replication_port: u16,
-    /// Where blocks are streamed to, if they can be.
-    pub streams_port: Option<u16>,
-    /// Where operators call, if they can.
-    pub operators: OnceLock<RpcServer>,
-    /// Layout of the metadata on disk.
-    layout: AtomicU32,
-}
-
-impl Services {
-    /// Layout of the metadata on disk.
-    pub fn layout(&self) -> u32 {
-        self.layout.load(Ordering::Acquire)
-    }
-
-    /// An upgrade was finalized.
-    pub(crate) fn set_layout(&self, layout: u32) {
-        self.layout.store(layout, Ordering::Release);
-    }
 }
 
 /// A datanode.
@@ -145,7 +103,6 @@ impl Node {
         audit: Option<Arc<AuditLog>>,
         security: Option<Arc<Security>>,
     ) -> anyhow::Result<Self> {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         Ok(Self {
             replication: ReplicationSupervisor::new(settings.replication.clone()),
             scanner: ScannerMetrics::default(),
@@ -164,7 +121,7 @@ impl Node {
             outbox,
             commands,
             leadership: Leadership::default(),
-            started_ms: i64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(0),
+            started_ms: now_ms().cast_signed(),
             audit,
             security,
             stop: CancellationToken::new(),
@@ -195,196 +152,6 @@ impl Node {
     /// Where `datanode.id` lives.
     pub fn id_path(&self) -> PathBuf {
         self.settings.id_dir.join("datanode.id")
-    }
-
-    /// Opens the disks for this cluster and starts the services; later calls only check that it is
-    /// the same cluster.
-    ///
-    /// # Errors
-    /// The disks belong to another cluster, none is usable, or a port is taken.
-    pub async fn start_services(
-        self: &Arc<Self>,
-        cluster_id: &str,
-        cluster_layout: Option<u32>,
-    ) -> anyhow::Result<Arc<Services>> {
-        let _one = self.starting.lock().await;
-        if let Some(services) = self.services() {
-            anyhow::ensure!(
-                services.cluster_id == cluster_id,
-                "cluster id mismatch: this SCM has {cluster_id}, the first one had {}",
-                services.cluster_id
-            );
-            return Ok(services);
-        }
-        let volumes = self.check_volumes().await?;
-        let mut logs = self.settings.ratis_storage.clone();
-        logs.retain(|log| !volumes.is_absent(log));
-        anyhow::ensure!(!logs.is_empty(), "every volume with Raft logs is empty; check the mounts");
-        // Ports first: once Raft runs, the disks stay open, and a second attempt could not lock them.
-        let replication = self.listen_for_copies().await?;
-        let replication_port = replication.local_addr()?.port();
-        let streams = self.listen_for_streams().await?;
-        disk_balancer::check_port(self).await?;
-        let (store, layout) = self.open_disks(cluster_id, cluster_layout, volumes).await?;
-        self.open_container_log(&store);
-        let store = Arc::new(store);
-        let close_threshold = self.settings.close_threshold;
-        let dispatcher = Dispatcher::new(store.clone(), self.outbox.clone(), close_threshold);
-        let dispatcher = dispatcher.with_audit(self.audit.clone());
-        let dispatcher = Arc::new(dispatcher.with_security(self.security.clone()));
-        let own = self.identity.lock().id;
-        let pipelines = Arc::new(Pipelines::new(own, dispatcher.clone(), self.outbox.clone()));
-        let mut raft_settings = self.settings.raft(&self.identity.lock());
-        (raft_settings.storage, raft_settings.cluster_id) = (logs, Some(cluster_id.to_owned()));
-        raft_settings.tls = self.security.as_ref().and_then(|security| security.tls());
-        let port = |peers| match &self.security {
-            Some(security) => security.port(peers),
-            None => Ok(None),
-        };
-        let (for_clients, for_replication) = (port(Peers::Anybody)?, port(Peers::Daemons)?);
-        let raft = MultiRaft::start(raft_settings, pipelines).await?;
-        self.restrict_directories().await?;
-        let services = Arc::new(Services {
-            replication_port,
-            streams_port: streams
-                .as_ref()
-                .map(TcpListener::local_addr)
-                .transpose()?
-                .map(|at| at.port()),
-            operators: OnceLock::new(),
-            store,
-            dispatcher,
-            raft,
-            cluster_id: cluster_id.to_owned(),
-            layout: AtomicU32::new(layout),
-        });
-        if let Some(listener) = streams {
-            let handler = Arc::new(Streams { own, services: services.clone() });
-            let (tls, stop) = (for_clients.clone(), self.stop.clone());
-            self.tasks.spawn(ratis::data_stream::serve(
-                listener,
-                tls,
-                self.dialer()?,
-                handler,
-                stop,
-            ));
-        }
-        if let Some(listener) = self.listener.lock().take() {
-            let dispatcher = services.dispatcher.clone();
-            let own = Addressee::datanode(&own.to_string());
-            let served = grpc::serve(listener, for_clients, own, dispatcher, self.stop.clone());
-            self.tasks.spawn(served);
-        }
-        let settings = &self.settings;
-        self.tasks.spawn(replication::serve(
-            replication,
-            for_replication,
-            Addressee::cluster(cluster_id),
-            services.store.clone(),
-            &self.replication,
-            settings.store.container_bytes_max,
-            self.stop.clone(),
-        ));
-        background::start(self, &services);
-        scanner::start(self, &services);
-        let _ = services.operators.set(disk_balancer::start(self, &services).await?);
-        tracing::info!(cluster = cluster_id, address = %self.address, "datanode is serving requests");
-        Ok(self.services.get_or_init(|| services).clone())
-    }
-
-    async fn restrict_directories(&self) -> anyhow::Result<()> {
-        let (settings, mode) = (&self.settings, self.settings.data_mode);
-        let disks = settings.disks().into_iter().chain(settings.store.database_dirs.clone());
-        let mut directories: Vec<PathBuf> =
-            disks.map(|disk| disk.join("hdds")).chain(settings.ratis_storage.clone()).collect();
-        directories.retain(|it| !self.absent_volumes.lock().contains(it));
-        let restrict = move || directories.iter().for_each(|it| permissions::restrict(it, mode));
-        Ok(tokio::task::spawn_blocking(restrict).await?)
-    }
-
-    async fn listen_for_streams(&self) -> anyhow::Result<Option<TcpListener>> {
-        let Some(port) = self.settings.ports.streams else { return Ok(None) };
-        let listening = TcpListener::bind((self.settings.bind_address, port)).await;
-        listening.map(Some).with_context(|| {
-            format!("cannot listen on port {port} (hdds.container.ratis.datastream.port)")
-        })
-    }
-
-    /// Several datanodes may share a host without having a word about this port, which older versions did not open.
-    async fn listen_for_copies(&self) -> anyhow::Result<TcpListener> {
-        let settings = &self.settings.replication;
-        let on = |port| SocketAddr::from((self.settings.bind_address, port));
-        let listening = TcpListener::bind(on(settings.port)).await;
-        match listening {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && !settings.insists_on_port => {
-                let port = settings.port;
-                tracing::info!(
-                    port,
-                    "the replication port is in use by another process; using a free port"
-                );
-                Ok(TcpListener::bind(on(0)).await?)
-            }
-            listening => listening.with_context(|| {
-                format!("cannot listen on port {} (hdds.datanode.replication.port)", settings.port)
-            }),
-        }
-    }
-
-    /// The container log is written beside the audit log. The datanode can serve without it.
-    fn open_container_log(&self, store: &ContainerStore) {
-        let Some(audit) = &self.audit else { return };
-        let file = format!("dn-container-{}.log", self.settings.host_name);
-        match audit.sibling(&file, "ContainerLog") {
-            Ok(log) => store.log_events_to(Box::new(move |level, fields| log.event(level, fields))),
-            Err(error) => tracing::error!(file, "failed to open the container log: {error:#}"),
-        }
-    }
-
-    async fn check_volumes(&self) -> anyhow::Result<KnownVolumes> {
-        let settings = self.settings.clone();
-        let volumes = tokio::task::spawn_blocking(move || KnownVolumes::check(&settings)).await??;
-        let before = std::mem::replace(&mut *self.absent_volumes.lock(), volumes.absent().to_vec());
-        for directory in volumes.absent().iter().filter(|it| !before.contains(it)) {
-            tracing::error!("{}", known_volumes::describe(directory));
-        }
-        Ok(volumes)
-    }
-
-    async fn open_disks(
-        &self,
-        cluster_id: &str,
-        cluster_layout: Option<u32>,
-        volumes: KnownVolumes,
-    ) -> anyhow::Result<(ContainerStore, u32)> {
-        let settings = self.settings.clone();
-        let cluster = cluster_id.to_owned();
-        let datanode = self.identity.lock().id.to_string();
-        let (outbox, open_database) = (self.outbox.clone(), self.open_database.clone());
-        let opened = tokio::task::spawn_blocking(move || {
-            let around = LayoutHints {
-                datanode: &datanode,
-                disks: &settings.disks(),
-                databases: &settings.store.database_dirs,
-                cluster_layout,
-            };
-            let layout = layout::open(&settings.metadata, &cluster, &around)?;
-            let changes = Arc::new(move |replica| outbox.container_changed(&replica));
-            let store = ContainerStore::open(
-                StoreSettings {
-                    layout,
-                    absent_dirs: volumes.absent().to_vec(),
-                    ..settings.store.clone()
-                },
-                &cluster,
-                &datanode,
-                &open_database,
-                changes,
-            )?;
-            volumes.record()?;
-            store.set_layout(layout);
-            anyhow::Ok((store, layout))
-        });
-        opened.await?
     }
 
     /// Takes over how SCM sees this node.

@@ -2,17 +2,18 @@
 //!
 //! Ports are open before there is a certificate, since SCM may come later: until then nobody gets through TLS.
 
+mod renewal;
+
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use container_store::{Code, StoreError};
 use hadoop_auth::NameRules;
 use hadoop_groups::Administrators;
 use hadoop_rpc::sasl::{ClientSecurity, ServerSecurity};
 use hdds_client::security::{
-    Holder, Member, ScmSecurityClient, SecretKeySource, SecurityError, SecuritySettings,
-    Service as Daemon, keep_certificate, renew_certificates,
+    ScmSecurityClient, SecretKeySource, SecurityError, SecuritySettings, Service as Daemon,
 };
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_security::SecretKey;
@@ -20,6 +21,7 @@ use hdds_security::certificate::{Files, Store};
 use hdds_security::token::{self, Access, Needed, Presented};
 use hdds_types::{BlockId, ContainerId};
 use ozone_config::Configuration;
+use ozone_daemon::now_ms;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{Credentials, Dialer, Peers};
 use parking_lot::Mutex;
@@ -27,9 +29,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
 use crate::authorization::{self, RULES};
-use crate::dispatch;
-use crate::heartbeat::reports;
-use crate::node::Node;
+use crate::dispatch::request::kind;
 use crate::settings::DatanodeSettings;
 
 /// Folder of keys and certificates in the metadata directory.
@@ -40,8 +40,6 @@ const UNKNOWN: Duration = Duration::from_secs(10);
 const UNKNOWN_MAX: usize = 1_000;
 /// How long a write waits for the key of its token.
 const KEY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after SCM signed nothing.
-const PAUSE: Duration = Duration::from_secs(2);
 
 /// Of one datanode; there is none in an open cluster.
 pub struct Security {
@@ -57,11 +55,6 @@ pub struct Security {
     store: Store,
     user: String,
     unknown: Mutex<HashMap<Uuid, Instant>>,
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Security {
@@ -97,46 +90,6 @@ impl Security {
             unknown: Mutex::default(),
             settings: security,
         })))
-    }
-
-    /// Gets and renews certificate and keys until the datanode stops.
-    pub fn run(self: &Arc<Self>, node: &Arc<Node>) {
-        node.tasks.spawn(self.secrets.clone().run(node.stop.clone()));
-        let (this, node) = (self.clone(), node.clone());
-        let stop = node.stop.clone();
-        node.clone().tasks.spawn(async move {
-            let holder = Holder {
-                member: Member::Datanode(Box::new(reports::details(&node, None))),
-                user: this.user.clone(),
-                store: this.store.clone(),
-                scm: this.scm.clone(),
-                settings: this.settings.clone(),
-                credentials: this.credentials.clone(),
-            };
-            let note = |serial: &str| {
-                let mut identity = node.identity.lock();
-                if identity.certificate.as_deref() != Some(serial) {
-                    identity.certificate = Some(serial.to_owned());
-                    if let Err(error) = identity.write(&node.id_path()) {
-                        tracing::warn!(%error, "failed to save the certificate serial id");
-                    }
-                }
-            };
-            let serial = loop {
-                let known = node.identity.lock().certificate.clone();
-                let kept = stop.run_until_cancelled(keep_certificate(&holder, known.as_deref()));
-                let Some(kept) = kept.await else { return };
-                match kept {
-                    Ok(serial) => break serial,
-                    Err(error) => tracing::warn!(%error, "this datanode has no certificate yet"),
-                }
-                if stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_none() {
-                    return;
-                }
-            };
-            note(&serial);
-            renew_certificates(holder, serial, note, stop).await;
-        });
     }
 
     /// TLS of the Raft services; `None` where there is none.
@@ -185,7 +138,7 @@ impl Security {
         if !block_tokens && !container_tokens {
             return Ok(None);
         }
-        let kind = Type::try_from(request.cmd_type).or_else(|_| dispatch::kind(request))?;
+        let kind = Type::try_from(request.cmd_type).or_else(|_| kind(request))?;
         Ok(Some(match authorization::token_for(kind, request) {
             Needed::Block(..) if !block_tokens => Needed::Any,
             Needed::Container(_) if !container_tokens => Needed::Any,

@@ -11,7 +11,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use hdds_types::ContainerId;
+use hdds_types::{ContainerId, SMALL_BLOCK_BYTES_MAX};
 use ozone_daemon::archive::is_file_name;
 use ozone_db::{Batch, Durability, Range};
 use ozone_host::{OpenMode, parent};
@@ -22,9 +22,9 @@ use super::{CHUNKS, DATABASE, DESCRIPTOR, ROWS, copy_rows, failed};
 use crate::container::{Presence, database_path, descriptor_path};
 
 use crate::descriptor::Descriptor;
-use crate::pack::{PACKED_BYTES_MAX, Pack, PackLocation};
+use crate::pack::{Pack, PackLocation};
 use crate::packing::without_location;
-use crate::sync::Epoch;
+use crate::shared_sync::Epoch;
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume,
     destroy, scan, tables, volume,
@@ -287,7 +287,7 @@ impl IncomingReplica<'_> {
             .and_then(|file| file.strip_suffix(".block")?.parse::<i64>().ok());
         let (Some(pack), Some(local_id)) = (&mut self.pack, local_id) else { return Ok(false) };
         let size = entry.size();
-        if size == 0 || size > PACKED_BYTES_MAX as u64 {
+        if size == 0 || size > SMALL_BLOCK_BYTES_MAX as u64 {
             return Ok(false);
         }
         let mut data = Vec::with_capacity(size as usize);

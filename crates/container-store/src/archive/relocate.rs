@@ -16,12 +16,12 @@ use super::import::IncomingReplica;
 use crate::{Code, Container, ContainerStore, ReplicaState, StoreError, Volume};
 
 /// Bytes on their way to the new disk; `pace` is told of each piece, and ends the move with `false`.
-struct Paced<'a> {
+struct ProgressReader<'a> {
     pipe: PipeReader,
     pace: &'a (dyn Fn(u64) -> bool + Sync),
 }
 
-impl Read for Paced<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = self.pipe.read(into)?;
         if (self.pace)(read as u64) {
@@ -50,7 +50,8 @@ impl ContainerStore {
         let _content = container.content.read();
         let (pipe, out) =
             io::pipe().map_err(|error| failed(id, "failed to start the move", &error))?;
-        let descriptor = self.send_over(container, out, &mut incoming, Paced { pipe, pace })?;
+        let descriptor =
+            self.send_over(container, out, &mut incoming, ProgressReader { pipe, pace })?;
         let moved = incoming.put_in_place(descriptor)?;
         let switched =
             self.check_arrived(&incoming, &moved).and_then(|()| self.switch(container, &moved));
@@ -66,7 +67,7 @@ impl ContainerStore {
         container: &Container,
         out: PipeWriter,
         incoming: &mut IncomingReplica<'_>,
-        pipe: Paced<'_>,
+        pipe: ProgressReader<'_>,
     ) -> Result<crate::descriptor::Descriptor, StoreError> {
         std::thread::scope(|scope| {
             let packing = scope.spawn(|| self.export(container, out));

@@ -14,21 +14,15 @@ use hdds_proto::datanode::{BlockData, DatanodeBlockId};
 use ozone_db::{Batch, Durability};
 
 use crate::chunk::SyncPoint;
-use crate::descriptor::Descriptor;
-use crate::destroy::{self, BlockFileRemoval};
+use crate::descriptor::{UNDECODABLE_COUNT, UNDECODABLE_IDS};
+use crate::destroy;
 use crate::{
     ChunkLayout, ChunkWrite, Code, Container, ContainerStore, ReplicaEvent, ReplicaState,
     StoreError, block, is_corruption, tables,
 };
 
-/// Metadata of a descriptor: the number of blocks that could not be decoded, and the first of their local ids.
-const UNDECODABLE_COUNT: &str = "undecodableBlockCount";
-const UNDECODABLE_IDS: &str = "undecodableBlocks";
+/// A descriptor names at most this many undecodable blocks.
 const UNDECODABLE_IDS_MAX: usize = 100;
-
-pub(crate) fn undecodable_count(descriptor: &Descriptor) -> u64 {
-    descriptor.metadata.get(UNDECODABLE_COUNT).and_then(|count| count.parse().ok()).unwrap_or(0)
-}
 
 /// Describes a block that holds the cells of another replica index.
 pub(super) fn index_fault(container: &Container, block: &BlockData) -> Option<String> {
@@ -196,14 +190,7 @@ impl ContainerStore {
     /// # Errors
     /// I/O failed.
     pub fn discard_cells(&self, container: &Container, local_id: i64) -> Result<(), StoreError> {
-        let rows = container.rows()?;
-        if rows.has(tables::BLOCK_DATA, local_id)? {
-            return Ok(());
-        }
-        container.volume().open_blocks.close(container.id(), local_id);
-        let reason = BlockFileRemoval::Undecodable(&rows, local_id);
-        destroy::block_file(container, &container.block_path(local_id), reason)?;
-        container.sync_chunks_dir()
+        destroy::uncommitted_cells(container, local_id)
     }
 
     /// Ends a repair, or a reconstruction that was not complete. With `undecodable` blocks the replica is UNHEALTHY, and records
@@ -245,10 +232,7 @@ impl ContainerStore {
             changed.metadata.insert(UNDECODABLE_IDS.to_owned(), named.join(","));
         }
         if changed.metadata != descriptor.metadata {
-            let path = container.descriptor_path();
-            changed.write(container.host(), &path).map_err(|error| {
-                StoreError::io(format!("failed to write {}", path.display()), &error)
-            })?;
+            container.write_descriptor(&changed)?;
             *descriptor = changed;
         }
         container.counters.undecodable_blocks.store(ids.len() as u64, Ordering::Relaxed);

@@ -12,7 +12,6 @@ mod repair;
 mod scan;
 pub(crate) mod tree;
 
-pub(crate) use cells::undecodable_count;
 pub use diff::{BlockDiff, Missing};
 pub(crate) use recount::block_of;
 pub use scan::{Scanned, is_corruption};

@@ -246,10 +246,7 @@ impl ContainerStore {
     fn note_scan(&self, container: &Container) -> Result<(), StoreError> {
         let mut descriptor = container.descriptor.lock();
         descriptor.data_scan_timestamp = Some(container.host().wall_millis());
-        let path = container.descriptor_path();
-        descriptor
-            .write(container.host(), &path)
-            .map_err(|error| StoreError::io(format!("failed to write {}", path.display()), &error))
+        container.write_descriptor(&descriptor)
     }
 
     /// Looks whether a container can be loaded again, without reading its data. A descriptor that was damaged on the disk
@@ -267,9 +264,8 @@ impl ContainerStore {
             .is_ok_and(|read| read.id == descriptor.id && read.state == descriptor.state);
         if !is_same {
             tracing::warn!(path = %path.display(), "rebuilding a corrupt container descriptor");
-            descriptor.write(container.host(), &path).map_err(|error| {
+            container.write_descriptor(&descriptor).inspect_err(|_| {
                 container.volume().check();
-                StoreError::io(format!("failed to write {}", path.display()), &error)
             })?;
         }
         drop(descriptor);

@@ -7,17 +7,15 @@ use std::path::Path;
 
 use ozone_host::Host;
 
-use super::Volume;
+use super::{INODE_RESERVE, Volume};
 use crate::destroy;
 
-/// Below the cluster's directory.
-pub(crate) const RESERVE: &str = "tmp/inodes";
 const RESERVE_FILES: u64 = 32;
 
 impl Volume {
     /// Fills the reserve while inodes are plenty, and releases it when they run out. Blocks.
     pub fn manage_inode_reserve(&self) {
-        let (host, reserve) = (&self.host, self.cluster_dir.join(RESERVE));
+        let (host, reserve) = (&self.host, self.cluster_dir.join(INODE_RESERVE));
         release_if_exhausted(host, &self.cluster_dir);
         let is_plenty = host.inodes(&self.root).is_some_and(|it| it.spare() > 2 * RESERVE_FILES);
         if self.is_failed() || !is_plenty || host.exists(&reserve) {

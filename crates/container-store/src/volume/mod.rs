@@ -14,18 +14,19 @@ mod format;
 mod health;
 mod home;
 mod inodes;
+mod open;
+mod probe;
 mod space;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use bulk_buffers::Buffers;
 use hdds_proto::hdds::{StorageReportProto, StorageTypeProto};
 use hdds_types::ContainerId;
 use ozone_daemon::limits;
 use ozone_db::{Batch, Durability, Store};
-use ozone_host::{File, Host, Kind, OpenMode};
+use ozone_host::{File, Host, Kind};
 use ozone_metrics::{Counter, Record, Timer};
 use parking_lot::Mutex;
 
@@ -33,22 +34,25 @@ pub use choose::choose;
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;
-pub(crate) use inodes::RESERVE as INODE_RESERVE;
 pub use space::{Space, SpaceLimits, Usage};
+
+pub use crate::storage_type::StorageType;
 
 use health::FailureTracker;
 
 use crate::block_file::BlockIo;
-use crate::chunk::OpenBlocks;
+use crate::open_blocks::OpenBlocks;
 use crate::pack::OpenPacks;
-use crate::settings::{OpenDatabase, StoreSettings, VolumeSettings};
-use crate::sync::{Epoch, SharedSync};
-use crate::{DiskThreads, destroy, tables};
+use crate::settings::{OpenDatabase, VolumeSettings};
+use crate::shared_sync::{Epoch, SharedSync};
+use crate::{DiskThreads, tables};
 
 /// Checks in a row that must fail before a disk is given up (`hdds.datanode.disk.check.*`: a window
 /// of three with one failure tolerated).
 const FAILED_CHECKS_MAX: u32 = 2;
 
+/// Empty files that hold inodes back, below the cluster's directory: see `inodes`.
+pub(crate) const INODE_RESERVE: &str = "tmp/inodes";
 /// Copies that arrive or are sent; whatever a crash leaves there is of no use.
 const COPIES: &str = "tmp/container-copy";
 /// Containers per directory, as a power of two.
@@ -57,48 +61,6 @@ const CONTAINERS_PER_DIR_BITS: u32 = 9;
 const CONTAINER_DIRS: u64 = 256;
 /// `HDDSLayoutFeature.DATANODE_SCHEMA_V3`: containers of a disk share one database.
 const LAYOUT_SHARED_DATABASE: u32 = 4;
-
-/// Kind of disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum StorageType {
-    /// Spinning, or unknown.
-    #[default]
-    Disk,
-    /// Flash.
-    Ssd,
-    /// Cold.
-    Archive,
-    /// Memory.
-    RamDisk,
-    /// Elsewhere.
-    Provided,
-}
-
-impl StorageType {
-    /// From the word in brackets before a path, in capitals; nothing is a disk like any other.
-    pub fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "" | "DISK" => Some(Self::Disk),
-            "SSD" => Some(Self::Ssd),
-            "ARCHIVE" => Some(Self::Archive),
-            "RAM_DISK" => Some(Self::RamDisk),
-            "PROVIDED" => Some(Self::Provided),
-            _ => None,
-        }
-    }
-}
-
-impl From<StorageType> for StorageTypeProto {
-    fn from(storage_type: StorageType) -> Self {
-        match storage_type {
-            StorageType::Disk => Self::Disk,
-            StorageType::Ssd => Self::Ssd,
-            StorageType::Archive => Self::Archive,
-            StorageType::RamDisk => Self::RamDisk,
-            StorageType::Provided => Self::Provided,
-        }
-    }
-}
 
 /// Reads and writes of block files on one disk (`VolumeIOStats`).
 #[derive(Debug, Default)]
@@ -150,95 +112,6 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Opens a disk, formatting it when it is new.
-    ///
-    /// # Errors
-    /// It belongs to another cluster or datanode, or cannot be read and written.
-    pub fn open(
-        volume: &VolumeSettings,
-        settings: &StoreSettings,
-        cluster_id: &str,
-        datanode: &str,
-        open_database: &OpenDatabase,
-    ) -> Result<Self, FormatError> {
-        if settings.absent_dirs.contains(&volume.root) {
-            return Err(FormatError::Absent { path: volume.root.clone() });
-        }
-        let (host, hdds) = (&settings.host, volume.root.join("hdds"));
-        let is_new = !host.exists(&hdds.join("VERSION"));
-        let version = format::open_or_format(host, &hdds, cluster_id, datanode)?;
-        let cluster_dir = format::cluster_dir(host, &hdds, cluster_id, settings.layout)?;
-        let io = |source| FormatError::Io { path: cluster_dir.clone(), source };
-        inodes::release_if_exhausted(host, &cluster_dir);
-        // Also where they exist: a process may have been killed before it synced them.
-        for dir in [&volume.root, &hdds, &cluster_dir] {
-            host.create_dir_durably(dir).map_err(io)?;
-        }
-        for dir in ["tmp/deleted-containers", "tmp/disk-check", COPIES] {
-            host.create_dir_all(&cluster_dir.join(dir)).map_err(io)?;
-        }
-        host.create_dir_durably(&cluster_dir.join("current")).map_err(io)?;
-        let file_system = host.open(&cluster_dir, OpenMode::Read).map_err(io)?;
-        let disk = home::Disk {
-            host,
-            root: &volume.root,
-            cluster_dir: &cluster_dir,
-            storage_id: &version.storage_id,
-            is_new,
-            absent_dirs: &settings.absent_dirs,
-        };
-        let path = home::find(&disk, &settings.database_dirs, cluster_id, datanode)?;
-        let health = Health::new(host, &volume.root, settings.fault_timeout);
-        let database = if settings.layout < LAYOUT_SHARED_DATABASE && !database::exists(host, &path)
-        {
-            Database::absent(path, &tables::ALL, open_database, health.clone())
-        } else {
-            open_at(path, open_database, health.clone())?
-        };
-        let space = Space::new(SpaceLimits {
-            reserved_bytes: volume.reserved_bytes,
-            reserved_fraction: settings.reserved_fraction,
-            min_free_bytes: settings.min_free_bytes,
-            min_free_fraction: settings.min_free_fraction,
-            min_free_hard_fraction: settings.min_free_hard_fraction,
-        });
-        let opened = Self {
-            root: volume.root.clone(),
-            storage_type: volume.storage_type,
-            storage_id: version.storage_id,
-            cluster_dir,
-            host: host.clone(),
-            database_without_waiting: database.without_waiting(),
-            database,
-            file_system: Mutex::new(Some(file_system)),
-            file_system_sync: SharedSync::default(),
-            check_requested: AtomicBool::new(false),
-            commit: Mutex::new(()),
-            space,
-            threads: DiskThreads::new(
-                host.clone(),
-                settings.write_threads_per_volume,
-                settings.read_threads_per_volume,
-            ),
-            io: IoStats::default(),
-            open_blocks: OpenBlocks::default(),
-            open_packs: OpenPacks::default(),
-            block_io: BlockIo::new(
-                host.clone(),
-                settings.direct_bytes_min,
-                Buffers::shared().clone(),
-            ),
-            tracker: FailureTracker::new(health.clone(), "files"),
-            health,
-            settled: AtomicBool::new(false),
-            layout: AtomicU32::new(settings.layout),
-            failed_checks: AtomicU32::new(0),
-        };
-        destroy::leftovers(&opened);
-        opened.space.set_used(opened.saved_used().unwrap_or(0));
-        Ok(opened)
-    }
-
     /// `volume_io_stats_*`, and the queues of its threads; the labels are the caller's.
     pub fn collect(&self, record: &mut Record<'_>) {
         let io = &self.io;
@@ -455,22 +328,6 @@ impl Volume {
 
     pub(crate) fn checks_dir(&self) -> PathBuf {
         self.cluster_dir.join("tmp/disk-check")
-    }
-
-    fn probe(&self) -> io::Result<()> {
-        let path = self.checks_dir().join(format!("disk-check-{:016x}", self.host.random()));
-        let written = self.host.random_bytes();
-        let file = self.host.open(&path, OpenMode::Truncate)?;
-        let read = file.write_all_at(&written, 0).and_then(|()| file.sync_all());
-        let read = read.and_then(|()| self.host.read(&path));
-        destroy::scratch(self, &path)?;
-        if read? == written {
-            return Ok(());
-        }
-        Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the disk returned corrupt data for the test file",
-        ))
     }
 
     /// The line of the node report.

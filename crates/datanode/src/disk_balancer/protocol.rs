@@ -20,9 +20,6 @@ use crate::authorization::DISK_BALANCER_FOR_USERS;
 use crate::heartbeat::reports::details;
 use crate::node::{Node, Services};
 
-/// Its name in RPC headers.
-pub const NAME: &str = "org.apache.hadoop.hdds.protocol.DiskBalancerProtocol";
-
 /// Answers it.
 #[derive(Clone)]
 pub struct DiskBalancerProtocol {
@@ -100,7 +97,7 @@ impl Protocol for DiskBalancerProtocol {
 }
 
 fn info(node: &Node, services: &Services) -> DatanodeDiskBalancerInfoProto {
-    let (balancer, disks) = (&node.disk_balancer, node.disk_balancer.disks(services));
+    let (balancer, disks) = (&node.disk_balancer, node.disk_balancer.disks(&services.store));
     let config = balancer.config.lock().clone();
     let runs = config.status == Status::Running;
     DatanodeDiskBalancerInfoProto {

@@ -15,6 +15,7 @@ mod range;
 pub mod read;
 pub mod replicas;
 pub mod reply;
+pub(crate) mod request;
 mod scans;
 pub mod stream;
 mod tombstones;
@@ -44,6 +45,9 @@ use reply::Handled;
 use scans::Scans;
 use tombstones::Tombstones;
 use write::{Origin, leaves_container_sound};
+
+pub use request::{container_id, kind};
+pub(crate) use request::{need, unsupported};
 
 /// Longest sleep of an echo.
 const ECHO_SLEEP_MAX: Duration = Duration::from_secs(30);
@@ -354,39 +358,6 @@ impl Dispatcher {
     }
 }
 
-/// The type of a command that is served.
-///
-/// # Errors
-/// `UNSUPPORTED_REQUEST`; `CONTAINER_INTERNAL_ERROR` for deletions by clients, which no longer exist.
-pub fn kind(request: &Request) -> Result<Type, StoreError> {
-    match Type::try_from(request.cmd_type) {
-        // Refused before it can touch a container.
-        Ok(
-            kind @ (Type::ListContainer
-            | Type::ListChunk
-            | Type::CompactChunk
-            | Type::DeleteBlock
-            | Type::DeleteChunk
-            | Type::StreamWrite),
-        ) => Err(unsupported(kind)),
-        Ok(kind) => Ok(kind),
-        Err(_) => Err(StoreError::new(
-            Code::UnsupportedRequest,
-            format!("Request type {} not supported", request.cmd_type),
-        )),
-    }
-}
-
-/// The container a command names.
-///
-/// # Errors
-/// `MALFORMED_REQUEST` for a negative id.
-pub fn container_id(request: &Request) -> Result<ContainerId, StoreError> {
-    u64::try_from(request.container_id)
-        .map(ContainerId)
-        .map_err(|_| StoreError::malformed("Container ID is negative"))
-}
-
 /// Whether a command changes nothing (`HddsUtils.isReadOnly`).
 pub fn is_read(kind: Type, request: &Request) -> bool {
     match kind {
@@ -523,17 +494,4 @@ async fn sleep_as_asked(request: &Request) {
     if !sleep.is_zero() {
         tokio::time::sleep(sleep.min(ECHO_SLEEP_MAX)).await;
     }
-}
-
-/// A sub-message that the command cannot do without.
-pub(crate) fn need<'a, T>(field: &'a Option<Box<T>>, name: &str) -> Result<&'a T, StoreError> {
-    field.as_deref().ok_or_else(|| StoreError::malformed(format!("Malformed {name} request")))
-}
-
-pub(crate) fn unsupported(kind: Type) -> StoreError {
-    let code = match kind {
-        Type::DeleteBlock | Type::DeleteChunk => Code::ContainerInternalError,
-        _ => Code::UnsupportedRequest,
-    };
-    StoreError::new(code, format!("{} is not supported", kind.as_str_name()))
 }

@@ -1,8 +1,7 @@
 //! What SCM orders.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use container_store::{Container, StoreError};
 use hdds_proto::convert;
@@ -10,19 +9,17 @@ use hdds_proto::datanode::{
     CloseContainerRequestProto, ContainerCommandRequestProto, Type as ContainerCommand,
 };
 use hdds_proto::hdds::{
-    CloseContainerCommandProto, ClosePipelineCommandProto, CommandQueueReportProto,
-    CreatePipelineCommandProto, DatanodeDetailsProto, DeleteBlocksCommandProto,
-    DeleteContainerCommandProto, ScmCommandProto, SetNodeOperationalStateCommandProto,
-    close_pipeline_info, scm_command_proto::Type,
+    CloseContainerCommandProto, ClosePipelineCommandProto, CreatePipelineCommandProto,
+    DatanodeDetailsProto, DeleteBlocksCommandProto, DeleteContainerCommandProto, ScmCommandProto,
+    SetNodeOperationalStateCommandProto, close_pipeline_info, scm_command_proto::Type,
 };
 use hdds_types::ContainerId;
 use multiraft::{ClientRequest, GroupId, MultiRaft, RaftError, Role};
-use ozone_metrics::Counter;
-use parking_lot::Mutex;
+use ozone_daemon::now_ms;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::queue::{Executor, QueuedCommand, done};
 use crate::dispatch::replicas::{Closing, deletion_reason};
 use crate::layout;
 use crate::node::{Node, Services};
@@ -32,78 +29,6 @@ use crate::scanner;
 
 /// Wait before SCM is asked to close a pipeline that cannot be made here: it makes a new one at once.
 const PIPELINE_FAILED_PAUSE: Duration = Duration::from_secs(1);
-/// Orders of which SCM gives a datanode only so many. Java's warns in its log each time that it has not been told their number.
-const THROTTLED: [Type; 4] = [
-    Type::DeleteBlocksCommand,
-    Type::DeleteContainerCommand,
-    Type::ReplicateContainerCommand,
-    Type::ReconstructEcContainersCommand,
-];
-
-/// An order and what it is carried out on.
-pub struct QueuedCommand {
-    /// The order.
-    pub command: ScmCommandProto,
-    /// The services.
-    pub services: Arc<Services>,
-}
-
-/// Orders that wait; bounded by `hdds.datanode.command.queue.limit`.
-pub struct Commands {
-    /// Orders that came to their turn after their deadline.
-    pub late: Counter,
-    sender: mpsc::Sender<QueuedCommand>,
-    waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
-}
-
-/// The receiving end.
-pub struct Executor {
-    receiver: mpsc::Receiver<QueuedCommand>,
-    waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
-}
-
-impl Commands {
-    /// A queue of so many orders.
-    pub fn new(queue_limit: usize) -> (Self, Executor) {
-        let (sender, receiver) = mpsc::channel(queue_limit.max(1));
-        let waiting = Arc::<Mutex<BTreeMap<i32, u32>>>::default();
-        (
-            Self { late: Counter::default(), sender, waiting: waiting.clone() },
-            Executor { receiver, waiting },
-        )
-    }
-
-    /// Adds an order; beyond the limit it is dropped, SCM repeats what matters.
-    pub fn add(&self, queued: QueuedCommand) {
-        let kind = queued.command.command_type;
-        *self.waiting.lock().entry(kind).or_default() += 1;
-        if self.sender.try_send(queued).is_err() {
-            done(&self.waiting, kind);
-            tracing::warn!(kind, "the SCM command queue is full; dropped a command");
-        }
-    }
-
-    /// How many of each type wait, with `replication` that have left this queue for their own.
-    pub fn queue_report(&self, replication: u32) -> CommandQueueReportProto {
-        let mut counts = self.waiting.lock().clone();
-        for kind in THROTTLED {
-            counts.entry(kind.into()).or_default();
-        }
-        *counts.entry(Type::ReplicateContainerCommand.into()).or_default() += replication;
-        let (command, count) = counts.into_iter().unzip();
-        CommandQueueReportProto { command, count }
-    }
-}
-
-fn done(waiting: &Mutex<BTreeMap<i32, u32>>, kind: i32) {
-    let mut waiting = waiting.lock();
-    if let Some(count) = waiting.get_mut(&kind) {
-        *count -= 1;
-        if *count == 0 {
-            waiting.remove(&kind);
-        }
-    }
-}
 
 impl Executor {
     /// Carries orders out, one after another, until `stop`.
@@ -138,8 +63,8 @@ pub fn deadline(command: &ScmCommandProto) -> Option<i64> {
 impl Node {
     /// Whether an order may still be carried out; one that may not is counted.
     pub(crate) fn is_in_time(&self, container: ContainerId, deadline: Option<i64>) -> bool {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let late = deadline.is_some_and(|deadline| now > deadline.unsigned_abs().into());
+        let now = now_ms();
+        let late = deadline.is_some_and(|deadline| now > deadline.unsigned_abs());
         if late {
             self.commands.late.inc();
             tracing::warn!(%container, deadline, now, "command dropped: it is past its deadline");
@@ -484,25 +409,5 @@ async fn set_state(node: &Arc<Node>, command: &SetNodeOperationalStateCommandPro
     let written = tokio::task::spawn_blocking(move || identity.write(&path)).await;
     if let Ok(Err(error)) = written {
         tracing::error!("failed to save the operational state: {error:#}");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn queued_commands_are_reported_once_for_each_kind_that_scm_throttles() {
-        let (commands, _) = Commands::new(9);
-        commands.waiting.lock().insert(Type::ReplicateContainerCommand.into(), 2);
-        let report = commands.queue_report(3);
-        let counts: Vec<_> = report.command().zip(report.count.iter().copied()).collect();
-        let expected = [
-            (Type::DeleteBlocksCommand, 0),
-            (Type::DeleteContainerCommand, 0),
-            (Type::ReplicateContainerCommand, 5),
-            (Type::ReconstructEcContainersCommand, 0),
-        ];
-        assert_eq!(counts, expected);
     }
 }

@@ -16,7 +16,7 @@ use rand::Rng;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::commands::QueuedCommand;
+use super::queue::QueuedCommand;
 use super::{Mail, Mailbox, reports};
 use crate::node::{Network, Node, Services};
 

@@ -7,8 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use container_store::{
-    Code, CommittedBlock, Container, PACKED_BYTES_MAX, PutBlock, ReplicaState, StoreError,
-    is_shared,
+    Code, CommittedBlock, Container, PutBlock, ReplicaState, StoreError, is_shared,
 };
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use hadoop_rpc::trace;
@@ -17,7 +16,8 @@ use hdds_proto::datanode::{
     ContainerCommandResponseProto as Response, Type,
 };
 use hdds_proto::hdds::close_pipeline_info::Reason;
-use hdds_types::PipelineId;
+use hdds_types::{PipelineId, SMALL_BLOCK_BYTES_MAX};
+use invariant::invariant;
 use multiraft::{
     Committed, Context, GroupId, Leadership, PeerId, StateMachine, StateMachineError, TermIndex,
     Transaction,
@@ -384,6 +384,7 @@ impl Replies {
 
     fn set(&mut self, at: usize, reply: Result<Bytes, StateMachineError>) {
         if let Some(slot) = self.done.get_mut(at) {
+            invariant!(slot.is_none(), "an entry gets one reply");
             *slot = Some(reply);
         }
     }
@@ -414,7 +415,7 @@ impl StateMachine for ContainerStateMachine {
     fn is_followed(&self, transaction: &Transaction) -> bool {
         let request = transaction.context.as_ref().and_then(|it| it.downcast_ref::<Request>());
         let bytes = transaction.bulk.as_ref().map_or(0, Bytes::len);
-        bytes <= PACKED_BYTES_MAX && request.is_some_and(|it| is_first_chunk(it, bytes))
+        bytes <= SMALL_BLOCK_BYTES_MAX && request.is_some_and(|it| is_first_chunk(it, bytes))
     }
 
     /// Lease recovery tells by the result code that nothing was written. Java followers would fail on such an entry.
@@ -520,8 +521,12 @@ impl StateMachine for ContainerStateMachine {
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>> {
         let _applying = self.applying.lock();
         let mut replies = Replies::new(entries.len());
-        let mut last = None;
+        let mut last: Option<TermIndex> = None;
         for (position, Committed { at, entry, context }) in entries.into_iter().enumerate() {
+            invariant!(
+                last.is_none_or(|last| last.index < at.index),
+                "entries are applied in log order"
+            );
             last = Some(at);
             let bulk = entry.state_machine_entry.map(|bulk| bulk.state_machine_data);
             let bulk = bulk.unwrap_or_default();
@@ -587,7 +592,7 @@ impl StateMachine for ContainerStateMachine {
         let bulk = entry.state_machine_entry.as_ref();
         let data = bulk.map_or(&[][..], |bulk| &bulk.state_machine_data[..]);
         let bytes = data.len();
-        if !(1..=PACKED_BYTES_MAX).contains(&bytes) {
+        if !(1..=SMALL_BLOCK_BYTES_MAX).contains(&bytes) {
             return false;
         }
         let Ok(request) = CommandSummary::decode(entry.log_data.as_ref()) else { return false };

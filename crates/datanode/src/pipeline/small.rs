@@ -1,8 +1,8 @@
 //! Which WriteChunk is a whole small block, data and commit: its data come with the entry of the log, and no disk thread has to
 //! write them first.
 
-use container_store::PACKED_BYTES_MAX;
 use hdds_proto::datanode::ContainerCommandRequestProto as Request;
+use hdds_types::SMALL_BLOCK_BYTES_MAX;
 use prost::Message;
 
 /// Whether a command with so many bytes of data is one.
@@ -15,7 +15,9 @@ pub(super) fn is_small_block(request: &Request, bytes: usize) -> bool {
 }
 
 fn is_whole(eof: Option<bool>, chunks: impl Iterator<Item = (u64, u64)>, bytes: usize) -> bool {
-    (1..=PACKED_BYTES_MAX).contains(&bytes) && eof == Some(true) && chunks.eq([(0, bytes as u64)])
+    (1..=SMALL_BLOCK_BYTES_MAX).contains(&bytes)
+        && eof == Some(true)
+        && chunks.eq([(0, bytes as u64)])
 }
 
 /// The fields of a command that tell. Every member looks at them when it appends an entry, and at the rest when it applies it.
@@ -81,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_summary_of_a_command_shows_what_the_command_does() {
-        let large = PACKED_BYTES_MAX + 1;
+        let large = SMALL_BLOCK_BYTES_MAX + 1;
         for (request, bytes, is_small) in [
             (write(Some(true), &[(0, 5)]), 5, true),
             (write(Some(true), &[(0, 5)]), 4, false),

@@ -9,7 +9,7 @@ use container_store::{Container, ReplicaState, Scanned, StoreError, Volume};
 use super::ScannerMetrics;
 use crate::background::every;
 use crate::node::{Node, Services};
-use crate::pace::Pace;
+use crate::throttle::DiskThrottle;
 
 /// How often it is looked for containers that are due, at most and at least.
 const LOOK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
@@ -130,7 +130,7 @@ fn scan_with_progress(
     rate: u64,
     progress: &dyn Fn(u64),
 ) -> Result<Scanned, StoreError> {
-    let pace = Pace::new(rate);
+    let pace = DiskThrottle::new(rate);
     let scanned = services.store.scan_data(container, &|bytes| {
         let goes_on = pace.wait(bytes, || !node.stop.is_cancelled());
         progress(bytes);

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use container_store::{Code, PACKED_BYTES_MAX};
+use container_store::Code;
 use datanode::dispatch::Dispatcher;
 use hdds_proto::datanode::{
     ChunkInfo, ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
     FinalizeBlockRequestProto, KeyValue, Type,
 };
-use hdds_types::ContainerId;
+use hdds_types::{ContainerId, SMALL_BLOCK_BYTES_MAX};
 use multiraft::{Committed, StateMachine};
 use prost::Message;
 use ratis_proto::common::{StateMachineEntryProto, StateMachineLogEntryProto};
@@ -101,7 +101,7 @@ fn incremental(eof: bool, chunks: &[(u64, &[u8])]) -> Request {
 /// Requests, and what the block holds after them.
 fn writers() -> Vec<(&'static str, Vec<Request>, Vec<u8>)> {
     let (long, both): (_, &[(u64, &[u8])]) =
-        (vec![9; PACKED_BYTES_MAX + 1], &[(0, b"one"), (3, b"two")]);
+        (vec![9; SMALL_BLOCK_BYTES_MAX + 1], &[(0, b"one"), (3, b"two")]);
     let (one, two, end) =
         (|| write(0, b"one"), || write(3, b"two"), || commit(true, &[(0, b"one")]));
     let (short, grown) = (|| b"one".to_vec(), || b"onetwo".to_vec());

@@ -1,4 +1,5 @@
-//! Work on disks that leaves room for others.
+//! A rate limit for one scan or one round of moves. Unlike `ozone_daemon::pace`, it blocks its thread, can be cancelled, and
+//! lets a job catch up after a slow read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -7,13 +8,13 @@ use std::time::{Duration, Instant};
 const NAP: Duration = Duration::from_millis(200);
 
 /// Bytes at no more than a given rate; several threads may share it.
-pub struct Pace {
+pub struct DiskThrottle {
     begun: Instant,
     bytes: AtomicU64,
     rate: u64,
 }
 
-impl Pace {
+impl DiskThrottle {
     /// So many bytes a second; 0 is without limit.
     pub fn new(rate: u64) -> Self {
         Self { begun: Instant::now(), bytes: AtomicU64::new(0), rate }

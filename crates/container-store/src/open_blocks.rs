@@ -1,0 +1,78 @@
+//! The block files that a volume keeps open between the chunks of a block.
+
+use std::io;
+use std::sync::Arc;
+
+use hdds_types::ContainerId;
+use invariant::invariant;
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+
+use crate::block_file::BlockFile;
+
+/// Block files kept open for writing per disk; the one not used for longest is closed.
+const OPEN_BLOCKS_MAX: usize = 256;
+
+/// Block files open for writing, by last use.
+#[derive(Default)]
+pub(crate) struct OpenBlocks {
+    files: Mutex<(u64, FxHashMap<(ContainerId, i64), (u64, Arc<BlockFile>)>)>,
+}
+
+impl OpenBlocks {
+    /// The file of a block; `open` is called unless it is open already.
+    pub(crate) fn get(
+        &self,
+        container: ContainerId,
+        local_id: i64,
+        open: impl FnOnce() -> io::Result<BlockFile>,
+    ) -> io::Result<Arc<BlockFile>> {
+        let key = (container, local_id);
+        {
+            let mut guard = self.files.lock();
+            let (clock, files) = &mut *guard;
+            *clock += 1;
+            if let Some((used, file)) = files.get_mut(&key) {
+                *used = *clock;
+                return Ok(file.clone());
+            }
+        }
+        let file = Arc::new(open()?);
+        let mut guard = self.files.lock();
+        let (clock, files) = &mut *guard;
+        if files.len() >= OPEN_BLOCKS_MAX
+            && let Some(oldest) =
+                files.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key)
+        {
+            files.remove(&oldest);
+        }
+        files.insert(key, (*clock, file.clone()));
+        invariant!(files.len() <= OPEN_BLOCKS_MAX, "the open block files of a volume are bounded");
+        Ok(file)
+    }
+
+    /// The open file of a block; with `close` it is let go.
+    pub(crate) fn find(
+        &self,
+        container: ContainerId,
+        local_id: i64,
+        close: bool,
+    ) -> Option<Arc<BlockFile>> {
+        let mut files = self.files.lock();
+        let key = (container, local_id);
+        match close {
+            true => files.1.remove(&key).map(|(_, file)| file),
+            false => files.1.get(&key).map(|(_, file)| file.clone()),
+        }
+    }
+
+    /// The block is complete or removed.
+    pub(crate) fn close(&self, container: ContainerId, local_id: i64) -> Option<Arc<BlockFile>> {
+        self.files.lock().1.remove(&(container, local_id)).map(|(_, file)| file)
+    }
+
+    /// The container is closed or removed.
+    pub(crate) fn close_all(&self, container: ContainerId) {
+        self.files.lock().1.retain(|(id, _), _| *id != container);
+    }
+}

@@ -1,0 +1,51 @@
+//! What a container command says of itself: its type, its container and its required fields.
+
+use container_store::{Code, StoreError};
+use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
+use hdds_types::ContainerId;
+
+/// The type of a command that is served.
+///
+/// # Errors
+/// `UNSUPPORTED_REQUEST`; `CONTAINER_INTERNAL_ERROR` for deletions by clients, which no longer exist.
+pub fn kind(request: &Request) -> Result<Type, StoreError> {
+    match Type::try_from(request.cmd_type) {
+        // Refused before it can touch a container.
+        Ok(
+            kind @ (Type::ListContainer
+            | Type::ListChunk
+            | Type::CompactChunk
+            | Type::DeleteBlock
+            | Type::DeleteChunk
+            | Type::StreamWrite),
+        ) => Err(unsupported(kind)),
+        Ok(kind) => Ok(kind),
+        Err(_) => Err(StoreError::new(
+            Code::UnsupportedRequest,
+            format!("Request type {} not supported", request.cmd_type),
+        )),
+    }
+}
+
+/// The container a command names.
+///
+/// # Errors
+/// `MALFORMED_REQUEST` for a negative id.
+pub fn container_id(request: &Request) -> Result<ContainerId, StoreError> {
+    u64::try_from(request.container_id)
+        .map(ContainerId)
+        .map_err(|_| StoreError::malformed("Container ID is negative"))
+}
+
+/// A sub-message that the command cannot do without.
+pub(crate) fn need<'a, T>(field: &'a Option<Box<T>>, name: &str) -> Result<&'a T, StoreError> {
+    field.as_deref().ok_or_else(|| StoreError::malformed(format!("Malformed {name} request")))
+}
+
+pub(crate) fn unsupported(kind: Type) -> StoreError {
+    let code = match kind {
+        Type::DeleteBlock | Type::DeleteChunk => Code::ContainerInternalError,
+        _ => Code::UnsupportedRequest,
+    };
+    StoreError::new(code, format!("{} is not supported", kind.as_str_name()))
+}

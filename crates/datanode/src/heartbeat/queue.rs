@@ -1,0 +1,106 @@
+//! The queue of SCM's commands between the endpoints and the executor, and its counts for the heartbeat.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hdds_proto::hdds::{CommandQueueReportProto, ScmCommandProto, scm_command_proto::Type};
+use invariant::invariant;
+use ozone_metrics::Counter;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use crate::services::Services;
+
+/// Orders of which SCM gives a datanode only so many. Java's warns in its log each time that it has not been told their number.
+const THROTTLED: [Type; 4] = [
+    Type::DeleteBlocksCommand,
+    Type::DeleteContainerCommand,
+    Type::ReplicateContainerCommand,
+    Type::ReconstructEcContainersCommand,
+];
+
+/// An order and what it is carried out on.
+pub struct QueuedCommand {
+    /// The order.
+    pub command: ScmCommandProto,
+    /// The services.
+    pub services: Arc<Services>,
+}
+
+/// Orders that wait; bounded by `hdds.datanode.command.queue.limit`.
+pub struct Commands {
+    /// Orders that came to their turn after their deadline.
+    pub late: Counter,
+    sender: mpsc::Sender<QueuedCommand>,
+    waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
+}
+
+/// The receiving end.
+pub struct Executor {
+    pub(super) receiver: mpsc::Receiver<QueuedCommand>,
+    pub(super) waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
+}
+
+impl Commands {
+    /// A queue of so many orders.
+    pub fn new(queue_limit: usize) -> (Self, Executor) {
+        let (sender, receiver) = mpsc::channel(queue_limit.max(1));
+        let waiting = Arc::<Mutex<BTreeMap<i32, u32>>>::default();
+        (
+            Self { late: Counter::default(), sender, waiting: waiting.clone() },
+            Executor { receiver, waiting },
+        )
+    }
+
+    /// Adds an order; beyond the limit it is dropped, SCM repeats what matters.
+    pub fn add(&self, queued: QueuedCommand) {
+        let kind = queued.command.command_type;
+        *self.waiting.lock().entry(kind).or_default() += 1;
+        if self.sender.try_send(queued).is_err() {
+            done(&self.waiting, kind);
+            tracing::warn!(kind, "the SCM command queue is full; dropped a command");
+        }
+    }
+
+    /// How many of each type wait, with `replication` that have left this queue for their own.
+    pub fn queue_report(&self, replication: u32) -> CommandQueueReportProto {
+        let mut counts = self.waiting.lock().clone();
+        for kind in THROTTLED {
+            counts.entry(kind.into()).or_default();
+        }
+        *counts.entry(Type::ReplicateContainerCommand.into()).or_default() += replication;
+        let (command, count) = counts.into_iter().unzip();
+        CommandQueueReportProto { command, count }
+    }
+}
+
+pub(super) fn done(waiting: &Mutex<BTreeMap<i32, u32>>, kind: i32) {
+    let mut waiting = waiting.lock();
+    invariant!(waiting.contains_key(&kind), "a command is counted before it is done");
+    if let Some(count) = waiting.get_mut(&kind) {
+        *count -= 1;
+        if *count == 0 {
+            waiting.remove(&kind);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queued_commands_are_reported_once_for_each_kind_that_scm_throttles() {
+        let (commands, _) = Commands::new(9);
+        commands.waiting.lock().insert(Type::ReplicateContainerCommand.into(), 2);
+        let report = commands.queue_report(3);
+        let counts: Vec<_> = report.command().zip(report.count.iter().copied()).collect();
+        let expected = [
+            (Type::DeleteBlocksCommand, 0),
+            (Type::DeleteContainerCommand, 0),
+            (Type::ReplicateContainerCommand, 5),
+            (Type::ReconstructEcContainersCommand, 0),
+        ];
+        assert_eq!(counts, expected);
+    }
+}
