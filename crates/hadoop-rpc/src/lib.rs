@@ -48,8 +48,6 @@ pub mod class {
     pub const RPC_SERVER: &str = "org.apache.hadoop.ipc_.RpcServerException";
     /// An unknown way to authenticate.
     pub const IPC: &str = "org.apache.hadoop.ipc_.IpcException";
-    /// Come back later.
-    pub const RETRIABLE: &str = "org.apache.hadoop.ipc_.RetriableException";
     /// A message that cannot be decoded or lacks a required field.
     pub const INVALID_PROTOBUF: &str = "com.google.protobuf.InvalidProtocolBufferException";
     /// Not allowed.

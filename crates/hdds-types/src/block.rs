@@ -4,6 +4,10 @@ use std::fmt;
 
 use crate::{ContainerId, LocalId};
 
+/// The size of the largest *small* block. Clients write and read such a block with one request,
+/// datanodes store it in a pack, and conversions to erasure coding skip it.
+pub const SMALL_BLOCK_BYTES_MAX: usize = 64 << 10;
+
 /// A block: container, local id, and how fresh a replica must be to serve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct BlockId {

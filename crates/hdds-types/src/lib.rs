@@ -12,7 +12,7 @@ pub mod node;
 pub mod pipeline;
 pub mod replication;
 
-pub use block::BlockId;
+pub use block::{BlockId, SMALL_BLOCK_BYTES_MAX};
 pub use container::{ContainerEvent, ContainerState, InvalidTransition};
 pub use id::{ContainerId, DatanodeId, LocalId, PipelineId};
 pub use node::{NodeHealth, OperationalState};

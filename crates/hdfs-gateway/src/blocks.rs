@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use ozone_client::fs::FileHandle;
+use ozone_daemon::now_ms;
 use prost::Message;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -15,7 +16,7 @@ use crate::proto::{
     Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token, datanode,
 };
 use crate::settings::Hdfs;
-use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose, now_ms};
+use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose};
 use crate::users::Users;
 
 const POOL: &str = "BP-ozonide";

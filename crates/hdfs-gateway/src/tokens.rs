@@ -4,12 +4,13 @@
 //! lookup. The price is that a delegation token needs no renewal, and that only the gateway that cancels one rejects it.
 
 use std::collections::HashMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hadoop_auth::NameRules;
 use hadoop_auth::writable::{put_length, put_part, take_length, take_part};
 use hadoop_rpc::sasl::{InvalidToken, TokenOwner, TokenPasswords};
+use ozone_daemon::now_ms;
 use parking_lot::Mutex;
 use ring::hmac;
 
@@ -41,10 +42,6 @@ pub struct Identifier {
     renewer: String,
     real_user: String,
     expiry: u64,
-}
-
-pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 impl Identifier {

@@ -26,7 +26,7 @@ pub use scan::{Cursor, Selection, page};
 pub use steps::Step;
 
 /// A key of at most this size would take three times its size or more as a stripe.
-const SMALL_BYTES_MAX: u64 = 64 << 10;
+const SMALL_BYTES_MAX: u64 = hdds_types::SMALL_BLOCK_BYTES_MAX as u64;
 /// Of a deleted key: when a conversion replaced its blocks, in milliseconds since 1970.
 const CONVERTED_AT: &str = "Converted-At";
 

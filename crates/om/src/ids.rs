@@ -1,13 +1,8 @@
 //! Ids that the leader hands out.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
+pub use ozone_daemon::now_ms;
 
 /// Unguessable bytes, for ids and secrets.
 pub fn random_bytes() -> [u8; 32] {

@@ -16,6 +16,7 @@
 
 pub mod archive;
 pub mod audit;
+mod clock;
 pub mod directories;
 pub mod discard;
 pub mod diverged;
@@ -35,4 +36,5 @@ pub mod removed;
 pub mod stop;
 pub mod topology_schema;
 
+pub use clock::now_ms;
 pub use host::host_name;

@@ -1,13 +1,14 @@
 //! The state of the cluster that all requests share.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::Context;
 use cluster_status::{Datanode, Member, Prober, Report, Role, Storage};
 use futures_util::future::join;
 use hadoop_auth::Login;
 use ozone_config::Configuration;
+use ozone_daemon::now_ms;
 use ozone_http::PageClient;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -157,9 +158,4 @@ impl Cluster {
 
 pub fn leader(members: &[Member]) -> Option<&Member> {
     members.iter().find(|member| member.role == Role::Leader)
-}
-
-pub fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or_default()
 }

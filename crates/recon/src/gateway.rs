@@ -91,7 +91,8 @@ impl Gateway {
         parts.uri = format!("{scheme}://{authority}{path}{mark}{query}").parse()?;
         (parts.method, parts.headers) = (method, headers);
         parts.headers.insert(header::HOST, authority.parse()?);
-        s3_gateway::sign(&mut parts, access_key, secret, REGION).context("invalid access key")?;
+        s3_signature::sign(&mut parts, access_key, secret, REGION, Utc::now())
+            .context("invalid access key")?;
         let response = self.client.request(Request::from_parts(parts, body)).await;
         let failed = || format!("request to the S3 gateway at {scheme}://{authority} failed");
         Ok(response.with_context(failed)?.map(Body::new))

@@ -7,6 +7,7 @@ use futures_util::future::{join, join3};
 use hdds_client::scm::location::ContainerFilter;
 use hdds_proto::hdds::{ContainerInfoProto, LifeCycleState, Pipeline};
 use hdds_types::ContainerId;
+use ozone_daemon::now_ms;
 use ozone_http::axum::Router;
 use ozone_http::axum::extract::{Path, State};
 use ozone_http::axum::http::{StatusCode, Uri};
@@ -14,7 +15,7 @@ use ozone_http::axum::routing::get;
 use serde_json::{Value, json};
 
 use crate::beans::Disk;
-use crate::cluster::{Cluster, now_ms};
+use crate::cluster::Cluster;
 use crate::inventory::{self, Inventory, Replication, ask};
 use crate::reply::{self, Failure, Reply, parameter};
 

@@ -39,7 +39,6 @@ use ozone_daemon::audit::AuditLog;
 use ozone_daemon::host_name;
 use ozone_http::{HttpServer, Limits, Ports};
 
-pub use crate::authn::signature::sign;
 pub use crate::authz::explain;
 use crate::http::server::Server;
 use crate::notify::webhooks::Webhooks;
@@ -127,11 +126,6 @@ impl Gateway {
     /// Where it listens for HTTPS.
     pub fn secure_address(&self) -> Option<SocketAddr> {
         self.secure_address
-    }
-
-    /// Where its pages are (19878); `None` when they are switched off.
-    pub fn pages_address(&self) -> Option<SocketAddr> {
-        self.pages.address()
     }
 
     /// Whether an access key must be one that the Ozone Manager knows, and its signature right.

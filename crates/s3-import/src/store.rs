@@ -187,7 +187,7 @@ impl Store {
         if let Some(token) = token {
             parts.headers.insert("x-amz-security-token", token.parse()?);
         }
-        s3_gateway::sign(&mut parts, id, secret, region)?;
+        s3_signature::sign(&mut parts, id, secret, region, chrono::Utc::now())?;
         if matches!(parts.method, Method::PUT | Method::POST) {
             parts.headers.insert(CONTENT_LENGTH, length.into());
         }

@@ -1,11 +1,15 @@
-//! The keys and MACs of AWS signatures, for the S3 gateway and the Ozone Manager.
+//! The keys and MACs of AWS signatures, for the S3 gateway, its clients and the Ozone Manager.
 //!
 //! The OM holds the secrets and derives signing keys from them; the gateway verifies requests with those keys, and derives
 //! the keys of temporary credentials itself.
 
+mod v4;
+
 use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 use sha2::Sha256;
+
+pub use crate::v4::{ALGORITHM, Scope, TIME_FORMAT, sign, string_to_sign};
 
 /// A SigV4 signing key: it is valid for one day, region and service.
 #[derive(Clone)]

@@ -220,7 +220,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
         ],
     ),
-    ("s3-import", &["s3-gateway", "ozone-config", "ozone-http"]),
+    ("s3-import", &["s3-signature", "ozone-config", "ozone-http"]),
     (
         "s3-gateway",
         &[
@@ -480,8 +480,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without clocks, sockets, files or threads, and what they must therefore not reach, by whatever way.
-const PURE: &[&str] =
-    &["hdds-types", "ratis-core", "scm-core", "om-core", "s3-authz", "s3-lifecycle", "s3-policy"];
+const PURE: &[&str] = &[
+    "hdds-types",
+    "ratis-core",
+    "scm-core",
+    "om-core",
+    "s3-authz",
+    "s3-lifecycle",
+    "s3-policy",
+    "s3-signature",
+];
 const IMPURE: &[&str] =
     &["tokio", "rust-rocksdb", "ozone-daemon", "rand", "getrandom", "chrono/now"];
 

@@ -22,7 +22,7 @@ use super::source::{Opened, Source};
 use crate::{BlockError, Datanodes};
 
 /// Blocks of at most so many bytes are fetched whole, with one request.
-const SMALL_BYTES_MAX: u64 = 64 << 10;
+const SMALL_BYTES_MAX: u64 = hdds_types::SMALL_BLOCK_BYTES_MAX as u64;
 /// Ranges of at most so many bytes are asked for together with their checksums.
 const SHORT_BYTES_MAX: u64 = 1 << 20;
 /// For a range of a block of more bytes, only its chunks are asked for, and cached.

@@ -19,7 +19,7 @@ use prost::Message;
 use super::channel::Channel;
 use super::cluster::ScmStatus;
 use super::{CLIENT_VERSION, ScmClientSettings, ScmError, allocated};
-use crate::addresses::{self, AddressError, HostPort, ScmPort};
+use crate::addresses::{AddressError, HostPort, ScmPort};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.hdds.scm.protocol.ScmBlockLocationProtocol";
@@ -59,10 +59,9 @@ impl ScmBlockClient {
     /// # Errors
     /// Addresses are missing or a value is not understood.
     pub fn from_conf(conf: &Configuration, user: &str) -> Result<Self, AddressError> {
-        let nodes = addresses::scm_nodes(conf)?;
-        let nodes: Result<_, _> =
-            nodes.iter().map(|node| node.require(ScmPort::BlockClient)).collect();
-        Ok(Self { channel: Channel::configured(PROTOCOL, METHOD, nodes?, conf, user)? })
+        Ok(Self {
+            channel: Channel::from_conf(PROTOCOL, METHOD, ScmPort::BlockClient, conf, user)?,
+        })
     }
 
     /// Makes this client and its clones use only the SCMs of this cluster. Each connection is checked before its first request.

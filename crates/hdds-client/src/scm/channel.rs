@@ -13,7 +13,7 @@ use tracing::{debug, info, warn};
 
 use super::cluster::{self, Mismatches};
 use super::{Advice, Observer, ScmClientSettings, ScmError};
-use crate::addresses::HostPort;
+use crate::addresses::{self, AddressError, HostPort, ScmPort};
 
 /// The first pause between two rounds; it doubles up to [`PAUSE_SOON`].
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -58,7 +58,20 @@ impl Channel {
         Self::with_ipc(protocol, method, nodes, settings, ClientSettings::default(), user)
     }
 
-    /// The same with the `ipc.*` keys of a configuration.
+    /// A channel to one port of every SCM in the configuration.
+    pub fn from_conf(
+        protocol: &'static str,
+        method: &'static str,
+        port: ScmPort,
+        conf: &Configuration,
+        user: &str,
+    ) -> Result<Self, AddressError> {
+        let nodes = addresses::scm_nodes(conf)?;
+        let nodes: Result<_, _> = nodes.iter().map(|node| node.require(port)).collect();
+        Ok(Self::configured(protocol, method, nodes?, conf, user)?)
+    }
+
+    /// As [`Self::new`], with the retry settings and `ipc.*` keys of a configuration.
     pub fn configured(
         protocol: &'static str,
         method: &'static str,

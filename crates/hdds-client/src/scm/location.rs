@@ -16,7 +16,7 @@ use prost::Message;
 
 use super::channel::Channel;
 use super::{CLIENT_VERSION, Observer, ScmClientSettings, ScmError};
-use crate::addresses::{self, AddressError, HostPort, ScmPort};
+use crate::addresses::{AddressError, HostPort, ScmPort};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.hdds.scm.protocol.StorageContainerLocationProtocol";
@@ -166,9 +166,7 @@ impl ScmClient {
     /// # Errors
     /// Addresses are missing or a value is not understood.
     pub fn from_conf(conf: &Configuration, user: &str) -> Result<Self, AddressError> {
-        let nodes = addresses::scm_nodes(conf)?;
-        let nodes: Result<_, _> = nodes.iter().map(|node| node.require(ScmPort::Client)).collect();
-        Ok(Self { channel: Channel::configured(PROTOCOL, METHOD, nodes?, conf, user)? })
+        Ok(Self { channel: Channel::from_conf(PROTOCOL, METHOD, ScmPort::Client, conf, user)? })
     }
 
     /// Calls `observer`, instead of writing to the log, when calls begin to wait.

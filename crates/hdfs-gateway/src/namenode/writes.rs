@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ozone_client::fs::{CreateOptions, FileStatus};
 use ozone_client::key::KeyWriter;
+use ozone_daemon::now_ms;
 
 use super::NamenodeCall;
 use crate::exception::{Class, Exception, Result};
@@ -15,7 +16,6 @@ use crate::proto::{
     CompleteRequest, CreateRequest, DeleteRequest, Empty, Flag, FsyncRequest, MkdirsRequest,
     RenameRequest, SetTimesRequest, SnapshotRequest, StatusReply, Text, UpdateBlockRequest,
 };
-use crate::tokens::now_ms;
 
 const OVERWRITE: u32 = 2;
 

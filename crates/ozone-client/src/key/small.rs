@@ -24,7 +24,7 @@ use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
 /// Keys of at most so many bytes are small.
-pub const SMALL_BYTES_MAX: usize = 64 << 10;
+pub const SMALL_BYTES_MAX: usize = hdds_types::SMALL_BLOCK_BYTES_MAX;
 /// Blocks are not used after this: their containers may be closed by then.
 const FRESH: Duration = Duration::from_secs(60);
 /// Who writes so many small keys within [`BUSY`] is likely to write more.

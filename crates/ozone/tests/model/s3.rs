@@ -60,7 +60,13 @@ impl Request {
         (parts.method, parts.headers) = (self.method, self.headers);
         parts.headers.insert(http::header::HOST, self.gateway.to_string().parse()?);
         if let Some(key) = &self.key {
-            s3_gateway::sign(&mut parts, &key.access_id, &key.secret, "us-east-1")?;
+            s3_signature::sign(
+                &mut parts,
+                &key.access_id,
+                &key.secret,
+                "us-east-1",
+                chrono::Utc::now(),
+            )?;
         }
         parts.headers.insert(http::header::CONTENT_LENGTH, length.into());
         let response = self.client.request(http::Request::from_parts(parts, body)).await;

@@ -2,7 +2,7 @@
 
 use std::ops;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chrono::DateTime;
@@ -11,6 +11,7 @@ use http::header::IF_RANGE;
 use http::{HeaderMap, HeaderValue};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use ozone_client::OzoneClient;
 use ozone_client::key::{Extent, KeyPart, KeySummary};
 use s3s::dto::*;
 use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
@@ -167,10 +168,73 @@ fn commit_time(Object { key, .. }: &Object) -> u64 {
     )
 }
 
+/// The parameters that `GetObject` and `HeadObject` share.
+struct ReadRequest {
+    headers: HeaderMap,
+    bucket: String,
+    key: String,
+    version_id: Option<String>,
+    conditions: Conditions,
+    range: Option<Range>,
+    part_number: Option<i32>,
+    checksum_mode: Option<ChecksumMode>,
+}
+
+/// Builds a [`ReadRequest`] from either request: their inputs are distinct types with the same fields.
+macro_rules! read_request {
+    ($request:ident) => {
+        ReadRequest {
+            headers: $request.headers,
+            bucket: $request.input.bucket,
+            key: $request.input.key,
+            version_id: $request.input.version_id,
+            conditions: Conditions {
+                if_match: $request.input.if_match,
+                if_none_match: $request.input.if_none_match,
+                if_modified_since: $request.input.if_modified_since,
+                if_unmodified_since: $request.input.if_unmodified_since,
+            },
+            range: $request.input.range,
+            part_number: $request.input.part_number,
+            checksum_mode: $request.input.checksum_mode,
+        }
+    };
+}
+
+/// An object that meets the conditions of a [`ReadRequest`], with what both responses report.
+struct Found {
+    object: Object,
+    selected: Selection,
+    headers: HeaderMap,
+    version_id: Option<String>,
+    expiration: Option<String>,
+}
+
 impl Service {
-    async fn expiration_of(&self, bucket: &str, name: &str, object: &Object) -> Option<String> {
-        let committed = commit_time(object).cast_signed();
-        self.expiration(bucket, (name, object.size, &object.key.tags), committed).await
+    /// Looks up the object and evaluates conditions and range. `on_lookup` receives the lookup's latency.
+    async fn find_for_read(
+        &self,
+        client: &OzoneClient,
+        request: &ReadRequest,
+        on_lookup: impl FnOnce(Duration),
+    ) -> S3Result<Found> {
+        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
+        let (bucket, name) = (&*request.bucket, &*request.key);
+        let asked = request.version_id.as_deref();
+        let start = Instant::now();
+        let (version, parts) = self.find_version(client, (bucket, name), asked).await?;
+        on_lookup(start.elapsed());
+        let version_id = versions::shown(&version, asked);
+        check_part_number(&parts, request.part_number)?;
+        let object = self.object(version.key, parts, customer.as_ref()).await?;
+        request.conditions.check(&object.key)?;
+        let selected =
+            Selection::new(&object, &request.headers, request.range, request.part_number)?;
+        let headers = selected.headers(&object, request.checksum_mode.as_ref(), customer.as_ref());
+        let committed = commit_time(&object).cast_signed();
+        let expiration =
+            self.expiration(bucket, (name, object.size, &object.key.tags), committed).await;
+        Ok(Found { object, selected, headers, version_id, expiration })
     }
 
     pub(crate) async fn get_object(
@@ -180,28 +244,13 @@ impl Service {
         encryption::check_read(&request.headers)?;
         let client =
             self.client(&request)?.for_extent(extent(request.input.range, &request.headers));
-        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
-        let input = request.input;
-        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
-        let start = Instant::now();
-        let (version, parts) = self.find_version(&client, object_path, asked).await?;
-        self.metrics.gets.metadata.took(start.elapsed());
-        let version_id = versions::shown(&version, asked);
-        check_part_number(&parts, input.part_number)?;
-        let object = self.object(version.key, parts, customer.as_ref()).await?;
-        let conditions = Conditions {
-            if_match: input.if_match,
-            if_none_match: input.if_none_match,
-            if_modified_since: input.if_modified_since,
-            if_unmodified_since: input.if_unmodified_since,
-        };
-        conditions.check(&object.key)?;
-        let selected = Selection::new(&object, &request.headers, input.range, input.part_number)?;
-        let headers = selected.headers(&object, input.checksum_mode.as_ref(), customer.as_ref());
+        let request = read_request!(request);
+        let on_lookup = |latency| self.metrics.gets.metadata.took(latency);
+        let Found { object, selected, headers, version_id, expiration } =
+            self.find_for_read(&client, &request, on_lookup).await?;
         let summary = &object.key.summary;
         let storage_class = storage::response_header(summary.replication);
         let (etag, modified) = (summary.etag.clone(), summary.modification_time);
-        let expiration = self.expiration_of(&input.bucket, &input.key, &object).await;
         let mut reader = object.read(&client, selected.bytes.clone()).await?;
         let share = self.budget.for_reading(&client.settings().blocks, &mut reader.stored).await?;
         let output = GetObjectOutput {
@@ -226,23 +275,9 @@ impl Service {
     ) -> S3Result<S3Response<HeadObjectOutput>> {
         encryption::check_read(&request.headers)?;
         let client = self.client(&request)?.for_extent(Extent::Nothing);
-        let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
-        let input = request.input;
-        let (object_path, asked) = ((&*input.bucket, &*input.key), input.version_id.as_deref());
-        let (version, parts) = self.find_version(&client, object_path, asked).await?;
-        let version_id = versions::shown(&version, asked);
-        check_part_number(&parts, input.part_number)?;
-        let object = self.object(version.key, parts, customer.as_ref()).await?;
-        let conditions = Conditions {
-            if_match: input.if_match,
-            if_none_match: input.if_none_match,
-            if_modified_since: input.if_modified_since,
-            if_unmodified_since: input.if_unmodified_since,
-        };
-        conditions.check(&object.key)?;
-        let selected = Selection::new(&object, &request.headers, input.range, input.part_number)?;
-        let headers = selected.headers(&object, input.checksum_mode.as_ref(), customer.as_ref());
-        let expiration = self.expiration_of(&input.bucket, &input.key, &object).await;
+        let request = read_request!(request);
+        let Found { object, selected, headers, version_id, expiration } =
+            self.find_for_read(&client, &request, drop).await?;
         let summary = object.key.summary;
         let output = HeadObjectOutput {
             accept_ranges: Some("bytes".to_owned()),

@@ -7,9 +7,10 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use ozone_client::OzoneClient;
+use s3_signature::ALGORITHM;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::authn::signature::{ALGORITHM, Signed};
+use crate::authn::signature::Signed;
 use crate::http::error_response::EXPIRED;
 use crate::http::errors::invalid_argument;
 use crate::http::query;

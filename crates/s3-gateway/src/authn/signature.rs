@@ -11,9 +11,9 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
+use http::HeaderMap;
 use http::request::Parts;
-use http::{HeaderMap, Uri};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use s3_signature::{ALGORITHM, Scope, TIME_FORMAT, string_to_sign};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use sha2::{Digest, Sha256};
 
@@ -21,12 +21,6 @@ use crate::authn::caller::{INCOMPLETE_QUERY, MALFORMED_CREDENTIAL, malformed_que
 use crate::http::query;
 use crate::resource::Resource;
 
-/// What AWS leaves as it is in names and values of a query.
-const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// The same in a path.
-const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
-pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// How far the clock of a client may be off.
 const SKEW_MINUTES: i64 = 15;
 /// Parts of a query that version 2 signs.
@@ -69,43 +63,6 @@ const SUBRESOURCES: [&str; 36] = [
     "website",
 ];
 
-/// The day, region and service that a key of version 4 is for.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Scope {
-    pub day: String,
-    pub region: String,
-    pub service: String,
-}
-
-impl Scope {
-    /// The key of a secret for this scope.
-    pub fn signing_key(&self, secret: &str) -> s3_signature::SigningKey {
-        s3_signature::SigningKey::derive(secret, &self.day, &self.region, &self.service)
-    }
-
-    /// Of `KEY/20261222/us-east-1/s3/aws4_request`.
-    pub fn of(credential: &str) -> Option<Self> {
-        let mut parts = credential.rsplitn(5, '/').skip(1).map(str::to_owned);
-        let (service, region, day) = (parts.next()?, parts.next()?, parts.next()?);
-        Some(Self { day, region, service })
-    }
-
-    /// A key of one day signs only requests of that day.
-    fn validate(&self, time: &str) -> Result<(), &'static str> {
-        if time.get(..8) != Some(&self.day) {
-            return Err("the date of the credential scope does not match X-Amz-Date");
-        }
-        if !matches!(&*self.service, "s3" | "iam" | "sts") {
-            return Err("the service of the credential must be s3, iam or sts");
-        }
-        Ok(())
-    }
-
-    fn text(&self) -> String {
-        format!("{}/{}/{}/aws4_request", self.day, self.region, self.service)
-    }
-}
-
 /// How a request is signed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -138,41 +95,6 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-fn encode(text: &str, set: &'static AsciiSet) -> String {
-    let bytes: Vec<u8> = percent_decode_str(text).collect();
-    percent_encoding::percent_encode(&bytes, set).to_string()
-}
-
-/// Names and values in the order of their written form.
-fn query_of(uri: &Uri) -> Vec<(String, String)> {
-    let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    let written = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string();
-    let mut pairs: Vec<_> = pairs.map(|(name, value)| (written(&name), written(&value))).collect();
-    pairs.sort_unstable();
-    pairs
-}
-
-fn one_space(value: &str) -> String {
-    value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
-}
-
-/// What version 4 signs.
-fn text_of(parts: &Parts, time: &str, scope: &Scope, names: &str, payload: &str) -> String {
-    let query = query_of(&parts.uri).into_iter().filter(|(name, _)| name != "X-Amz-Signature");
-    let query: Vec<String> = query.map(|(name, value)| format!("{name}={value}")).collect();
-    let mut request =
-        format!("{}\n{}\n{}\n", parts.method, encode(parts.uri.path(), IN_PATH), query.join("&"));
-    for name in names.split(';') {
-        let values = parts.headers.get_all(name).iter();
-        let values: Vec<String> =
-            values.map(|value| one_space(&String::from_utf8_lossy(value.as_bytes()))).collect();
-        let _ = writeln!(request, "{name}:{}", values.join(","));
-    }
-    let _ = write!(request, "\n{names}\n{payload}");
-    let sum = hex::encode(Sha256::digest(request));
-    format!("{ALGORITHM}\n{time}\n{}\n{sum}", scope.text())
-}
-
 /// The date of a request, in either of its headers, as version 4 writes it.
 fn time_of(headers: &HeaderMap) -> S3Result<String> {
     let given = header(headers, "x-amz-date").or_else(|| header(headers, "date"));
@@ -180,11 +102,11 @@ fn time_of(headers: &HeaderMap) -> S3Result<String> {
         s3_error(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
     })?;
     let time = DateTime::parse_from_rfc2822(given).map(|time| time.to_utc());
-    Ok(time.map_or_else(|_| given.to_owned(), |time| time.format(TIME).to_string()))
+    Ok(time.map_or_else(|_| given.to_owned(), |time| time.format(TIME_FORMAT).to_string()))
 }
 
 fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
-    let signed = NaiveDateTime::parse_from_str(time, TIME);
+    let signed = NaiveDateTime::parse_from_str(time, TIME_FORMAT);
     let signed = signed.map_err(|_| {
         s3_error(S3ErrorCode::AccessDenied, "a valid Date or X-Amz-Date header is required")
     })?;
@@ -241,7 +163,7 @@ fn of_header(parts: &Parts, path: &str, given: &str, now: DateTime<Utc>) -> S3Re
         .map_err(|text| s3_error(S3ErrorCode::AuthorizationHeaderMalformed, text))?;
     check_all_signed(&parts.headers, names)?;
     let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
-    let text = text_of(parts, &time, &scope_of_key, names, payload);
+    let text = string_to_sign(parts, &time, &scope_of_key, names, payload);
     Ok(Signed {
         id: scope(credential).ok_or_else(malformed)?,
         kind: Kind::V4 { scope: scope_of_key, time },
@@ -268,7 +190,7 @@ fn of_query(parts: &Parts, path: &str) -> S3Result<Option<Signed>> {
         scope_of_key.validate(&time).map_err(malformed_query)?;
         check_all_signed(&parts.headers, &names)?;
         let payload = header(&parts.headers, "x-amz-content-sha256").unwrap_or("UNSIGNED-PAYLOAD");
-        let text = text_of(parts, &time, &scope_of_key, &names, payload);
+        let text = string_to_sign(parts, &time, &scope_of_key, &names, payload);
         return Ok(Some(Signed {
             id: scope(&credential).ok_or_else(malformed)?,
             kind: Kind::V4 { scope: scope_of_key, time },
@@ -337,40 +259,6 @@ pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Opt
         Some(given) => of_header(parts, &path, given, now).map(Some),
         None => of_query(parts, &path),
     }
-}
-
-/// Signs a request with all its headers, but not its body, as a client does with version 4.
-///
-/// # Errors
-/// Access key or region cannot stand in a header.
-pub fn sign(
-    parts: &mut Parts,
-    id: &str,
-    secret: &str,
-    region: &str,
-) -> Result<(), http::header::InvalidHeaderValue> {
-    const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
-    let now = Utc::now();
-    let time = now.format(TIME).to_string();
-    let scope = Scope {
-        day: now.format("%Y%m%d").to_string(),
-        region: region.to_owned(),
-        service: "s3".to_owned(),
-    };
-    parts.headers.insert("x-amz-date", time.parse()?);
-    parts.headers.insert("x-amz-content-sha256", PAYLOAD.parse()?);
-    let mut names: Vec<&str> = parts.headers.keys().map(|name| name.as_str()).collect();
-    names.sort_unstable();
-    let names = names.join(";");
-    let signature = hex::encode(
-        scope.signing_key(secret).sign(&text_of(parts, &time, &scope, &names, PAYLOAD)),
-    );
-    let given = format!(
-        "{ALGORITHM} Credential={id}/{}, SignedHeaders={names}, Signature={signature}",
-        scope.text()
-    );
-    parts.headers.insert(http::header::AUTHORIZATION, given.parse()?);
-    Ok(())
 }
 
 /// What a form is signed for: its policy, as it came.
@@ -473,14 +361,5 @@ mod tests {
             "GET\n\n\nTue, 27 Mar 2007 19:36:42 +0000\nx-amz-meta-a:1\nx-amz-meta-b:2\n\
              /awsexamplebucket1/photos/puppy.jpg?acl"
         );
-    }
-
-    #[test]
-    fn names_and_values_are_written_in_one_way_however_they_came() {
-        let uri: Uri = "/b?prefix=a%2fb+c&X=%7e&a".parse().unwrap();
-        let pairs = query_of(&uri);
-        let pairs: Vec<_> = pairs.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
-        assert_eq!(pairs, [("X", "~"), ("a", ""), ("prefix", "a%2Fb%20c")]);
-        assert_eq!(encode("/a(b)%c3%bc", IN_PATH), "/a%28b%29%C3%BC");
     }
 }

@@ -1,7 +1,6 @@
 //! Holds signatures against the secrets of users, which the Ozone Manager keeps. The gateway never sees one: it asks for what signs for one
 //! day, and keeps that for a while.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -9,11 +8,12 @@ use chrono::Utc;
 use om_proto::Status;
 use ozone_client::s3_secret::{Identity, SignFor};
 use ozone_client::{ClientError, OzoneClient};
-use s3_signature::{SigningKey, sign_v2};
+use quick_cache::sync::Cache;
+use s3_signature::{Scope, SigningKey, sign_v2};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::authn::sessions::{self, Session};
-use crate::authn::signature::{Kind, Scope, Signed};
+use crate::authn::signature::{Kind, Signed};
 use crate::http::errors;
 use s3_authz::Principal;
 use s3_policy::Policy;
@@ -81,13 +81,13 @@ pub struct Keys {
     client: OzoneClient,
     /// When an Ozone Manager did not know the question what a user's secret signs: it is of Java.
     javas: Mutex<Option<Instant>>,
-    known: Mutex<HashMap<(String, Scope), (Instant, SigningKey, OwnPolicies)>>,
+    known: Cache<(String, Scope), (Instant, SigningKey, OwnPolicies)>,
 }
 
 impl Keys {
     /// As the Ozone Manager of this client has them.
     pub fn new(client: OzoneClient) -> Self {
-        Self { client, javas: Mutex::default(), known: Mutex::default() }
+        Self { client, javas: Mutex::default(), known: Cache::new(KEPT_MAX) }
     }
 
     async fn ask(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, OwnPolicies)> {
@@ -109,9 +109,8 @@ impl Keys {
 
     /// The policies of a user have changed.
     pub fn forget(&self, id: &str) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let temporary = format!("{id}\0");
-        known.retain(|(known, _), _| known != id && !known.starts_with(&temporary));
+        self.known.retain(|(known, _), _| known != id && !known.starts_with(&temporary));
     }
 
     /// The secret of a user's temporary key.
@@ -151,11 +150,10 @@ impl Keys {
     ) -> S3Result<(SigningKey, OwnPolicies)> {
         let name = token.map_or_else(|| id.to_owned(), |token| format!("{id}\0{token}"));
         let cache_key = (name, scope.clone());
-        let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((since, key, policies)) = known().get(&cache_key)
+        if let Some((since, key, policies)) = self.known.get(&cache_key)
             && since.elapsed() < KEPT
         {
-            return Ok((key.clone(), policies.clone()));
+            return Ok((key, policies));
         }
         let (key, policies) = if let Some(token) = token {
             self.temporary_key(id, token, scope).await?
@@ -164,11 +162,7 @@ impl Keys {
             let (key, policies) = self.ask(id, SignFor::Scope { day, region, service }).await?;
             (SigningKey::from_bytes(key), policies)
         };
-        let mut known = known();
-        if known.len() >= KEPT_MAX {
-            known.clear();
-        }
-        known.insert(cache_key, (Instant::now(), key.clone(), policies.clone()));
+        self.known.insert(cache_key, (Instant::now(), key.clone(), policies.clone()));
         Ok((key, policies))
     }
 

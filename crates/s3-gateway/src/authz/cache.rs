@@ -1,10 +1,10 @@
 //! What was looked at a moment ago: who may do what is asked for every request.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ozone_client::Bucket;
+use quick_cache::sync::Cache;
 
 /// For so long another gateway may not notice what this one has changed.
 const KEPT: Duration = Duration::from_secs(1);
@@ -13,33 +13,25 @@ const KEPT_MAX: usize = 10_000;
 /// Remembers things by name for a while.
 pub struct Recent<T> {
     kept: Duration,
-    known: Mutex<HashMap<String, (Instant, Arc<T>)>>,
+    known: Cache<String, (Instant, Arc<T>)>,
 }
 
 impl<T> Recent<T> {
     /// For so long.
     pub fn new(kept: Duration) -> Self {
-        Self { kept, known: Mutex::default() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Instant, Arc<T>)>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        Self { kept, known: Cache::new(KEPT_MAX) }
     }
 
     /// One that is known.
     pub fn get(&self, name: &str) -> Option<Arc<T>> {
-        let known = self.lock();
-        let (since, value) = known.get(name)?;
-        (since.elapsed() < self.kept).then(|| Arc::clone(value))
+        let (since, value) = self.known.get(name)?;
+        (since.elapsed() < self.kept).then_some(value)
     }
 
     /// Remembers one.
     pub fn keep(&self, name: String, value: T) -> Arc<T> {
-        let (mut known, value) = (self.lock(), Arc::new(value));
-        if known.len() >= KEPT_MAX {
-            known.clear();
-        }
-        known.insert(name, (Instant::now(), Arc::clone(&value)));
+        let value = Arc::new(value);
+        self.known.insert(name, (Instant::now(), Arc::clone(&value)));
         value
     }
 }
@@ -95,11 +87,27 @@ impl KnownBuckets {
     pub fn invalidate(&self) {
         let mut changes = self.changes();
         *changes += 1;
-        self.of_all_volumes.lock().clear();
+        self.of_all_volumes.known.clear();
     }
 
     /// The next request looks this one up.
     pub fn forget(&self, name: &str) {
-        self.of_all_volumes.lock().remove(&self.path(name));
+        self.of_all_volumes.known.remove(&self.path(name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_cache_stays_bounded_and_keeps_the_entry_in_use() {
+        let cache = Recent::new(Duration::MAX);
+        cache.keep("busy".to_owned(), 0);
+        for number in 0..3 * KEPT_MAX {
+            assert!(cache.get("busy").is_some(), "evicted after {number} insertions");
+            cache.keep(number.to_string(), number);
+        }
+        assert!(cache.known.len() < 2 * KEPT_MAX);
     }
 }

@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use s3_signature::SigningKey;
+use s3_signature::{Scope, SigningKey};
 use s3s::S3ErrorCode;
 use sha2::Digest;
 
-use crate::authn::signature::{Scope, text_of_chunk, text_of_trailers};
+use crate::authn::signature::{text_of_chunk, text_of_trailers};
 use crate::http::sha256::Sha256;
 
 /// Why a body was refused while it was read: whoever reads it learns of an error, but not of which.
