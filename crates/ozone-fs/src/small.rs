@@ -1,6 +1,7 @@
 //! `-mkdir`, `-touch`, `-touchz`, `-test`, `-stat`.
 
 use chrono::{Duration, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
+use ozone_client::fs::ResolvedPath;
 
 use super::command_error::CommandError;
 use super::options::{Format, MANY};
@@ -24,7 +25,11 @@ impl Command for MakeDirectory {
         if !item.is_directory() {
             return Err(CommandError::is_not_directory(&item.text));
         }
-        if self.parents { Ok(()) } else { Err(CommandError::exists(&item.text)) }
+        if !self.parents {
+            return Err(CommandError::exists(&item.text));
+        }
+        make_explicit(item);
+        Ok(())
     }
 
     fn missing(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
@@ -35,6 +40,15 @@ impl Command for MakeDirectory {
             return Err(CommandError::missing(&parent.to_string()));
         }
         if item.system.mkdirs(&item.path)? { Ok(()) } else { Err(CommandError::failed(&item.text)) }
+    }
+}
+
+/// Keeps an existing directory from being deleted with its last S3 object, in case it is implicit.
+fn make_explicit(item: &Item) {
+    let resolved = item.system.ozone().map(|fs| fs.resolve_path(&item.path.path));
+    if matches!(resolved, Some(Ok(ResolvedPath::Key { key, .. })) if !key.is_empty()) {
+        // `-p` succeeds on any existing directory, even in a snapshot or without write access.
+        let _ = item.system.mkdirs(&item.path);
     }
 }
 

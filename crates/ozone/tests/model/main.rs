@@ -15,6 +15,7 @@ mod compare;
 mod directories;
 mod execute;
 mod generate;
+mod mkdir;
 mod model;
 mod predict;
 mod regressions;
