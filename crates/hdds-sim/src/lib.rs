@@ -71,6 +71,7 @@ pub fn run_erasure_coded(seed: u64) -> Result<Summary, String> {
 }
 
 fn simulate(mut world: World) -> Result<Summary, String> {
+    invariant::enable();
     let more = if world.is_erasure_coded { 2 } else { 0 };
     for _ in 0..world.random.within(3..=6) + more {
         let settings = world.draw_settings();

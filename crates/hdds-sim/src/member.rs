@@ -1,12 +1,14 @@
-//! One member of a pipeline: the real Raft core, log and state machine, driven as `multiraft` drives them but without threads.
+//! One member of a pipeline: the real Raft core, log, state machine and [`Durability`] rules, without `multiraft`'s threads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use multiraft::{Committed, GroupId, StateMachine, StateMachineError, StateMachines, Stored};
+use multiraft::{
+    Committed, Durability, GroupId, StateMachine, StateMachineError, StateMachines, Stored,
+};
 use parking_lot::Mutex;
 use ratis_core::{Core, Effect, Message, Millis, PeerId, Reply, ReplyTo, Settings, TermIndex};
 use ratis_log::{Disk, GroupLog, LogError, LogListener, LogSettings, Metadata, Ticket};
@@ -39,42 +41,37 @@ pub enum Output {
     Applied(TermIndex, Result<Bytes, StateMachineError>),
 }
 
-/// The error of the log, once it has failed.
+/// What the log has reported.
 #[derive(Default)]
-struct LogFailure(Mutex<Option<String>>);
-
-impl LogListener for LogFailure {
-    fn durable(&self, _: Ticket) {}
-
-    fn failed(&self, _: Ticket, error: Arc<LogError>) {
-        *self.0.lock() = Some(error.to_string());
-    }
+struct LogReports {
+    synced: Mutex<Ticket>,
+    failure: Mutex<Option<String>>,
 }
 
-/// An entry that waits for the disk.
-struct Held {
-    entry: LogEntryProto,
-    bulk: Option<BoxFuture<'static, Result<(), StateMachineError>>>,
-    keeps_bulk: bool,
+impl LogListener for LogReports {
+    fn durable(&self, ticket: Ticket) {
+        *self.synced.lock() = ticket;
+    }
+
+    fn failed(&self, _: Ticket, error: Arc<LogError>) {
+        *self.failure.lock() = Some(error.to_string());
+    }
 }
 
 /// A member.
 pub struct Member {
     /// Its Raft state.
     pub core: Core,
-    /// Everything up to this entry is durable here.
-    pub durable: Option<u64>,
     /// It takes no part any more.
     pub is_broken: bool,
     /// For the world to take.
     pub outputs: Vec<Output>,
     log: GroupLog,
-    failure: Arc<LogFailure>,
+    reports: Arc<LogReports>,
     state: Arc<dyn StateMachine>,
     machine: Machine,
-    held: VecDeque<Held>,
-    commit: Option<u64>,
-    apply_next: u64,
+    durability: Durability,
+    bulk_writes: Vec<(TermIndex, BoxFuture<'static, Result<(), StateMachineError>>)>,
     snapshot_next: u64,
     snapshot_gap: u64,
     streams: BTreeMap<PeerId, u64>,
@@ -92,10 +89,11 @@ impl Member {
         peers: &[RaftPeerProto],
         now: Millis,
     ) -> Result<Self, multiraft::RaftError> {
-        let failure = Arc::<LogFailure>::default();
+        let reports = Arc::<LogReports>::default();
         let Stored { log, machine: state, recovered, last } =
-            multiraft::open_stored(disk, group, peers, LOG, failure.clone(), machines)?;
-        let (snapshot, seed) = (recovered.snapshot.map(|at| at.index), machine.host().random());
+            multiraft::open_stored(disk, group, peers, LOG, reports.clone(), machines)?;
+        let (durability, seed) =
+            (Durability::new(recovered.snapshot, last), machine.host().random());
         let settings = Settings {
             election_timeout_min: 3_000,
             election_timeout_max: 3_400,
@@ -107,19 +105,17 @@ impl Member {
         };
         let mut core = Core::new(settings, recovered, now);
         core.cached_from(log.next());
-        let (apply_next, snapshot_gap) = (snapshot.map_or(0, |index| index + 1), 4 << (seed % 7));
+        let (apply_next, snapshot_gap) = (durability.apply_next(), 4 << (seed % 7));
         Ok(Self {
             core,
-            durable: last.map(|at| at.index).max(snapshot),
             is_broken: false,
             outputs: Vec::new(),
             log,
-            failure,
+            reports,
             state,
             machine: machine.clone(),
-            held: VecDeque::new(),
-            commit: snapshot,
-            apply_next,
+            durability,
+            bulk_writes: Vec::new(),
             snapshot_next: apply_next + snapshot_gap,
             snapshot_gap,
             streams: BTreeMap::new(),
@@ -141,6 +137,11 @@ impl Member {
         self.log.close();
     }
 
+    /// Everything up to this index is durable here.
+    pub fn durable(&self) -> Option<u64> {
+        self.durability.durable().map(|at| at.index)
+    }
+
     /// When the core wants a tick.
     pub fn deadline(&self) -> Millis {
         if self.is_broken { Millis::MAX } else { self.core.deadline() }
@@ -148,8 +149,7 @@ impl Member {
 
     /// Whether entries wait to be written or applied.
     pub fn has_work(&self) -> bool {
-        let is_applicable = self.commit.min(self.durable).is_some_and(|it| it >= self.apply_next);
-        !self.is_broken && (is_applicable || !self.held.is_empty())
+        !self.is_broken && (self.durability.applicable().is_some() || self.durability.has_held())
     }
 
     /// Lets time pass.
@@ -228,34 +228,42 @@ impl Member {
 
     /// Writes and syncs the entries whose bulk bytes are written, and applies what is committed.
     pub fn work(&mut self, now: Millis) {
-        let mut last = None;
-        while !self.is_broken
-            && let Some(held) = self.held.front_mut()
-        {
-            match held.bulk.as_mut().map_or(Some(Ok(())), FutureExt::now_or_never) {
-                None => break,
-                Some(Err(error)) => self.break_down(&error.message),
-                Some(Ok(())) => {
-                    let Some(Held { entry, keeps_bulk, .. }) = self.held.pop_front() else { break };
-                    last = Some(TermIndex::new(entry.term, entry.index));
-                    self.log.write(&[entry], |_| keeps_bulk);
-                }
-            }
+        self.poll_bulk_writes();
+        if !self.is_broken {
+            self.durability.release(|entries, kept| {
+                self.log.write(entries, |entry| kept.contains(&entry.index))
+            });
         }
-        if self.sync_log()
-            && let Some(at) = last
-        {
-            self.durable = Some(at.index);
-            self.core.durable(now, at);
-            self.settle(now);
+        if self.sync_log() {
+            self.durability.synced(*self.reports.synced.lock());
+            if let Some(at) = self.durability.advance(|index| self.core.term_at(index)) {
+                self.core.durable(now, at);
+                self.settle(now);
+            }
         }
         self.apply(now);
         self.settle(now);
     }
 
+    fn poll_bulk_writes(&mut self) {
+        for (at, mut write) in std::mem::take(&mut self.bulk_writes) {
+            if self.is_broken {
+                return;
+            }
+            match (&mut write).now_or_never() {
+                None => self.bulk_writes.push((at, write)),
+                Some(Ok(())) => self.durability.bulk_written(at),
+                Some(Err(error)) if self.durability.awaits_bulk(at) => {
+                    self.break_down(&error.message)
+                }
+                Some(Err(_)) => {}
+            }
+        }
+    }
+
     fn sync_log(&mut self) -> bool {
         self.log.work();
-        let failure = self.failure.0.lock().take();
+        let failure = self.reports.failure.lock().take();
         if let Some(reason) = failure {
             self.break_down(&reason);
         }
@@ -268,15 +276,12 @@ impl Member {
     }
 
     fn apply(&mut self, now: Millis) {
-        let Some(last) = self.commit.min(self.durable).filter(|it| *it >= self.apply_next) else {
-            return;
-        };
+        let Some(range) = self.durability.applicable() else { return };
         // From the disk, as after a restart.
-        let entries =
-            match self.log.reader().read(self.apply_next, last + 1, usize::MAX, usize::MAX) {
-                Ok(entries) => entries,
-                Err(error) => return self.break_down(&error.to_string()),
-            };
+        let entries = match self.log.reader().read(range.start, range.end, usize::MAX, usize::MAX) {
+            Ok(entries) => entries,
+            Err(error) => return self.break_down(&error.to_string()),
+        };
         let mut batch = Vec::new();
         for entry in entries {
             let at = TermIndex::new(entry.term, entry.index);
@@ -288,9 +293,9 @@ impl Member {
             }
         }
         self.apply_batch(batch);
-        self.apply_next = last + 1;
-        self.core.applied(now, last);
-        if self.apply_next >= self.snapshot_next {
+        self.durability.take_applicable();
+        self.core.applied(now, range.end - 1);
+        if range.end >= self.snapshot_next {
             self.snapshot();
         }
     }
@@ -305,11 +310,10 @@ impl Member {
     }
 
     fn snapshot(&mut self) {
-        self.snapshot_next = self.apply_next + self.snapshot_gap;
+        self.snapshot_next = self.durability.apply_next() + self.snapshot_gap;
         let Ok(Some(at)) = self.state.take_snapshot() else { return };
         self.core.snapshot_taken(at);
-        let commits = self.core.commit_infos().into_iter().map(|it| it.commit_index.cast_signed());
-        self.log.purge(at.index.min(commits.min().unwrap_or(0).max(0).cast_unsigned()));
+        self.log.purge(Durability::purge_limit(at, &self.core.commit_infos()));
         if self.sync_log() {
             self.core.purged(self.log.reader().first());
         }
@@ -339,8 +343,7 @@ impl Member {
                 self.sync_log();
             }
             Effect::Truncate(index) => {
-                self.held.retain(|held| held.entry.index < index);
-                self.durable = self.durable.min(index.checked_sub(1));
+                self.durability.truncate(index, |index| self.core.term_at(index));
                 self.log.truncate(index);
                 self.state.truncate(index);
                 self.sync_log();
@@ -360,7 +363,7 @@ impl Member {
                     self.loaded.insert(peer, entries);
                 }
             }
-            Effect::Commit(index) => self.commit = Some(index),
+            Effect::Commit(index) => self.durability.committed(index),
             Effect::Leadership(it) => {
                 let (group, term, role, leader) = (GroupId::nil(), it.term, it.role, it.leader);
                 self.state.leadership_changed(&multiraft::Leadership { group, term, role, leader });
@@ -379,18 +382,22 @@ impl Member {
 
     fn append(&mut self, entries: Vec<LogEntryProto>) {
         self.log.stage(&entries).expect("the core continues the log");
-        for entry in entries {
-            let (mut bulk, mut keeps_bulk) = (None, false);
+        for entry in &entries {
             if let Some(LogEntryBody::StateMachineLogEntry(body)) = &entry.log_entry_body
-                && let Some(data) =
-                    body.state_machine_entry.as_ref().map(|it| &it.state_machine_data)
+                && let Some(bulk) = &body.state_machine_entry
+                && !bulk.state_machine_data.is_empty()
             {
                 let at = TermIndex::new(entry.term, entry.index);
-                keeps_bulk = self.state.keeps_bulk(at, body);
-                bulk = (!keeps_bulk).then(|| self.state.write_bulk(at, body, data.clone()));
+                if self.state.keeps_bulk(at, body) {
+                    self.durability.keep_bulk(at.index);
+                } else {
+                    let write = self.state.write_bulk(at, body, bulk.state_machine_data.clone());
+                    self.durability.bulk_started(at);
+                    self.bulk_writes.push((at, write));
+                }
             }
-            self.held.push_back(Held { entry, bulk, keeps_bulk });
         }
+        self.durability.hold(entries);
     }
 
     fn send(&mut self, peer: PeerId, mut message: Message) {

@@ -331,7 +331,7 @@ impl World {
         let has_logged = |node: &usize| {
             let member = self.nodes[*node].process.as_ref().and_then(|it| it.members.get(&group));
             member.is_some_and(|it| {
-                it.durable >= Some(at.index) && it.core.term_at(at.index) == Some(at.term)
+                it.durable() >= Some(at.index) && it.core.term_at(at.index) == Some(at.term)
             }) && !self.oracle.unreliable.contains(node)
         };
         let holders: BTreeMap<_, _> =

@@ -4,7 +4,7 @@
 //! the mailbox. (With `RaftSettings::own_thread` it has a thread, on which it also writes the log and
 //! applies; the reports come through the mailbox all the same.) It takes many events at once, so that proposals share an append, a sync and a reply.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -14,12 +14,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use ratis_core::{Core, Effect, Millis, ReplyTo, RequestId, Role, TermIndex};
 use ratis_log::{GroupLog, LogListener, Ticket};
-use ratis_proto::common::LogEntryProto;
 use rustc_hash::FxHashMap;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::apply::{Applier, Job};
 use crate::clock::Clock;
+use crate::durability::Durability;
 use crate::error::RaftError;
 use crate::gate::Gathering;
 use crate::group::{ChangeWaiter, Event, Group, PeerAnswer, PeerRequest, PendingWrite, Sink};
@@ -73,24 +73,10 @@ pub(crate) struct Actor {
     pub deferred: VecDeque<Effect>,
     pub barrier: Option<Ticket>,
 
-    /// Appends that wait for bulk bytes of theirs.
-    pub held: VecDeque<Vec<LogEntryProto>>,
-    /// Since when that is not counted yet.
+    pub durability: Durability,
+    /// Since when appends wait for their bulk bytes, as far as that is not in the metrics yet.
     pub held_since: Option<Instant>,
-    /// Appends that are not synced yet.
-    pub appends: VecDeque<(Ticket, TermIndex)>,
-    /// Last entry synced.
-    pub synced: Option<TermIndex>,
     pub bulk_writes: FuturesUnordered<BulkWrite>,
-    /// Entries whose bulk bytes are being written: index to term.
-    pub bulk_open: BTreeMap<u64, u64>,
-    /// Entries to be written whose bulk bytes the log keeps.
-    pub bulk_kept: BTreeSet<u64>,
-    /// Last entry reported durable to the core.
-    pub durable: Option<TermIndex>,
-    pub commit: Option<u64>,
-    /// First entry not yet handed to the applier.
-    pub apply_next: u64,
     pub applied: Option<u64>,
 
     pub writes: VecDeque<PendingWrite>,
@@ -135,16 +121,9 @@ impl Actor {
             clock,
             deferred: VecDeque::new(),
             barrier: None,
-            held: VecDeque::new(),
+            durability: Durability::new(durable, last),
             held_since: None,
-            appends: VecDeque::new(),
-            synced: last,
             bulk_writes: FuturesUnordered::new(),
-            bulk_open: BTreeMap::new(),
-            bulk_kept: BTreeSet::new(),
-            durable: last.max(durable),
-            commit: durable.map(|d| d.index),
-            apply_next: durable.map_or(0, |d| d.index + 1),
             applied: durable.map(|d| d.index),
             writes: VecDeque::new(),
             watches: Watches::default(),

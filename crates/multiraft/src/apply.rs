@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
+use invariant::invariant;
 use parking_lot::Mutex;
 use ratis_core::TermIndex;
 use ratis_log::LogReader;
@@ -68,6 +69,8 @@ struct Worker {
     applied: Option<TermIndex>,
     /// Bytes of entries since a snapshot was due last.
     bytes: u64,
+    /// Committed entries could not be read. Those queued behind them must not be applied.
+    has_gap: bool,
 }
 
 impl Worker {
@@ -98,7 +101,7 @@ impl Applier {
         durable: Option<TermIndex>,
         here: bool,
     ) -> Self {
-        let worker = Worker { applied: durable, bytes: 0 };
+        let worker = Worker { applied: durable, bytes: 0, has_gap: false };
         let (queue, worker) = (Mutex::default(), Mutex::new(worker));
         Self { group, reader, snapshots, here, queue, worker }
     }
@@ -176,6 +179,7 @@ impl Applier {
 
     fn carry_out(self: &Arc<Self>, group: &Arc<Group>, worker: &mut Worker, job: Job) {
         match job {
+            Job::Entries(..) | Job::Stored(..) if worker.has_gap => {}
             Job::Entries(entries, writes) => {
                 let mut writes = VecDeque::from(writes);
                 worker.apply(group, entries, &mut writes);
@@ -197,10 +201,14 @@ impl Applier {
                             }
                         }
                         Ok(_) => {
+                            worker.has_gap = true;
                             return group
                                 .send(Event::Broken("the Raft log returned no entries".into()));
                         }
-                        Err(error) => return group.send(Event::Broken(error.to_string())),
+                        Err(error) => {
+                            worker.has_gap = true;
+                            return group.send(Event::Broken(error.to_string()));
+                        }
                     }
                 }
             }
@@ -308,6 +316,11 @@ impl Worker {
             if self.applied.is_some_and(|applied| at.index <= applied.index) {
                 continue;
             }
+            invariant!(
+                at.index == self.applied.map_or(0, |applied| applied.index + 1),
+                "entry {at} is applied after {:?}",
+                self.applied
+            );
             match entry.log_entry_body {
                 Some(LogEntryBody::StateMachineLogEntry(mut body)) => {
                     self.bytes += body.log_data.len() as u64;

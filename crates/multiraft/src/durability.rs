@@ -1,149 +1,290 @@
-//! How far log and bulk bytes are on disk, and what follows from it: commits, applying, eviction, purge.
+//! When an entry may be written to the log, committed, applied, evicted and purged.
+//!
+//! ```text
+//!  hold ─► bulk_written ─► release ─► synced ─► advance ─► (the core commits) ─► committed ─► take_applicable
+//! ```
+//! [`Durability`] has no I/O, clock or thread. The group's loop (`persistence.rs`) and the block layer simulation both drive it.
 
-use std::time::Instant;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
-use ratis_core::{Millis, TermIndex};
+use invariant::invariant;
+use ratis_core::TermIndex;
 use ratis_log::Ticket;
-use ratis_proto::common::ReplicationLevel;
+use ratis_proto::common::{CommitInfoProto, LogEntryProto};
 
-use crate::actor::Actor;
-use crate::apply::Job;
-use crate::state_machine::StateMachineError;
+/// The progress of one member's entries, from being appended to being applied.
+#[derive(Debug)]
+pub struct Durability {
+    /// Appends that wait for their bulk bytes.
+    held: VecDeque<Vec<LogEntryProto>>,
+    /// Entries whose bulk bytes are being written: index to term.
+    bulk_open: BTreeMap<u64, u64>,
+    /// Held entries whose bulk bytes go into the log.
+    bulk_kept: BTreeSet<u64>,
+    /// The last entry of each append that is not synced yet.
+    appends: VecDeque<(Ticket, TermIndex)>,
+    /// The last entry synced.
+    synced: Option<TermIndex>,
+    /// The last entry reported durable to the core.
+    durable: Option<TermIndex>,
+    commit: Option<u64>,
+    apply_next: u64,
+}
 
-/// Bytes of entries kept although everybody has and has applied them: a repetition after a broken
-/// stream is served from them. An idle daemon holds this for each of its groups.
-const CACHE_SPARE_BYTES: usize = 512 << 10;
-
-impl Actor {
-    pub fn disk_reached(&mut self, now: Millis, ticket: Ticket) {
-        while let Some((_, at)) = self.appends.pop_front_if(|(t, _)| *t <= ticket) {
-            self.synced = Some(at);
+impl Durability {
+    /// Starts from the state machine's snapshot and the last entry of the recovered log.
+    pub fn new(snapshot: Option<TermIndex>, last: Option<TermIndex>) -> Self {
+        Self {
+            held: VecDeque::new(),
+            bulk_open: BTreeMap::new(),
+            bulk_kept: BTreeSet::new(),
+            appends: VecDeque::new(),
+            synced: last,
+            durable: last.max(snapshot),
+            commit: snapshot.map(|at| at.index),
+            apply_next: snapshot.map_or(0, |at| at.index + 1),
         }
-        if self.barrier.is_some_and(|barrier| barrier <= ticket) {
-            self.barrier = None;
-        }
-        let start = self.log.reader().first();
-        if start > self.log_start {
-            self.log_start = start;
-            self.core.purged(start);
-        }
-        self.report_durable(now);
     }
 
-    /// Writes what waited for its bulk bytes. An entry must not be in the log without them: after a
-    /// crash nothing else tells that they are missing, and the entry would count as held here.
-    pub fn release_held(&mut self) {
-        let open = self.bulk_open.keys().next().copied().unwrap_or(u64::MAX);
+    /// The last entry that is on disk, bulk bytes included.
+    pub fn durable(&self) -> Option<TermIndex> {
+        self.durable
+    }
+
+    /// The first entry that was not taken for applying.
+    pub fn apply_next(&self) -> u64 {
+        self.apply_next
+    }
+
+    /// Whether entries wait to be released to the log.
+    pub fn has_held(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// The bulk bytes of this entry go into the log with it.
+    pub fn keep_bulk(&mut self, index: u64) {
+        self.bulk_kept.insert(index);
+    }
+
+    /// The state machine has started to write the bulk bytes of this entry.
+    pub fn bulk_started(&mut self, at: TermIndex) {
+        self.bulk_open.insert(at.index, at.term);
+    }
+
+    /// Whether this entry waits for its bulk bytes. If it was truncated, the result of their write does not matter.
+    pub fn awaits_bulk(&self, at: TermIndex) -> bool {
+        self.bulk_open.get(&at.index) == Some(&at.term)
+    }
+
+    /// The bulk bytes of this entry are written.
+    pub fn bulk_written(&mut self, at: TermIndex) {
+        if self.awaits_bulk(at) {
+            self.bulk_open.remove(&at.index);
+        }
+    }
+
+    /// Queues appended entries, after [`Self::keep_bulk`] or [`Self::bulk_started`] for those with bulk bytes.
+    pub fn hold(&mut self, entries: Vec<LogEntryProto>) {
+        self.held.push_back(entries);
+    }
+
+    /// Passes the appends whose bulk bytes are written to `write`, in order, with the indexes whose bulk bytes the log keeps.
+    ///
+    /// An entry must not be in the log without its bulk bytes: after a crash nothing shows that they are missing, and the entry
+    /// would count as replicated here.
+    pub fn release(&mut self, mut write: impl FnMut(&[LogEntryProto], &BTreeSet<u64>) -> Ticket) {
+        let open = self.first_open_bulk().unwrap_or(u64::MAX);
         while let Some(entries) =
             self.held.pop_front_if(|held| held.last().is_none_or(|last| last.index < open))
         {
             let Some(last) = entries.last() else { continue };
             let at = TermIndex::new(last.term, last.index);
-            let ticket = self.log.write(&entries, |entry| self.bulk_kept.contains(&entry.index));
+            let ticket = write(&entries, &self.bulk_kept);
+            invariant!(
+                self.appends
+                    .back()
+                    .is_none_or(|(t, before)| *t < ticket && before.index < at.index),
+                "entry {at} is written out of order"
+            );
             self.bulk_kept = self.bulk_kept.split_off(&(at.index + 1));
             self.appends.push_back((ticket, at));
         }
-        if let Some(since) = self.held_since {
-            self.log.was_held(since.elapsed());
-        }
-        self.held_since = (!self.held.is_empty()).then(Instant::now);
     }
 
-    /// Drops from memory what can be read back from disk.
-    pub fn evict(&mut self) {
-        let written = self.log.reader().next();
-        let keep_from = self.bulk_open.keys().next().map_or(written, |open| written.min(*open));
-        // What nobody is known to need any more may go earlier.
-        let leads = self.group.leadership.borrow().role != ratis_core::Role::Follower;
-        let needed_from = match self.core.level(ReplicationLevel::All) {
-            Some(all) if leads => self.apply_next.min(all.saturating_add(1)),
-            _ if leads => 0,
-            _ => self.apply_next,
-        };
-        let spare_bytes = CACHE_SPARE_BYTES.min(self.settings.cache_bytes_max);
-        self.log.evict(spare_bytes, keep_from.min(needed_from));
-        self.log.evict(self.settings.cache_bytes_max, keep_from);
-        self.core.cached_from(self.log.cache().first().unwrap_or(self.log.next()));
-    }
-
-    pub fn bulk_written(&mut self, at: TermIndex, result: Result<(), StateMachineError>) {
-        if self.bulk_open.get(&at.index) != Some(&at.term) {
-            return;
-        }
-        match result {
-            Ok(()) => {
-                self.bulk_open.remove(&at.index);
-                self.release_held();
-                let now = self.now();
-                self.report_durable(now);
-            }
-            Err(error) => self.break_down(format!("state machine data of entry {at}: {error}")),
+    /// The log has synced every operation up to this one.
+    pub fn synced(&mut self, ticket: Ticket) {
+        while let Some((_, at)) = self.appends.pop_front_if(|(t, _)| *t <= ticket) {
+            self.synced = Some(at);
         }
     }
 
-    /// Tells the core how far log and bulk bytes are on disk.
-    pub fn report_durable(&mut self, now: Millis) {
-        let Some(synced) = self.synced else { return };
-        let durable = match self.bulk_open.keys().next() {
-            Some(open) if *open <= synced.index => {
-                let Some(index) = open.checked_sub(1) else { return };
-                let Some(term) = self.core.term_at(index) else { return };
-                TermIndex::new(term, index)
+    /// The entry to report to the core as durable, if that has advanced. `term_at` looks up the core's log.
+    pub fn advance(&mut self, term_at: impl FnOnce(u64) -> Option<u64>) -> Option<TermIndex> {
+        let synced = self.synced?;
+        let durable = match self.first_open_bulk() {
+            Some(open) if open <= synced.index => {
+                let index = open.checked_sub(1)?;
+                TermIndex::new(term_at(index)?, index)
             }
             _ => synced,
         };
-        if self.durable.is_none_or(|before| before.index < durable.index) {
-            self.durable = Some(durable);
-            self.core.durable(now, durable);
-            self.hand_to_applier();
+        if self.durable.is_some_and(|before| before.index >= durable.index) {
+            return None;
         }
+        self.durable = Some(durable);
+        self.durable
     }
 
-    /// Hands over what is committed and durable here.
-    pub fn hand_to_applier(&mut self) {
-        let (Some(commit), Some(durable)) = (self.commit, self.durable) else { return };
-        let end = commit.min(durable.index) + 1;
-        if end <= self.apply_next {
-            return;
-        }
-        let mut writes = Vec::new();
-        while let Some(write) = self.writes.pop_front_if(|w| w.at.index < end) {
-            writes.push(write);
-        }
-        let count = (end - self.apply_next) as usize;
-        let in_memory = if writes.is_empty() && self.applier.is_full() {
-            None
-        } else {
-            self.log.cache().range(self.apply_next, end, count, usize::MAX)
-        };
-        let job = match in_memory {
-            Some(entries) if entries.len() == count => Job::Entries(entries, writes),
-            _ => Job::Stored(self.apply_next, end, writes),
-        };
-        self.apply_next = end;
-        if self.changed {
-            // Replies carry the commit index of their own entry at least.
-            self.changed = false;
-            self.group.show(&self.core);
-        }
-        self.applier.push(job);
+    /// The core has committed the entries up to this one.
+    pub fn committed(&mut self, index: u64) {
+        invariant!(
+            Some(index) >= self.commit,
+            "the commit index decreases from {:?} to {index}",
+            self.commit
+        );
+        self.commit = Some(index);
     }
 
-    pub fn snapshot_taken(&mut self, at: TermIndex) {
-        self.core.snapshot_taken(at);
-        let mut limit = at.index;
-        if !self.settings.purge_up_to_snapshot {
-            for info in self.core.commit_infos() {
-                // -1 on the wire: nothing is known of the peer.
-                let commit = if info.commit_index == u64::MAX { 0 } else { info.commit_index };
-                limit = limit.min(commit);
+    /// The next entries that are both committed and durable here.
+    pub fn applicable(&self) -> Option<Range<u64>> {
+        let end = self.commit?.min(self.durable?.index) + 1;
+        (self.apply_next < end).then_some(self.apply_next..end)
+    }
+
+    /// [`Self::applicable`]; the caller must apply them.
+    pub fn take_applicable(&mut self) -> Option<Range<u64>> {
+        let range = self.applicable()?;
+        self.apply_next = range.end;
+        Some(range)
+    }
+
+    /// The entries from `index` on are replaced. `term_at` looks up the core's log.
+    pub fn truncate(&mut self, index: u64, term_at: impl FnOnce(u64) -> Option<u64>) {
+        invariant!(
+            Some(index) > self.commit && index >= self.apply_next,
+            "truncating from {index} with commit index {:?}",
+            self.commit
+        );
+        for held in &mut self.held {
+            held.retain(|entry| entry.index < index);
+        }
+        self.held.retain(|held| !held.is_empty());
+        self.bulk_open.split_off(&index);
+        self.bulk_kept.split_off(&index);
+        let before = index.checked_sub(1).and_then(|i| Some(TermIndex::new(term_at(i)?, i)));
+        for at in [&mut self.synced, &mut self.durable] {
+            if at.is_some_and(|at| at.index >= index) {
+                *at = before;
             }
         }
-        let Some(gap) = self.settings.purge_gap else { return };
-        let is_large =
-            self.settings.log_bytes_max.is_some_and(|max| self.log.reader().bytes() > max);
-        if is_large || limit.saturating_sub(self.log_start) >= gap.max(1) {
-            self.log.purge(limit);
+        let Some(before) = before else { return self.appends.clear() };
+        for (_, at) in self.appends.iter_mut().filter(|(_, at)| at.index >= index) {
+            *at = before;
         }
+    }
+
+    /// An installed snapshot replaces the log up to and including `at`.
+    pub fn reset(&mut self, at: TermIndex) {
+        invariant!(
+            Some(at.index) >= self.commit,
+            "the snapshot at {at} is behind the commit index {:?}",
+            self.commit
+        );
+        let commit = self.commit.max(Some(at.index));
+        *self = Self { commit, ..Self::new(Some(at), Some(at)) };
+    }
+
+    /// The first entry that must stay in memory, if the log files end before `written`.
+    pub fn keep_from(&self, written: u64) -> u64 {
+        self.first_open_bulk().map_or(written, |open| written.min(open))
+    }
+
+    /// The last index that may be purged: the snapshot covers it, and each of `members` has committed it.
+    pub fn purge_limit(snapshot: TermIndex, members: &[CommitInfoProto]) -> u64 {
+        // -1 on the wire: nothing is known of the member.
+        let commit = |it: &CommitInfoProto| match it.commit_index {
+            u64::MAX => 0,
+            index => index,
+        };
+        members.iter().map(commit).fold(snapshot.index, u64::min)
+    }
+
+    fn first_open_bulk(&self) -> Option<u64> {
+        self.bulk_open.keys().next().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hold(durability: &mut Durability, term: u64, indexes: Range<u64>) {
+        let entry = |index| LogEntryProto { term, index, log_entry_body: None };
+        durability.hold(indexes.map(entry).collect());
+    }
+
+    /// Releases at most one append, under this ticket, and returns its indexes.
+    fn release(durability: &mut Durability, ticket: u64) -> Vec<u64> {
+        let mut written = Vec::new();
+        durability.release(|entries, _| {
+            written.extend(entries.iter().map(|entry| entry.index));
+            Ticket(ticket)
+        });
+        written
+    }
+
+    #[test]
+    fn an_entry_is_applied_after_its_bulk_write_its_sync_and_its_commit() {
+        let (mut it, at) = (Durability::new(None, None), TermIndex::new(1, 1));
+        it.bulk_started(at);
+        hold(&mut it, 1, 0..2);
+        assert!(release(&mut it, 1).is_empty());
+        assert_eq!(it.keep_from(2), 1);
+
+        it.bulk_written(at);
+        assert_eq!(release(&mut it, 1), [0, 1]);
+        it.committed(0);
+        assert_eq!((it.advance(|_| Some(1)), it.applicable()), (None, None));
+
+        it.synced(Ticket(1));
+        assert_eq!(it.advance(|_| Some(1)), Some(at));
+        assert_eq!(it.take_applicable(), Some(0..1));
+        assert_eq!(it.take_applicable(), None);
+    }
+
+    #[test]
+    fn late_results_for_truncated_entries_do_not_count_for_their_replacements() {
+        let (mut it, old) = (Durability::new(None, None), TermIndex::new(1, 3));
+        hold(&mut it, 1, 0..3);
+        it.bulk_started(old);
+        hold(&mut it, 1, 3..4);
+        assert_eq!(release(&mut it, 1), [0, 1, 2]);
+
+        it.truncate(2, |_| Some(1));
+        it.bulk_started(TermIndex::new(2, 3));
+        hold(&mut it, 2, 2..4);
+        it.bulk_written(old);
+        assert!(release(&mut it, 2).is_empty());
+        it.synced(Ticket(1));
+        assert_eq!(it.advance(|_| Some(1)), Some(TermIndex::new(1, 1)));
+    }
+
+    #[test]
+    fn a_purge_stops_at_the_snapshot_and_at_the_slowest_member() {
+        let limit = |commits: &[u64]| {
+            let info = |&commit_index: &u64| CommitInfoProto { server: None, commit_index };
+            let members: Vec<_> = commits.iter().map(info).collect();
+            Durability::purge_limit(TermIndex::new(1, 10), &members)
+        };
+        assert_eq!([limit(&[]), limit(&[12]), limit(&[12, 7])], [10, 10, 7]);
+        assert_eq!(limit(&[12, u64::MAX]), 0);
+    }
+
+    #[test]
+    #[should_panic(expected = "truncating from 5")]
+    fn truncating_a_committed_entry_breaks_an_invariant() {
+        let at = Some(TermIndex::new(1, 5));
+        Durability::new(at, at).truncate(5, |_| Some(1));
     }
 }

@@ -48,7 +48,7 @@ impl Actor {
                 self.links.load(peer, ticket, first, entries_max, bytes_max, reader);
             }
             Effect::Commit(index) => {
-                self.commit = Some(index);
+                self.durability.committed(index);
                 self.changed = true;
                 self.hand_to_applier();
                 // After the applier: where that works on this thread, readers never find it behind.
@@ -91,10 +91,10 @@ impl Actor {
                     let bulk = body.state_machine_entry.as_ref().map(|e| &e.state_machine_data);
                     let bulk = bulk.filter(|bulk| !bulk.is_empty());
                     if bulk.is_some() && self.group.machine.keeps_bulk(at, body) {
-                        self.bulk_kept.insert(at.index);
+                        self.durability.keep_bulk(at.index);
                     } else if let Some(bulk) = bulk {
                         let writing = self.group.machine.write_bulk(at, body, bulk.clone());
-                        self.bulk_open.insert(at.index, at.term);
+                        self.durability.bulk_started(at);
                         self.bulk_writes.push(Box::pin(async move { (at, writing.await) }));
                     }
                 }
@@ -106,40 +106,15 @@ impl Actor {
                 _ => {}
             }
         }
-        self.held.push_back(entries);
+        self.durability.hold(entries);
         self.release_held();
         self.evict();
     }
 
     fn truncate(&mut self, index: u64) {
         tracing::info!(group = %self.group.id, index, "truncating conflicting Raft log entries");
-        for held in &mut self.held {
-            held.retain(|entry| entry.index < index);
-        }
-        self.held.retain(|held| !held.is_empty());
+        self.durability.truncate(index, |index| self.core.term_at(index));
         self.log.truncate(index);
-        self.bulk_open.split_off(&index);
-        self.bulk_kept.split_off(&index);
-        let before = index.checked_sub(1);
-        let before = before.and_then(|i| self.core.term_at(i).map(|term| TermIndex::new(term, i)));
-        let clip = |at: &mut Option<TermIndex>| {
-            if at.is_some_and(|at| at.index >= index) {
-                *at = before;
-            }
-        };
-        clip(&mut self.synced);
-        clip(&mut self.durable);
-        for (_, at) in &mut self.appends {
-            if at.index >= index {
-                match before {
-                    Some(before) => *at = before,
-                    None => *at = TermIndex::default(),
-                }
-            }
-        }
-        if before.is_none() {
-            self.appends.clear();
-        }
         let error = self.group.not_leader();
         while let Some(write) = self.writes.pop_back_if(|w| w.at.index >= index) {
             self.group.abort(write.key, &error);
@@ -149,14 +124,7 @@ impl Actor {
 
     fn reset(&mut self, at: TermIndex) {
         self.log.reset(at.index + 1);
-        self.bulk_open.clear();
-        self.bulk_kept.clear();
-        self.held.clear();
-        self.appends.clear();
-        self.synced = Some(at);
-        self.durable = Some(at);
-        self.commit = self.commit.max(Some(at.index));
-        self.apply_next = at.index + 1;
+        self.durability.reset(at);
         self.applier.push(Job::Reset(at));
         // The state machine stands there already: nothing else may come for a while that tells the readers.
         self.applied = self.applied.max(Some(at.index));

@@ -46,6 +46,7 @@ mod links;
 mod look;
 mod metrics;
 mod open;
+mod persistence;
 pub mod removal;
 mod retry_cache;
 mod settings;
@@ -55,6 +56,7 @@ pub mod state_machine;
 mod types;
 mod watches;
 
+pub use durability::Durability;
 pub use engine::MultiRaft;
 pub use error::{RaftError, StartError};
 pub use force::force_sole_member;

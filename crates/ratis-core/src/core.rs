@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use invariant::invariant;
 use ratis_proto::common::{
     CommitInfoProto, LogEntryProto, RaftConfigurationProto, RaftGroupIdProto, RaftRpcReplyProto,
     RaftRpcRequestProto,
@@ -17,7 +18,9 @@ use crate::log::Log;
 use crate::read::ForwardedReads;
 use crate::settings::{Jitter, Settings};
 use crate::transfer::HandingOver;
-use crate::types::{HardState, Leadership, Millis, PeerId, Role, TermIndex, from_wire, to_wire};
+use crate::types::{
+    HardState, Leadership, Millis, PeerId, Role, TermIndex, after, from_wire, to_wire,
+};
 
 /// What the disk holds of a member when it starts.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -254,6 +257,7 @@ impl Core {
     /// send is gathered here, so that many proposals travel in one request.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         self.pump();
+        self.check_invariants(self.announced.term);
         if std::mem::take(&mut self.progress_seen) {
             self.effects.push(Effect::Progress);
         }
@@ -291,6 +295,11 @@ impl Core {
     pub(crate) fn announce(&mut self) {
         let leadership = self.leadership();
         if leadership != self.announced {
+            invariant!(
+                leadership.term >= self.announced.term,
+                "the term decreases to {}",
+                leadership.term
+            );
             self.announced = leadership.clone();
             self.push(Effect::Leadership(leadership));
         }
@@ -376,6 +385,11 @@ impl Core {
 
     /// The log now starts at this index.
     pub fn purged(&mut self, start: u64) {
+        invariant!(
+            start <= after(self.snapshot.map(|at| at.index)).max(self.log.start()),
+            "the log is purged up to {start}, beyond the snapshot {:?}",
+            self.snapshot
+        );
         self.log.purge(start);
     }
 

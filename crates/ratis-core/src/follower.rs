@@ -338,6 +338,12 @@ impl Core {
 
     /// Drops the log from `from` on: another leader's entries take the place.
     fn truncate(&mut self, from: u64) {
+        // `check_entries` rejects every request that would lead here.
+        assert!(
+            Some(from) > self.commit,
+            "truncating from {from} with commit index {:?}",
+            self.commit
+        );
         self.log.truncate(from);
         self.configurations.truncate(from);
         if !planted!(self, DurableNotRewound) {

@@ -46,6 +46,7 @@ mod core;
 pub mod effect;
 mod election;
 mod follower;
+mod invariants;
 mod leader;
 mod lease;
 mod log;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use invariant::invariant;
 use parking_lot::Mutex;
 use ratis_proto::common::LogEntryProto;
 
@@ -150,7 +151,9 @@ impl LogFiles {
                 self.dir.replace(meta::META, metadata.to_properties().as_bytes())
             }
             Change::Configuration(content) => self.dir.replace(meta::CONFIGURATION, &content),
-        }
+        }?;
+        invariant!(self.segments.lock().is_contiguous(), "the log segments are not contiguous");
+        Ok(())
     }
 
     fn append(&mut self, frames: &Frames) -> Result<(), LogError> {
@@ -312,10 +315,12 @@ impl LogFiles {
     fn reset(&mut self, next: u64) -> Result<(), LogError> {
         self.open = None;
         self.unsynced = false;
-        while let Some(last) = self.segments.lock().list.pop_back() {
-            self.dir.remove(&last.name())?;
+        // In one step: a reader would take the old end of an emptied log for its start.
+        let old =
+            std::mem::replace(&mut *self.segments.lock(), Segments { next, ..Segments::default() });
+        for segment in old.list.iter().rev() {
+            self.dir.remove(&segment.name())?;
         }
-        self.segments.lock().next = next;
         self.dir.sync()
     }
 

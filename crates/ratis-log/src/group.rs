@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use invariant::invariant;
 use prost::Message;
 use ratis_proto::common::LogEntryProto;
 
@@ -98,6 +99,11 @@ impl GroupLog {
         entries: &[LogEntryProto],
         keeps: impl Fn(&LogEntryProto) -> bool,
     ) -> Ticket {
+        invariant!(
+            entries.is_sorted_by(|before, after| before.index + 1 == after.index)
+                && entries.last().is_none_or(|last| last.index < self.next),
+            "the entries to write are not consecutive, or not staged"
+        );
         let frames = Frames::encode_with(entries, self.next, keeps);
         self.submit(Change::Append(frames))
     }

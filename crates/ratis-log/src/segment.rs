@@ -91,6 +91,13 @@ impl Segments {
         self.list.iter().find(|s| !s.is_empty()).map_or(self.next, |s| s.first)
     }
 
+    /// Whether the segments leave no gap up to `next`, and only the last one is open.
+    pub fn is_contiguous(&self) -> bool {
+        let mut pairs = self.list.iter().zip(self.list.iter().skip(1));
+        pairs.all(|(before, after)| before.closed && before.next == after.first)
+            && self.list.back().is_none_or(|last| last.next == self.next)
+    }
+
     /// The segment that holds `index`.
     pub fn find(&self, index: u64) -> Option<&Segment> {
         let after = self.list.partition_point(|s| s.first <= index);

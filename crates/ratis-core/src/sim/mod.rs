@@ -78,6 +78,7 @@ fn env(name: &str) -> Option<u64> {
 
 /// One run. The error says what was violated.
 fn run(seed: u64, bug: Option<Bug>, trace: &mut Option<Vec<String>>) -> Result<Summary, String> {
+    invariant::enable();
     let mut world = World::new(seed, bug);
     world.trace = trace.take();
     let outcome = catch_unwind(AssertUnwindSafe(|| world.run()));
@@ -143,13 +144,9 @@ fn the_same_seed_gives_the_same_run() {
 
 /// Looks for a planted mistake in `runs` runs: after how many it was found, and how it showed.
 fn hunt(bug: Bug, runs: u64) -> Option<(u64, String)> {
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let found = (0..runs).find_map(|seed| {
+    (0..runs).find_map(|seed| {
         run(seed, Some(bug), &mut None).err().map(|violation| (seed + 1, violation))
-    });
-    std::panic::set_hook(hook);
-    found
+    })
 }
 
 /// The mistakes that show soonest, so that the checks themselves are checked with every test run.
