@@ -1,4 +1,4 @@
-//! Where SCM and OM listen, read from the configuration exactly as the genuine clients do.
+//! Reads the addresses of SCM and the OM from the configuration, exactly as the Java clients do.
 //!
 //! ```text
 //!  ozone.scm.service.ids? ── yes ─► per node: ozone.scm.address.<service>.<node> + port keys
@@ -26,9 +26,9 @@ pub const SCM_DATANODE_PORT: u16 = 9861;
 pub const SCM_BLOCK_CLIENT_PORT: u16 = 9863;
 /// Default of `ozone.scm.security.service.port`.
 pub const SCM_SECURITY_PORT: u16 = 9961;
-/// Service id of an SCM that is configured without one (`OzoneConsts.SCM_DUMMY_SERVICE_ID`).
+/// The service id of an SCM without HA configuration (`OzoneConsts.SCM_DUMMY_SERVICE_ID`).
 pub const SCM_LONE_SERVICE: &str = "scmServiceId";
-/// Node id of such an SCM (`OzoneConsts.SCM_DUMMY_NODEID`).
+/// The node id of an SCM without HA configuration (`OzoneConsts.SCM_DUMMY_NODEID`).
 pub const SCM_LONE_NODE: &str = "scm";
 
 /// An address that cannot be found in the configuration.
@@ -37,27 +37,27 @@ pub enum AddressError {
     /// The key is not set.
     #[error("{key} is not set; {hint}")]
     Missing {
-        /// The key.
+        /// The missing configuration key.
         key: String,
-        /// What to write there.
+        /// Advice for the operator on what to set the key to.
         hint: &'static str,
     },
     /// Several services are configured and none is chosen.
     #[error("{key} names several services ({found}); {hint}")]
     Ambiguous {
-        /// The key.
+        /// The configuration key that lists the services.
         key: &'static str,
-        /// The services.
+        /// The configured service ids, separated by commas.
         found: String,
-        /// How to choose.
+        /// Advice for the operator on how to select one service.
         hint: &'static str,
     },
-    /// The value is no address.
+    /// A configured value is not a valid address.
     #[error("{key} = {value:?} is not an address; expected host, host:port or [ipv6]:port")]
     Malformed {
-        /// The key.
+        /// The configuration key with the invalid value.
         key: String,
-        /// Its value.
+        /// The value that failed to parse.
         value: String,
     },
     /// The configuration itself is faulty.
@@ -66,17 +66,18 @@ pub enum AddressError {
 }
 
 /// A host name or IP address, with a port. The name is resolved at each connection attempt, so that
-/// a server that came back elsewhere is found.
+/// a server is still found after its IP address changes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct HostPort {
     /// Host name, IPv4 or IPv6 address (without brackets).
     pub host: String,
-    /// Port.
+    /// The TCP port.
     pub port: u16,
 }
 
 impl HostPort {
-    /// From text: `host`, `host:port`, `[v6]:port`, `v6`. The port is `None` where none is written.
+    /// Splits `host`, `host:port`, `[v6]:port` or `v6` into host and optional port. Returns `None`
+    /// for malformed text.
     pub fn split(text: &str) -> Option<(String, Option<u16>)> {
         let text = text.trim();
         if let Some(rest) = text.strip_prefix('[') {
@@ -97,13 +98,13 @@ impl HostPort {
         valid.then(|| (host.to_owned(), port))
     }
 
-    /// From text, with `default_port` where none is written.
+    /// Parses an address, using `default_port` if the text has no port.
     pub fn parse(text: &str, default_port: u16) -> Option<Self> {
         let (host, port) = Self::split(text)?;
         Some(Self { host, port: port.unwrap_or(default_port) })
     }
 
-    /// Looks the name up; addresses cost nothing.
+    /// Resolves the host name. An IP address needs no DNS lookup.
     ///
     /// # Errors
     /// The name is unknown or the resolver does not answer.
@@ -137,25 +138,25 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// One SCM as clients see it (`SCMNodeInfo`). An address is `None` where the configuration does not
-/// say it; ask through [`ScmNode::require`] for an error that says what to set.
+/// The addresses of one SCM (`SCMNodeInfo`). An address is `None` if it is not configured;
+/// [`ScmNode::require`] turns that into an error that names the missing key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScmNode {
     /// Service id, or [`SCM_LONE_SERVICE`].
     pub service: String,
     /// Node id, or [`SCM_LONE_NODE`].
     pub node: String,
-    /// Port 9863, for OM.
+    /// The address at which the OM allocates and deletes blocks (default port 9863).
     pub block_client: Option<HostPort>,
-    /// Port 9860.
+    /// The address for container, pipeline and admin requests (default port 9860).
     pub client: Option<HostPort>,
-    /// Port 9961.
+    /// The address for certificate and secret key requests (default port 9961).
     pub security: Option<HostPort>,
-    /// Port 9861.
+    /// The address for datanode heartbeats (default port 9861).
     pub datanode: Option<HostPort>,
 }
 
-/// A port of SCM.
+/// One of SCM's RPC ports, each of which serves its own protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScmPort {
     /// `ScmBlockLocationProtocol`.
@@ -193,7 +194,7 @@ impl ScmNode {
     /// The address of a port.
     ///
     /// # Errors
-    /// Not configured.
+    /// The address is not configured.
     pub fn require(&self, port: ScmPort) -> Result<HostPort, AddressError> {
         let address = match port {
             ScmPort::BlockClient => &self.block_client,
@@ -208,10 +209,11 @@ impl ScmNode {
     }
 }
 
-/// Whether an address belongs to this machine. A name that is not known does not.
+/// Whether an address belongs to this machine. Returns false if the name cannot be resolved.
 pub fn is_local(address: &HostPort) -> bool {
     let found = (address.host.as_str(), address.port).to_socket_addrs();
-    // Only an own address can be bound; the port is any free one, and is let go at once.
+    // Binding succeeds only for a local address. The socket uses any free port and is closed at
+    // once.
     let is_own = |ip| UdpSocket::bind(SocketAddr::new(ip, 0)).is_ok();
     found.is_ok_and(|mut found| found.any(|address| is_own(address.ip())))
 }
@@ -323,8 +325,9 @@ fn lone_scm(conf: &Configuration) -> Result<ScmNode, AddressError> {
     })
 }
 
-/// Where datanodes report (`HddsUtils.getSCMAddressForDatanodes`): all SCMs of the HA service, else
-/// every host of `ozone.scm.names`.
+/// Returns the addresses to which datanodes send heartbeats
+/// (`HddsUtils.getSCMAddressForDatanodes`): all SCMs of the HA service, or else every host of
+/// `ozone.scm.names`.
 ///
 /// # Errors
 /// See [`AddressError`].
@@ -364,7 +367,7 @@ pub fn recon_address_for_datanodes(conf: &Configuration) -> Result<Option<HostPo
 pub struct OmNode {
     /// Node id; `None` for an OM without a service.
     pub node: Option<String>,
-    /// Hadoop RPC, 9862.
+    /// The OM's Hadoop RPC address (default port 9862).
     pub rpc: HostPort,
 }
 
@@ -394,7 +397,7 @@ pub fn om_nodes(conf: &Configuration, service: Option<&str>) -> Result<Vec<OmNod
     let mut nodes = Vec::new();
     for node in conf.list(&nodes_key)?.into_iter().filter(|node| !gone.contains(node)) {
         let key = suffixed("ozone.om.address", service, &node);
-        // The genuine client skips a node without an address.
+        // The Java client also skips a node without an address.
         if let Some((host, port)) = host_and_port(conf, &key)? {
             let rpc = HostPort { host, port: port.unwrap_or(OM_PORT) };
             nodes.push(OmNode { node: Some(node), rpc });
@@ -414,7 +417,7 @@ fn host_and_port(
     conf: &Configuration,
     key: &str,
 ) -> Result<Option<(String, Option<u16>)>, AddressError> {
-    // `ozone.scm.names` is a list; its first host stands for it.
+    // `ozone.scm.names` is a list, of which the first host is used.
     let Some(value) = conf.list(key)?.into_iter().next() else { return Ok(None) };
     HostPort::split(&value)
         .map(Some)

@@ -1,4 +1,5 @@
-//! `DiskBalancerProtocol`, port 19864: what operators ask of one datanode.
+//! The client of `DiskBalancerProtocol` (port 19864), with which operators control a datanode's
+//! disk balancer.
 
 use bytes::Bytes;
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
@@ -14,13 +15,13 @@ use prost::Message;
 use crate::addresses::HostPort;
 use crate::scm::ScmError;
 
-/// Where datanodes listen for operators, unless they say something else.
+/// The default port of a datanode's admin RPC service.
 pub const PORT: u16 = 19864;
 const PROTOCOL: &str = "org.apache.hadoop.hdds.protocol.DiskBalancerProtocol";
 /// The newest version that Java clients know (`ClientVersion`).
 const CLIENT_VERSION: u32 = 3;
 
-/// A line to the disk balancer of one datanode.
+/// A client for the disk balancer of one datanode.
 #[derive(Clone)]
 pub struct DiskBalancerClient {
     rpc: RpcClient,
@@ -28,7 +29,7 @@ pub struct DiskBalancerClient {
 }
 
 impl DiskBalancerClient {
-    /// To the datanode at `address`, as `user`.
+    /// Creates a client for the datanode at `address` that acts as `user`.
     ///
     /// # Errors
     /// A setting of RPC clients is malformed.
@@ -36,10 +37,10 @@ impl DiskBalancerClient {
         Ok(Self { rpc: RpcClient::new(ClientSettings::read(conf)?, user), address })
     }
 
-    /// What it does, and how full the disks are.
+    /// Returns the status of the disk balancer and the usage of the datanode's disks.
     ///
     /// # Errors
-    /// See [`ScmError`]; that of a datanode has the same forms.
+    /// See [`ScmError`], which is used for datanode failures too.
     pub async fn info(&self) -> Result<DatanodeDiskBalancerInfoProto, ScmError> {
         let request = GetDiskBalancerInfoRequestProto { client_version: CLIENT_VERSION };
         let answer: GetDiskBalancerInfoResponseProto =
@@ -47,7 +48,7 @@ impl DiskBalancerClient {
         Ok(answer.info)
     }
 
-    /// Starts it, with what `config` changes.
+    /// Starts the disk balancer, applying the settings given in `config`.
     ///
     /// # Errors
     /// As [`Self::info`].
@@ -57,7 +58,7 @@ impl DiskBalancerClient {
         Ok(())
     }
 
-    /// Stops it.
+    /// Stops the disk balancer.
     ///
     /// # Errors
     /// As [`Self::info`].
@@ -67,7 +68,7 @@ impl DiskBalancerClient {
         Ok(())
     }
 
-    /// Changes what it may do.
+    /// Updates the disk balancer's configuration.
     ///
     /// # Errors
     /// As [`Self::info`].

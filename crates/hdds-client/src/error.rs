@@ -1,4 +1,4 @@
-//! What can go wrong between a client and datanodes.
+//! Errors of block reads and writes.
 
 use chunk_checksum::ChecksumError;
 use hdds_proto::datanode::Result as Code;
@@ -8,22 +8,22 @@ use thiserror::Error;
 /// A failure of reading or writing a block.
 #[derive(Clone, Debug, Error)]
 pub enum BlockError {
-    /// No connection, or no answer in time: try another node.
+    /// The connection failed or the request timed out. The caller should try another datanode.
     #[error("datanode {node}: {message}")]
     Unreachable {
         /// Address of the datanode.
         node: String,
-        /// What happened.
+        /// The connection error or timeout, as text.
         message: String,
     },
-    /// The datanode refused the command.
+    /// The datanode rejected the command.
     #[error("datanode {node}: {}: {message}", code.as_str_name())]
     Refused {
         /// Address of the datanode, or the pipeline for a write.
         node: String,
-        /// The result code.
+        /// The result code in the datanode's response.
         code: Code,
-        /// Its message.
+        /// The error message in the datanode's response.
         message: String,
     },
     /// The datanode's answer contradicts the request or itself.
@@ -31,55 +31,58 @@ pub enum BlockError {
     Malformed {
         /// Address of the datanode.
         node: String,
-        /// What is wrong.
+        /// A description of the inconsistency in the response.
         message: String,
     },
-    /// Data that its checksums do not match: try another node, and tell an administrator.
+    /// The data failed checksum verification. The caller should try another replica and report the
+    /// corruption.
     #[error("datanode {node}, block {block}: {source}")]
     Corrupt {
         /// Address of the datanode.
         node: String,
-        /// The block.
+        /// The block with the corrupt replica.
         block: BlockId,
-        /// The mismatch.
+        /// The details of the checksum mismatch.
         source: ChecksumError,
     },
-    /// Every replica failed; the last failure is told.
+    /// The read failed on every replica.
     #[error("failed to read block {block} from any replica; last error: {last}")]
     NoReplica {
-        /// The block.
+        /// The block that could not be read.
         block: BlockId,
-        /// The last failure.
+        /// The error from the last replica that was tried.
         last: Box<BlockError>,
     },
-    /// The container takes no more data: ask for a block elsewhere.
+    /// The container no longer accepts writes. The caller should allocate a block in another
+    /// container.
     #[error("container {container} is not writable: {message}")]
     ContainerClosed {
-        /// The container.
+        /// The container that rejected the write.
         container: ContainerId,
-        /// What the pipeline said.
+        /// The error message from the pipeline.
         message: String,
     },
-    /// The pipeline does not work any more: ask for a block on another.
+    /// The pipeline failed. The caller should allocate a block on another pipeline.
     #[error("pipeline {pipeline}: {message}")]
     Pipeline {
-        /// The pipeline.
+        /// The id of the failed pipeline.
         pipeline: String,
-        /// What happened.
+        /// The cause of the pipeline failure.
         message: String,
     },
     /// A block location that cannot be used.
     #[error("block {block}: {message}")]
     Location {
-        /// The block.
+        /// The block whose location is unusable.
         block: BlockId,
-        /// What is missing.
+        /// Why the location is unusable, such as a missing pipeline.
         message: &'static str,
     },
 }
 
 impl BlockError {
-    /// Whether a new block token, and nothing else, would help.
+    /// Whether a datanode rejected the block token, so that only a retry with a new token can
+    /// succeed.
     pub fn is_token_refused(&self) -> bool {
         match self {
             Self::Refused { code, .. } => *code == Code::BlockTokenVerificationFailed,

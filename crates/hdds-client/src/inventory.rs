@@ -14,7 +14,8 @@ pub const PENDING_DELETION: i64 = 1;
 pub const DATA_FILE_SHORT: i64 = 2;
 /// Flag: a block file without a row in the block table. These come first in the first page and are not in key order.
 pub const UNLISTED: i64 = 4;
-/// Metadata key: milliseconds since the block's file last changed, by the datanode's clock. The block is at least so old.
+/// The metadata key for the milliseconds since the block's file last changed, by the datanode's
+/// clock. This is a lower bound on the block's age.
 pub const AGE_MS: &str = "ageMs";
 
 /// A command without a body for a container on the datanode `node` (its UUID).
@@ -35,7 +36,7 @@ pub fn command(
     }
 }
 
-/// ReadContainer, which also has the state of the replica.
+/// Builds a ReadContainer command, whose response includes the state of the replica.
 pub fn read_container(
     container: i64,
     node: &str,

@@ -6,7 +6,7 @@
 //!  block::striped ─► datanode ─► each replica of an erasure-coded block group
 //!  scm::…        ─► hadoop-rpc ─► SCM 9860, 9861, 9863         addresses: where they are
 //! ```
-//! * A writer gives back what no PutBlock has acknowledged, so that its owner can send it again to
+//! * A writer returns the data that no PutBlock has acknowledged, so that its owner can send it again to
 //!   another block; it never claims more than a majority has committed.
 //! * A reader verifies checksums and goes on with the next replica on any failure.
 //!

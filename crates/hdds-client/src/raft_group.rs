@@ -1,4 +1,5 @@
-//! A pipeline's Raft group as a writer needs it.
+//! The interface through which a block writer uses a pipeline's Raft group, and its Ratis
+//! implementation.
 
 use std::sync::Arc;
 
@@ -10,54 +11,55 @@ use thiserror::Error;
 
 use crate::{Datanodes, Pipeline, WatchLevel};
 
-/// The answer to a write that is in the log.
+/// The leader's response to a write that was committed to the Raft log.
 #[derive(Clone, Debug)]
 pub struct RaftGroupReply {
-    /// Index of the entry.
+    /// The Raft log index of the write.
     pub log_index: u64,
-    /// The state machine's message.
+    /// The encoded response of the datanode's state machine.
     pub message: Bytes,
     /// How far each peer (by UUID) has committed, as the leader knows.
     pub commits: Vec<(String, u64)>,
 }
 
-/// Why a ring did not do it.
+/// Why a write to a Raft group, or a watch on it, failed.
 #[derive(Clone, Debug, Error)]
 pub enum RaftGroupError {
-    /// The state machine refused before anything was logged.
+    /// The state machine rejected the write before it was appended to the Raft log.
     #[error("{class}: {message}")]
     StateMachine {
         /// Java class of the exception.
         class: String,
-        /// Its message.
+        /// The message of the exception.
         message: String,
     },
     /// A watch ended before every replica had the entry.
     #[error("not committed by all replicas yet")]
     NotReplicated {
-        /// How far each peer got.
+        /// The commit index of each peer, by UUID.
         commits: Vec<(String, u64)>,
     },
-    /// The group is gone, or nobody leads it for too long.
+    /// The Raft group no longer exists, or has had no leader for too long.
     #[error("{0}")]
     Unusable(String),
 }
 
 /// Writes to one Raft group, in order.
 pub trait RaftGroup: Send + Sync {
-    /// Queues a write; the order of calls is the order in the log. Dropping the future does not
-    /// take the write back.
+    /// Queues a write. Writes enter the Raft log in call order, and dropping the future does not
+    /// cancel the write.
     fn write(&self, message: Bytes) -> BoxFuture<'static, Result<RaftGroupReply, RaftGroupError>>;
 
-    /// Waits until the entry at `index` is committed on the replicas that `level` asks for, and
-    /// tells how far each peer got.
+    /// Waits until the entry at `index` is committed on the replicas that `level` requires. Returns
+    /// the commit index of each peer.
     fn watch(
         &self,
         index: u64,
         level: WatchLevel,
     ) -> BoxFuture<'static, Result<Vec<(String, u64)>, RaftGroupError>>;
 
-    /// The members (by UUID) for whose lack the group had no majority when writes failed last.
+    /// Returns the UUIDs of the unreachable members that cost the group its quorum at the last
+    /// write failure.
     fn absent(&self) -> Vec<String> {
         Vec::new()
     }
@@ -129,7 +131,7 @@ fn reply(done: ClientReply) -> RaftGroupReply {
     }
 }
 
-/// Commit indices by the peer's id; a peer without an id counts for nothing.
+/// Converts commit infos to pairs of peer id and commit index, skipping peers without an id.
 fn commits(infos: &[CommitInfoProto]) -> Vec<(String, u64)> {
     let known = infos.iter().filter_map(|info| {
         let id = &info.server.as_ref()?.id;

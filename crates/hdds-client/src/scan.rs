@@ -8,7 +8,8 @@ use crate::inventory;
 
 /// Metadata key of a request: a scan is queued, unless one is queued or running.
 pub const START: &str = "startScan";
-/// Metadata key: one of the six states below.
+/// The metadata key for the scan state: [`NONE`], [`QUEUED`], [`RUNNING`], [`HEALTHY`], [`CORRUPT`]
+/// or [`FAILED`].
 pub const STATE: &str = "scanState";
 /// No scan was requested since the datanode started.
 pub const NONE: &str = "NONE";
@@ -16,7 +17,7 @@ pub const NONE: &str = "NONE";
 pub const HEALTHY: &str = "HEALTHY";
 /// The scan has found corruption.
 pub const CORRUPT: &str = "CORRUPT";
-/// The scan did not get to the end.
+/// The scan failed before it had read the whole replica.
 pub const FAILED: &str = "FAILED";
 /// The scan waits for its turn, or for the replica to close.
 pub const QUEUED: &str = "QUEUED";

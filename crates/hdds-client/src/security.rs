@@ -1,12 +1,12 @@
-//! A daemon's place in a secure cluster: its login, its certificate, the keys of tokens.
+//! A daemon's credentials in a secure cluster: its login, certificate and token secret keys.
 //!
 //! ```text
-//!  SecuritySettings::read ─► logged_in ─► configuration with which all clients prove who we are
-//!                         └► door ─► what the RPC ports ask of others
+//!  SecuritySettings::read ─► logged_in ─► configuration with which the daemon's clients log in
+//!                         └► server_security ─► authentication on the RPC ports
 //!  ScmSecurityClient (9961) ─► certificate ─► Credentials: TLS of gRPC ports
 //!                           └► SecretKeySource ─► keys that tokens are signed with and checked against
 //! ```
-//! An open cluster has `None` everywhere here.
+//! Without security, the settings in this module are `None`.
 
 mod certificates;
 mod scm;

@@ -11,13 +11,14 @@ pub const CHUNK_BYTES_MAX: u64 = 32 << 20;
 /// Which replicas must have a block before its writer is done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatchLevel {
-    /// Every replica; a slow one is given up after a while.
+    /// Wait for every replica, but fall back to a majority if one is slow.
     All,
-    /// A majority.
+    /// Wait for a majority of the replicas.
     Majority,
 }
 
-/// How blocks are read and written; keys and defaults are the genuine client's.
+/// The settings for reading and writing blocks. Configuration keys and defaults are those of the
+/// Java client.
 #[derive(Clone, Debug)]
 pub struct BlockSettings {
     /// `ozone.client.stream.buffer.size`, 4 MB: bytes of a chunk.
@@ -26,38 +27,42 @@ pub struct BlockSettings {
     pub flush_bytes: u64,
     /// `ozone.client.stream.buffer.max.size`, 32 MB: bytes kept until they are acknowledged.
     pub unacknowledged_bytes_max: u64,
-    /// `ozone.client.checksum.type`, CRC32.
+    /// The checksum algorithm for written data (`ozone.client.checksum.type`, default CRC32).
     pub checksum: Algorithm,
-    /// `ozone.client.bytes.per.checksum`, 16 KB, at least 16 KB.
+    /// The data bytes that each checksum covers (`ozone.client.bytes.per.checksum`, default and
+    /// minimum 16 KB).
     pub bytes_per_checksum: u32,
-    /// `ozone.client.verify.checksum`, true.
+    /// Whether reads verify checksums (`ozone.client.verify.checksum`, default true).
     pub verify_checksum: bool,
     /// `ozone.client.stream.putblock.piggybacking`, true: the last chunk carries its PutBlock. Java's
     /// client wants `ozone.client.hbase.enhancements.allowed` for that, too.
     pub piggyback: bool,
-    /// `hdds.ratis.client.request.watch.type`, ALL_COMMITTED.
+    /// Which replicas must commit a block before its write completes
+    /// (`hdds.ratis.client.request.watch.type`, default ALL_COMMITTED).
     pub watch: WatchLevel,
-    /// A pipeline that acknowledges nothing for this long is left for another
-    /// (`hdds.ratis.raft.client.rpc.request.timeout`, 60 s): nothing is lost by that, since what is
-    /// not acknowledged is sent again.
+    /// How long a writer waits for an acknowledgement before it moves to another pipeline
+    /// (`hdds.ratis.raft.client.rpc.request.timeout`, default 60 s). No data is lost, because
+    /// unacknowledged data is resent.
     pub stall_timeout: Duration,
-    /// How long a writer that wants every replica ([`WatchLevel::All`]) waits for the slowest before
-    /// a majority will do. The genuine client waits for the server, which gives up after 30 s, for
-    /// every key while a datanode is down.
+    /// How long a writer with [`WatchLevel::All`] waits for the slowest replica before it accepts a
+    /// majority. The Java client instead waits for the server's 30 s timeout, for every key while a
+    /// datanode is down.
     pub watch_all_wait: Duration,
-    /// `ozone.client.read.timeout`, 30 s: one command on port 9859.
+    /// The timeout of one direct datanode command (`ozone.client.read.timeout`, default 30 s).
     pub read_timeout: Duration,
-    /// Time for a connection to a datanode.
+    /// The timeout for connecting to a datanode.
     pub connect_timeout: Duration,
     /// `hdds.ratis.raft.client.async.outstanding-requests.max`, 32: commands in flight per datanode.
     pub requests_per_node_max: usize,
-    /// Chunks that a reader asks for ahead of use.
+    /// How many chunks a reader requests in advance.
     pub read_ahead_chunks: usize,
-    /// `hdds.container.ipc.port`, 9859: for datanodes that do not tell their port.
+    /// The command port to use if a datanode's details have none (`hdds.container.ipc.port`,
+    /// default 9859).
     pub standalone_port: u16,
-    /// `hdds.container.ratis.ipc.port`, 9858: likewise.
+    /// The Ratis port to use if a datanode's details have none (`hdds.container.ratis.ipc.port`,
+    /// default 9858).
     pub ratis_port: u16,
-    /// Patience with a pipeline's Raft group (`hdds.ratis.raft.client.rpc.request.timeout` 60 s,
+    /// The timeouts of a pipeline's Raft client (`hdds.ratis.raft.client.rpc.request.timeout` 60 s,
     /// `hdds.ratis.raft.client.rpc.watch.request.timeout` 180 s,
     /// `hdds.ratis.client.request.write.timeout` 5 min).
     pub ratis: ratis::client::ClientSettings,
@@ -91,15 +96,16 @@ impl Default for BlockSettings {
 }
 
 impl BlockSettings {
-    /// A write that waits for so long for a disk is in danger: few more like it, and the client gives the pipeline up.
+    /// Returns the disk wait at which a write counts as slow: a quarter of the timeout after which
+    /// the client abandons the pipeline.
     pub fn slow_write(&self) -> Duration {
         self.stall_timeout / 4
     }
 
-    /// Reads the client's keys.
+    /// Reads the block settings from the configuration.
     ///
     /// # Errors
-    /// A value is malformed, or sizes do not go together.
+    /// A value is malformed, or the chunk size is out of range.
     pub fn load(conf: &Configuration) -> Result<Self, ConfigError> {
         let usual = Self::default();
         let chunk_key = "ozone.client.stream.buffer.size";
@@ -111,7 +117,7 @@ impl BlockSettings {
         let flush = conf.size("ozone.client.stream.buffer.flush.size", usual.flush_bytes)?;
         let window =
             conf.size("ozone.client.stream.buffer.max.size", usual.unacknowledged_bytes_max)?;
-        // A window below a chunk or below a flush would never let anything through.
+        // A window smaller than a chunk or than the flush size would block every write.
         let flush_bytes = flush.max(chunk_bytes);
         let per_checksum =
             conf.size("ozone.client.bytes.per.checksum", usual.bytes_per_checksum.into())?;

@@ -1,4 +1,4 @@
-//! One block of a key, whether it is replicated or erasure coded.
+//! A writer and a reader that handle both replicated blocks and erasure-coded block groups.
 
 use std::num::NonZeroU64;
 
@@ -12,23 +12,24 @@ use super::{
 };
 use crate::{BlockError, BlockSettings, Datanodes};
 
-/// A copy takes no smaller checksum pieces from its source (`OZONE_CLIENT_BYTES_PER_CHECKSUM_MIN_SIZE`).
+/// The minimum bytes per checksum that a rewritten block inherits from its source
+/// (`OZONE_CLIENT_BYTES_PER_CHECKSUM_MIN_SIZE`).
 const BYTES_PER_CHECKSUM_MIN: u32 = 8 << 10;
 
 /// Writes a block or a block group.
 #[non_exhaustive]
 pub enum Writer {
-    /// Through a Raft pipeline.
+    /// Writes a replicated block through the pipeline's Raft group.
     Replicated(Box<BlockWriter>),
-    /// Erasure coded.
+    /// Writes an erasure-coded block group directly to its datanodes.
     Striped(Box<StripeWriter>),
 }
 
 impl Writer {
-    /// The writer that `replication` calls for.
+    /// Creates the replicated or erasure-coded writer, depending on `replication`.
     ///
     /// # Errors
-    /// The location has no such pipeline.
+    /// The location has no pipeline of that replication type.
     pub fn new(
         datanodes: &Datanodes,
         location: &BlockLocation,
@@ -42,7 +43,7 @@ impl Writer {
         })
     }
 
-    /// See [`StripeWriter::expect`].
+    /// Passes the expected data size to an erasure-coded writer; see [`StripeWriter::expect`].
     #[must_use]
     pub fn expecting(mut self, bytes: u64) -> Self {
         if let Self::Striped(writer) = &mut self {
@@ -68,7 +69,7 @@ impl Writer {
         }
     }
 
-    /// Data bytes that still fit.
+    /// Returns how many more data bytes fit into the block.
     pub fn remaining(&self) -> u64 {
         match self {
             Self::Replicated(writer) => writer.remaining(),
@@ -117,7 +118,8 @@ impl Writer {
         }
     }
 
-    /// Gives the block up: what further blocks must avoid, what is acknowledged, and the data that are not.
+    /// Abandons a failed block. Returns what later allocations must exclude, the acknowledged part
+    /// of the block, and the unacknowledged data to resend.
     pub fn abandon(
         self,
         datanodes: &Datanodes,
@@ -130,7 +132,8 @@ impl Writer {
     }
 }
 
-/// What further blocks of a key must avoid after this one has failed.
+/// Returns the container, pipeline or datanodes to exclude from later allocations after a block
+/// write failed. Also drops the pipeline's cached Raft client.
 pub fn exclusions(datanodes: &Datanodes, block: &BlockWriter, error: &BlockError) -> Vec<Exclude> {
     let absent = block.absent_nodes().into_iter().map(Exclude::Node);
     datanodes.forget_raft_group(block.pipeline());
@@ -140,14 +143,15 @@ pub fn exclusions(datanodes: &Datanodes, block: &BlockWriter, error: &BlockError
 /// Reads a range of a block or a block group.
 #[non_exhaustive]
 pub enum Reader {
-    /// From any replica.
+    /// Reads a replicated block from any of its replicas.
     Replicated(BlockReader),
-    /// Erasure coded.
+    /// Reads an erasure-coded block group.
     Striped(StripeReader),
 }
 
 impl Reader {
-    /// The reader that `replication` calls for, of `length` bytes from `offset`.
+    /// Opens a replicated or erasure-coded reader, depending on `replication`, for `length` bytes
+    /// from `offset`.
     ///
     /// # Errors
     /// The block has no readable replica.
@@ -166,7 +170,7 @@ impl Reader {
         }
     }
 
-    /// Reads so many bytes at a time, and nothing ahead.
+    /// Limits each read to `piece_bytes` and disables read-ahead, to save memory.
     pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
         match self {
             Self::Replicated(reader) => reader.narrow(piece_bytes),
@@ -174,7 +178,7 @@ impl Reader {
         }
     }
 
-    /// The next piece; `None` at the end.
+    /// Returns the next piece of data, or `None` at the end of the range.
     ///
     /// # Errors
     /// Too few replicas are readable.
@@ -186,7 +190,8 @@ impl Reader {
     }
 }
 
-/// The same connections, for writing a copy of a block with data: with the block's checksum type and bytes per checksum.
+/// Returns a handle that shares the connections of `datanodes` and writes with the checksum type
+/// and bytes per checksum of the given non-empty block. Used to rewrite that block.
 ///
 /// # Errors
 /// Too few replicas are readable.
@@ -211,7 +216,7 @@ pub async fn checksumming_like(
     }))
 }
 
-/// The checksums of a block's data, in the order of the bytes.
+/// Returns the chunks of a block's data with their checksums, in data order.
 ///
 /// # Errors
 /// Too few replicas are readable.

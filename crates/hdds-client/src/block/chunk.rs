@@ -1,7 +1,8 @@
-//! The data of a chunk, gathered where they are sent from.
+//! A buffer that collects a chunk's data behind space for the command, so that it can be sent
+//! without another copy.
 //!
 //! ```text
-//!  │ …room… │ length, command │ data │     the command has the checksums of the data, so it is written last
+//!  │ unused │ length, command │ data │     the command has the checksums of the data, so it is written last
 //! ```
 
 use bulk_buffers::{Buffer, Buffers};
@@ -10,14 +11,15 @@ use hdds_proto::datanode::ContainerCommandRequestProto;
 
 use crate::command::ratis_message;
 
-/// Fewer bytes stay in ordinary memory: a slow writer holds little more than what it has sent.
+/// Chunks below this size in bytes use an ordinary allocation instead of a bulk buffer, so that a
+/// slow writer holds little more memory than it has data.
 pub(super) const BULK_BYTES_MIN: usize = 256 << 10;
-/// Bulk buffers are made in multiples of this.
+/// The allocation granularity of bulk buffers, in bytes.
 const BULK_STEP_BYTES: u64 = 1 << 20;
-/// Room for the command, in bytes.
+/// The bytes reserved for the encoded command in front of the chunk data.
 const HEADER_BYTES_MAX: usize = 32 << 10;
 
-/// The memory that `bytes` of data take.
+/// Returns the buffer capacity, in bytes, that is allocated for `bytes` of data.
 pub(super) fn capacity_for(bytes: u64) -> u64 {
     if bytes < BULK_BYTES_MIN as u64 { bytes } else { bytes.next_multiple_of(BULK_STEP_BYTES) }
 }
@@ -26,7 +28,7 @@ pub(super) fn capacity_for(bytes: u64) -> u64 {
 #[derive(Default)]
 pub struct Chunk {
     few: Vec<u8>,
-    /// In the place of `few`, with the length of the data.
+    /// The bulk buffer and the length of its data. Replaces `few` once the chunk is large.
     bulk: Option<(Buffer, usize)>,
 }
 
@@ -43,7 +45,7 @@ impl Chunk {
                     buffer[HEADER_BYTES_MAX..][..before].copy_from_slice(self);
                     Self { few: Vec::new(), bulk: Some((buffer, before)) }
                 }
-                // No memory of that kind; an ordinary allocation may still succeed.
+                // No bulk buffer is available; an ordinary allocation may still succeed.
                 Err(_) => Self { few: self.to_vec(), bulk: None },
             };
         }
@@ -56,7 +58,7 @@ impl Chunk {
         }
     }
 
-    /// The data alone.
+    /// Returns the chunk's data without the space reserved for the command.
     pub(super) fn into_bytes(self) -> Bytes {
         match self.bulk {
             Some((buffer, length)) => {
@@ -66,7 +68,8 @@ impl Chunk {
         }
     }
 
-    /// As [`ratis_message`] makes it.
+    /// Builds the Raft message of `command` and this data, in the format of [`ratis_message`]. The
+    /// data is not copied if the command fits in front of it.
     pub(super) fn into_message(mut self, command: &ContainerCommandRequestProto) -> Bytes {
         if self.bulk.is_some() {
             let head = ratis_message(command, &[]);

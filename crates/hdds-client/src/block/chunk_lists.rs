@@ -1,5 +1,5 @@
-//! The chunks of blocks that are read in ranges, with their checksums. Fetching them takes a request, and readers of
-//! columnar files read many ranges of one block.
+//! A cache of the chunk lists and checksums of blocks that are read in ranges. Fetching a list
+//! costs a request, and readers of columnar files read many ranges of one block.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -9,7 +9,8 @@ use hdds_types::BlockId;
 use parking_lot::Mutex;
 
 const BLOCKS_MAX: usize = 256;
-/// About 20 MB: the lists of 32 blocks of 256 MB.
+/// The most checksums in the cache: about 20 MB of memory, or the chunk lists of 32 blocks of 256
+/// MB.
 const CHECKSUMS_MAX: usize = 1 << 19;
 
 /// A block with its replica index.
@@ -17,12 +18,12 @@ pub(super) type ReplicaId = (BlockId, u32);
 
 struct Entry {
     block: ReplicaId,
-    /// By offset; there may be gaps.
+    /// The cached chunks, by offset in the block. There may be gaps.
     chunks: BTreeMap<u64, ChunkInfo>,
     checksums: usize,
 }
 
-/// A cache; the least recently used block is at the front.
+/// An LRU cache of chunk lists. The least recently used block is at the front.
 #[derive(Default)]
 pub(crate) struct ChunkLists(Mutex<VecDeque<Entry>>);
 
@@ -47,7 +48,8 @@ impl ChunkLists {
         Some(found)
     }
 
-    /// Adds chunks to those of a block. The last chunk of an open block grows, and is replaced.
+    /// Adds chunks to a block's cached list. A chunk at a known offset replaces the old one,
+    /// because the last chunk of an open block grows.
     pub fn insert(&self, block: ReplicaId, new: &[ChunkInfo]) {
         let mut entries = self.0.lock();
         let mut chunks = take(&mut entries, block).map(|entry| entry.chunks).unwrap_or_default();

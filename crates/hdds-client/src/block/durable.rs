@@ -1,4 +1,5 @@
-//! Making a replicated block durable whatever `hdds.container.chunk.write.sync` says, before it replaces data that are.
+//! Syncs a replicated block to disk regardless of `hdds.container.chunk.write.sync`, before the
+//! block replaces durable data.
 
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use crate::{BlockError, Datanodes};
 /// The pause before a follower that has not applied the block's PutBlock is asked again.
 const APPLY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Has the replicas of a written block sync it. `location` has its BCSID. As with a write, a majority must succeed, and the others are
-/// waited for briefly. A Java datanode syncs nothing on request, and a block group is synced already.
+/// Asks all replicas of a written block to sync it; `location` must carry the block's BCSID. As
+/// with a write, a majority must succeed, and the rest are awaited briefly. Java datanodes do not
+/// sync on request, and an erasure-coded block group is already synced.
 ///
 /// # Errors
 /// Too many replicas failed.

@@ -1,39 +1,41 @@
-//! What new blocks must avoid, after failures.
+//! The datanodes, containers and pipelines that block allocation must avoid after write failures.
 
 use hdds_proto::convert;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::{ContainerId, PipelineId};
 
-/// One thing to avoid.
+/// A datanode, container or pipeline on which no new block should be allocated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Exclude {
     /// A datanode, by its UUID.
     Node(String),
-    /// A container.
+    /// A container that no longer accepts writes.
     Container(ContainerId),
-    /// A pipeline.
+    /// A pipeline on which a write failed.
     Pipeline(PipelineId),
 }
 
-/// All that a key's writer has found to fail.
+/// The datanodes, containers and pipelines that failed while a key was written. The list is sent
+/// with each block allocation.
 #[derive(Clone, Debug, Default)]
 pub struct ExcludeList {
     items: Vec<Exclude>,
     /// Datanodes that have not failed, but lagged behind the rest of a block group.
     lagging: Vec<String>,
-    /// No block can be allocated without those.
+    /// Set once an allocation failed with the lagging datanodes excluded. Lag is tolerated from
+    /// then on.
     tolerates_lag: bool,
 }
 
 impl ExcludeList {
-    /// Remembers one more; repetitions cost nothing.
+    /// Adds an exclusion, ignoring duplicates.
     pub fn add(&mut self, item: Exclude) {
         if !self.items.contains(&item) {
             self.items.push(item);
         }
     }
 
-    /// Avoids a datanode that lagged, for as long as there are others.
+    /// Excludes a lagging datanode for as long as blocks can be allocated without it.
     pub fn add_lagging(&mut self, node: String) {
         self.lagging.push(node);
     }
@@ -45,13 +47,14 @@ impl ExcludeList {
         had_any
     }
 
-    /// Whether the datanode with this UUID is in it.
+    /// Whether the datanode with this UUID is excluded, for a failure or for lag.
     pub fn has_node(&self, uuid: &str) -> bool {
         self.lagging.iter().any(|node| node == uuid)
             || self.items.iter().any(|item| matches!(item, Exclude::Node(node) if node == uuid))
     }
 
-    /// Whether a new block may do without this datanode. SCM allocates an excluded one only if it has no other.
+    /// Whether a new block can be expected to avoid this datanode. SCM allocates an already
+    /// excluded datanode only if it has no alternative.
     pub(super) fn may_replace(&self, uuid: &str) -> bool {
         !self.tolerates_lag && !self.has_node(uuid)
     }
@@ -61,7 +64,7 @@ impl ExcludeList {
         self.items.is_empty()
     }
 
-    /// Whether this pipeline or container is in it.
+    /// Whether the given pipeline or the given container is excluded.
     pub fn covers(&self, pipeline: PipelineId, container: ContainerId) -> bool {
         self.items.iter().any(|item| match item {
             Exclude::Pipeline(id) => *id == pipeline,
@@ -70,7 +73,7 @@ impl ExcludeList {
         })
     }
 
-    /// The message for the Ozone Manager.
+    /// Converts the list to the protobuf message for a block allocation request.
     pub fn to_wire(&self) -> ExcludeListProto {
         let mut list = ExcludeListProto { datanodes: self.lagging.clone(), ..Default::default() };
         for item in &self.items {

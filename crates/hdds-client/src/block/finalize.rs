@@ -7,8 +7,8 @@ use super::{BlockLength, BlockLocation, Replicas, longest_replica};
 use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::{BlockError, Datanodes};
 
-/// Has the datanodes take nothing more for a block, and says how long it is. Where its pipeline is closed, or does
-/// not answer, that is the length of the longest replica.
+/// Makes the datanodes reject further writes to a block, and returns its final length in bytes. If
+/// the pipeline is closed or does not respond, the length is that of the longest replica.
 ///
 /// # Errors
 /// No datanode has the block, or neither the pipeline nor all replicas answer.

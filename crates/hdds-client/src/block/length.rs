@@ -12,14 +12,14 @@ use super::{BlockLocation, Node};
 use crate::datanode::command::BlockCommands;
 use crate::{BlockError, Datanodes};
 
-/// How long [`Replicas::Reachable`] waits for the others once a majority has answered.
+/// How long [`Replicas::Reachable`] waits for the remaining replicas once a majority has responded.
 const MINORITY_WAIT: Duration = Duration::from_secs(1);
 
 /// How much of a block is committed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub struct BlockLength {
-    /// Bytes.
+    /// The committed length, in bytes.
     pub bytes: u64,
     /// The BCSID at this length. A replica that lags rejects a read that names it.
     pub bcsid: u64,
@@ -32,7 +32,8 @@ impl BlockLength {
         Self { bytes: ends.max().unwrap_or(0), bcsid }
     }
 
-    /// Extends a block in a key's list to this length. It never becomes shorter.
+    /// Raises the `length` and BCSID of an entry in a key's block list to this committed length.
+    /// The entry never shrinks.
     pub fn extend(self, length: &mut u64, id: &mut hdds_proto::hdds::BlockId) {
         if self.bytes > *length {
             (*length, id.block_commit_sequence_id) = (self.bytes, Some(self.bcsid));
@@ -40,13 +41,13 @@ impl BlockLength {
     }
 }
 
-/// Which replicas must answer.
+/// Which replicas must respond to a query for a block's length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Replicas {
-    /// All that the location lists: for a length that becomes final.
+    /// Every replica of the location must respond. Used when the length becomes final.
     All,
-    /// At least one that has the block: for a reader.
+    /// One replica that has the block is enough. Used by readers.
     Reachable,
 }
 

@@ -1,4 +1,4 @@
-//! Where a block is, in the client's terms.
+//! The client's types for the location of a block: its pipeline and the pipeline's datanodes.
 
 use std::sync::Arc;
 
@@ -11,56 +11,56 @@ use super::token;
 /// A datanode of a pipeline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
-    /// Its id, as text.
+    /// The datanode's UUID, as text.
     pub uuid: String,
-    /// IP address.
+    /// The datanode's IP address.
     pub ip: String,
-    /// Host name.
+    /// The datanode's host name.
     pub host: String,
-    /// Port of commands (9859), if told.
+    /// The datanode's gRPC command port (default 9859), if the location includes it.
     pub standalone_port: Option<u16>,
-    /// Port of its Raft client service (9858), if told.
+    /// The datanode's Ratis client port (default 9858), if the location includes it.
     pub ratis_port: Option<u16>,
-    /// `DatanodeVersion`: 2 and more take a PutBlock inside a WriteChunk.
+    /// The `DatanodeVersion`. From version 2, a datanode accepts a PutBlock inside a WriteChunk.
     pub version: i32,
-    /// Neither leaving nor under maintenance.
+    /// Whether the datanode is IN_SERVICE, rather than in decommissioning or maintenance.
     pub in_service: bool,
 }
 
 /// The datanodes that hold a block.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pipeline {
-    /// Its id; for RATIS the Raft group.
+    /// The pipeline id, which for RATIS is also the Raft group id.
     pub id: PipelineId,
     /// RATIS, STAND_ALONE or EC.
     pub kind: hdds::ReplicationType,
-    /// Members, as listed.
+    /// The datanodes of the pipeline, in the order in which the server listed them.
     pub nodes: Vec<Node>,
     /// Indices into `nodes`, nearest first; empty if unknown.
     pub order: Vec<usize>,
     /// UUID of the leader, if known.
     pub leader: Option<String>,
-    /// EC: place of each member in the stripe, from 1.
+    /// For erasure coding, the replica index of each entry of `nodes`, starting at 1.
     pub replica_indexes: Vec<u32>,
 }
 
-/// A block of a key, and how to get to it.
+/// A block of a key, with the pipeline and token needed to access it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BlockLocation {
-    /// The block.
+    /// The block's container id, local id and BCSID.
     pub block: BlockId,
     /// Where the data begins in the block.
     pub offset: u64,
-    /// Bytes; for a block to be written the capacity.
+    /// The data length in bytes, or the capacity of a block that is yet to be written.
     pub length: u64,
-    /// Right to use it, encoded.
+    /// The encoded block token that authorizes access to the block.
     pub token: Option<String>,
-    /// Its datanodes; absent where they were not asked for.
+    /// The datanodes that hold the block; `None` if the response had no pipeline.
     pub pipeline: Option<Arc<Pipeline>>,
 }
 
 impl BlockLocation {
-    /// From the parts of a `KeyLocation`.
+    /// Builds a location from the fields of a protobuf `KeyLocation`.
     pub fn from_wire(
         block: &hdds::BlockId,
         offset: u64,
@@ -82,7 +82,7 @@ impl BlockLocation {
 }
 
 impl Pipeline {
-    /// From the wire; `None` without an id.
+    /// Converts a protobuf pipeline. Returns `None` if it has no id.
     pub fn from_wire(wire: &hdds::Pipeline) -> Option<Self> {
         let id = convert::pipeline_id(&wire.id)?;
         let nodes: Vec<Node> = wire.members.iter().filter_map(Node::from_wire).collect();
@@ -104,8 +104,9 @@ impl Pipeline {
         })
     }
 
-    /// Members in the order in which a reader should try them: nearest first if known, else the
-    /// leader first and the others from a random place on; those that are leaving come last.
+    /// Returns the datanodes in the order in which a reader should try them: nearest first if
+    /// known, otherwise the leader and then the others from a random start. Datanodes that are not
+    /// in service come last.
     pub fn read_order(&self) -> Vec<&Node> {
         let mut nodes: Vec<&Node> = if self.order.is_empty() {
             let mut nodes: Vec<&Node> = self.nodes.iter().collect();
@@ -124,7 +125,7 @@ impl Pipeline {
 }
 
 impl Node {
-    /// From the wire; `None` without an id.
+    /// Converts protobuf datanode details. Returns `None` if they have no id.
     pub fn from_wire(wire: &hdds::DatanodeDetailsProto) -> Option<Self> {
         let uuid = convert::datanode_id(wire)?.to_string();
         let port = |name: &str| {

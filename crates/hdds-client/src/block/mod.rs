@@ -1,4 +1,4 @@
-//! Blocks: where they are, writing and reading them.
+//! Block locations, and the writers and readers of blocks.
 
 pub mod any;
 mod chunk;

@@ -21,27 +21,28 @@ use super::BlockLocation;
 use super::source::{Opened, Source};
 use crate::{BlockError, Datanodes};
 
-/// Blocks of at most so many bytes are fetched whole, with one request.
+/// The largest block, in bytes, that is fetched whole with one GetSmallFile request.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// Ranges of at most so many bytes are asked for together with their checksums.
+/// The longest range, in bytes, whose data and checksums are fetched with one request.
 const SHORT_BYTES_MAX: u64 = 1 << 20;
-/// For a range of a block of more bytes, only its chunks are asked for, and cached.
+/// For a range read of a block above this size in bytes, only the overlapping part of the chunk
+/// list is fetched, and it is cached.
 const CACHED_BYTES_MIN: u64 = 1 << 20;
 
 /// Reads a range of one block, in order.
 pub struct BlockReader {
-    /// The range, where it came with the first answer.
+    /// Data of the range that arrived with the first response and was not returned yet.
     at_hand: Bytes,
     source: Arc<Source>,
     chunks: Vec<ChunkInfo>,
-    /// Next chunk to ask for.
+    /// The index in `chunks` of the next chunk to request.
     next: usize,
-    /// First byte that is wanted, and the one after the last.
+    /// The block offset of the next byte to request. `until` is the exclusive end of the range.
     from: u64,
     until: u64,
     /// Each chunk has a task, so that several are received and verified while the first is used.
     ahead: VecDeque<AbortOnDropHandle<Result<Bytes, BlockError>>>,
-    /// Where memory is short: the longest piece.
+    /// The maximum bytes per read, if the reader was limited to save memory.
     piece_bytes: Option<NonZeroU64>,
 }
 
@@ -83,15 +84,15 @@ impl BlockReader {
         })
     }
 
-    /// From now on reads so many bytes at a time, and nothing ahead.
+    /// Limits each further read to `piece_bytes` and disables read-ahead, to save memory.
     pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
         self.piece_bytes = Some(piece_bytes);
     }
 
-    /// The next piece of the range; `None` at its end.
+    /// Returns the next piece of data, or `None` at the end of the range.
     ///
     /// # Errors
-    /// No replica has the next chunk unharmed.
+    /// The next chunk is unreadable or corrupt on every replica.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
         if !self.at_hand.is_empty() {
             let length =

@@ -1,4 +1,5 @@
-//! The replicas that hold the same bytes of a block: requests go to one after the other until one succeeds.
+//! Failover between the replicas of a block: a request goes to one replica after another until it
+//! succeeds.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,14 +19,15 @@ use super::{BlockLocation, Node};
 use crate::datanode::command::BlockCommands;
 use crate::{BlockError, Datanodes};
 
-/// Said of a block that no datanode has reported.
+/// The error message for a block whose container no datanode has reported.
 pub(super) const NO_REPLICA: &str =
     "the container has no known replica; check for dead datanodes with `ozone admin status`";
 
-/// How long a reader waits for a datanode to take the report of a checksum error.
+/// How long a reader waits for a datanode to accept the report of a checksum error.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a replica answers first.
+/// The result of the first request of a block read: either the data itself, or the list of chunks
+/// to fetch.
 pub(super) enum Opened {
     /// The data that were asked for, verified.
     Whole(Bytes),
@@ -36,7 +38,7 @@ pub(super) enum Opened {
 pub(super) struct Source {
     pub datanodes: Datanodes,
     location: BlockLocation,
-    /// 0 unless the block is erasure coded.
+    /// The EC replica index to read; 0 for a replicated block.
     replica_index: u32,
     nodes: Vec<Node>,
     /// Index into `nodes` of the replica that answered last.
@@ -59,7 +61,8 @@ impl Source {
         Ok(Self::of_nodes(datanodes, location, 0, nodes))
     }
 
-    /// The datanodes with one replica index of a block group, as SCM has ordered them; `None` if there is none.
+    /// Creates a source from the datanodes that hold one replica index of a block group, in SCM's
+    /// order. Returns `None` if no datanode has that index.
     pub fn of_index(datanodes: &Datanodes, location: &BlockLocation, index: u32) -> Option<Self> {
         let pipeline = location.pipeline.as_ref()?;
         let members = pipeline.nodes.iter().zip(&pipeline.replica_indexes);
@@ -93,12 +96,12 @@ impl Source {
         Ok(self.ask_any(|node| self.block_data_from(node)).await?.chunks)
     }
 
-    /// The replicas to try, the one that answered last first.
+    /// Returns an iterator over the replicas that starts with the one that last succeeded.
     fn tries(&self) -> Tries<'_> {
         Tries { source: self, first: self.preferred.load(Ordering::Relaxed), step: 0, last: None }
     }
 
-    /// The answer of the first replica that has one.
+    /// Calls `ask` on one replica after another, and returns the first successful response.
     async fn ask_any<'a, T, F>(&'a self, ask: impl Fn(&'a Node) -> F) -> Result<T, BlockError>
     where
         F: Future<Output = Result<T, BlockError>>,
@@ -130,7 +133,8 @@ impl Source {
         (self.location.block, self.replica_index)
     }
 
-    /// At least the chunks that overlap a range.
+    /// Returns a chunk list that includes all chunks overlapping `range`, from the cache if
+    /// possible.
     pub async fn chunks_of(&self, range: Range<u64>) -> Result<Vec<ChunkInfo>, BlockError> {
         if let Some(chunks) = self.cached(&range) {
             return Ok(chunks);
@@ -149,7 +153,8 @@ impl Source {
         self.datanodes.chunk_lists().insert(self.cache_key(), chunks);
     }
 
-    /// A short range with one request, where the datanode can do that. Else its chunks, which are cached if `caches`.
+    /// Reads a short range with one request if the datanode supports that. Otherwise returns the
+    /// range's chunk list, which is cached if `caches` is set.
     pub async fn open_range(&self, range: Range<u64>, caches: bool) -> Result<Opened, BlockError> {
         if caches && let Some(chunks) = self.cached(&range) {
             return Ok(Opened::Chunks(chunks));
@@ -184,7 +189,9 @@ impl Source {
         Ok(Opened::Whole(data.slice((range.start - start) as usize..end as usize)))
     }
 
-    /// `None` where the replica refuses, or the block has several chunks: only the checksums of the last come along.
+    /// Reads the whole block with GetSmallFile. Returns `None` if the replica rejects the request,
+    /// or if the block has several chunks, because the response has only the last chunk's
+    /// checksums.
     async fn whole_from(&self, node: &Node) -> Result<Option<Bytes>, BlockError> {
         let answer = self.datanodes.exchange(node, self.commands(node).get_small_file()).await?;
         let Some(small) = answer.get_small_file else { return Ok(None) };
@@ -222,7 +229,8 @@ impl Source {
             .map(|found| found.block_data)
             .ok_or_else(|| malformed("the GetBlock response has no block".to_owned()))?;
         check_chunks(&block.chunks).map_err(malformed)?;
-        // The checksums of another index would match its cells.
+        // Checksums cannot detect a replica with the wrong index, because they would match that
+        // replica's own cells.
         let (stored, asked) = (block.block_id.replica_index(), self.replica_index.cast_signed());
         if stored > 0 && asked > 0 && stored != asked {
             return Err(malformed(format!("requested replica index {asked}, received {stored}")));
@@ -239,7 +247,7 @@ impl Source {
     ) -> Result<Bytes, BlockError> {
         let part = Part::of(chunk, from, until);
         let data = self.ask_any(|node| self.part_from(node, &part)).await;
-        // The checksums may be what is corrupt.
+        // Evict the cached chunk list, because its checksums may be the corrupt part.
         let data = data.inspect_err(|_| self.datanodes.chunk_lists().remove(self.cache_key()))?;
         Ok(cut(data, (from - part.offset) as usize, (until - from) as usize))
     }
@@ -273,7 +281,8 @@ impl Source {
         Err(BlockError::Corrupt { node, block, source })
     }
 
-    /// Has the datanode verify a chunk, once for this block. It is awaited because a command may exit right after its read.
+    /// Reports a checksum error so that the datanode verifies the chunk, once per datanode and
+    /// block. The report is awaited because a command-line client may exit right after its read.
     async fn report_corrupt(&self, node: &Node, offset: u64) {
         if self.reported.lock().insert(node.uuid.clone()) {
             let request = self.commands(node).report_corrupt(offset);
@@ -283,7 +292,7 @@ impl Source {
     }
 }
 
-/// Goes through the replicas of one block, once.
+/// One pass over the replicas of a block, which remembers the last error.
 struct Tries<'a> {
     source: &'a Source,
     first: usize,
@@ -302,7 +311,8 @@ impl<'a> Tries<'a> {
         self.source.nodes.get(index).map(|node| (index, node))
     }
 
-    /// Remembers a failure; a refused token ends the search, since it would be refused everywhere.
+    /// Records a replica's failure. A rejected block token ends the search, since every replica
+    /// would reject it.
     fn failed(&mut self, error: BlockError) -> Result<(), BlockError> {
         if error.is_token_refused() {
             return Err(error);
@@ -326,7 +336,7 @@ impl<'a> Tries<'a> {
     }
 }
 
-/// A part of a chunk, widened to whole checksum pieces.
+/// A byte range of a chunk, widened to checksum boundaries so that it can be verified.
 struct Part<'a> {
     chunk: &'a ChunkInfo,
     offset: u64,
@@ -356,7 +366,8 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// As a request names it: a datanode would only send the checksums back.
+    /// Returns the `ChunkInfo` for a ReadChunk request. Checksums are omitted because the datanode
+    /// would only echo them.
     fn without_checksums(&self) -> ChunkInfo {
         let ChunkInfo { chunk_name, metadata, checksum_data: sums, .. } = self.chunk;
         let checksum_data = ChecksumData { checksums: Vec::new(), ..*sums };
@@ -372,7 +383,7 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Refuses a list of chunks with holes or overflowing offsets.
+/// Rejects a chunk list with gaps, oversized chunks or overflowing offsets.
 fn check_chunks(chunks: &[ChunkInfo]) -> Result<(), String> {
     let mut at = chunks.first().map_or(0, |chunk| chunk.offset);
     for chunk in chunks {

@@ -1,8 +1,8 @@
 //! Writing one block through a pipeline's Raft group.
 //!
 //! ```text
-//!  data ─► chunk (checksums) ─► WriteChunk ──┐                    ┌─► acknowledged: forgotten
-//!                     every 16 MB: PutBlock ─┴─► ring, in order ──┴─► failed: given back
+//!  data ─► chunk (checksums) ─► WriteChunk ──┐                    ┌─► acknowledged: freed
+//!                     every 16 MB: PutBlock ─┴─► Raft, in order ──┴─► failed: returned
 //!                     at the end:  PutBlock(eof), watch
 //!  the last chunk ────────────────► carries the PutBlock where all datanodes can take it
 //! ```
@@ -44,14 +44,15 @@ pub struct BlockWriter {
     capacity: u64,
     chunks: Vec<ChunkInfo>,
     length: u64,
-    /// Length that the last PutBlock sent covers.
+    /// The block length, in bytes, that the last PutBlock sent covers.
     flushed: u64,
-    /// Length that is acknowledged.
+    /// The block length, in bytes, that an acknowledged PutBlock has committed.
     acknowledged: u64,
     bcsid: u64,
-    /// Chunks that are not acknowledged.
+    /// Chunks that were sent but not yet acknowledged, kept for resending after a failure.
     kept: VecDeque<Bytes>,
-    /// Those behind them that were not sent: there was no room, and the wait failed or was given up.
+    /// Chunks that follow `kept` but were never sent, because the wait for buffer capacity failed
+    /// or was cancelled.
     unsent: Vec<Chunk>,
     in_flight: VecDeque<InFlight>,
     last_reply: Option<RaftGroupReply>,
@@ -66,14 +67,14 @@ struct InFlight {
     commits: Option<u64>,
 }
 
-/// A block that is written.
+/// The result of writing a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The block with its BCSID.
     pub block: BlockId,
-    /// Bytes.
+    /// The length of the block, in bytes.
     pub length: u64,
-    /// UUIDs of members that did not get it in time.
+    /// The UUIDs of the datanodes that did not commit the block in time.
     pub failed_nodes: Vec<String>,
 }
 
@@ -114,7 +115,7 @@ impl BlockWriter {
         })
     }
 
-    /// Bytes that still fit.
+    /// Returns how many more bytes fit into the block.
     pub fn remaining(&self) -> u64 {
         self.capacity.saturating_sub(self.length)
     }
@@ -124,19 +125,19 @@ impl BlockWriter {
         self.length
     }
 
-    /// Writes one chunk, waiting only while too much is unacknowledged. `last` says that the block
-    /// ends here, which saves a round where the chunk may carry the PutBlock.
+    /// Writes one chunk, waiting only while too much data is unacknowledged. `last` marks the end
+    /// of the block, which saves a round trip if the chunk can carry the PutBlock.
     ///
     /// # Errors
-    /// The block failed; see [`Self::abandon`]. The chunk is among what it gives back.
+    /// The block failed. [`Self::abandon`] returns this chunk among the unacknowledged ones.
     pub async fn write(&mut self, data: Bytes, last: bool) -> Result<(), BlockError> {
         self.write_chunk(Chunk::from(&*data), last).await
     }
 
-    /// As [`Self::write`], without copying the data once more.
+    /// Writes one chunk like [`Self::write`], but without copying the data.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::write`].
     pub async fn write_chunk(&mut self, data: Chunk, last: bool) -> Result<(), BlockError> {
         let more = data.len() as u64;
         self.unsent.push(data);
@@ -194,7 +195,8 @@ impl BlockWriter {
         self.chunks.len()
     }
 
-    /// Gives up: what is acknowledged (if anything), and the chunks that are not.
+    /// Abandons the block. Returns its acknowledged part, if any, and the unacknowledged chunks to
+    /// resend to another block.
     pub fn abandon(self) -> (Option<Written>, Vec<Bytes>) {
         let written = (self.acknowledged > 0)
             .then(|| Written { length: self.acknowledged, ..self.written() });
@@ -210,7 +212,8 @@ impl BlockWriter {
         }
     }
 
-    /// UUIDs of the members that are not there, if the block has failed for that.
+    /// Returns the UUIDs of the unreachable datanodes, if the write failed because the pipeline
+    /// lost its quorum.
     pub fn absent_nodes(&self) -> Vec<String> {
         self.raft_group.absent()
     }
@@ -260,7 +263,8 @@ impl BlockWriter {
     /// Waits until `more` bytes may be written.
     async fn wait_for_capacity(&mut self, more: u64) -> Result<(), BlockError> {
         self.check()?;
-        // What is acknowledged by now frees its memory for the next chunks.
+        // Process the responses that have already arrived, to free the memory of acknowledged
+        // chunks.
         while self.take_answer().now_or_never().transpose()? == Some(true) {}
         while self.length + more - self.acknowledged > self.settings.unacknowledged_bytes_max {
             if !self.take_answer().await? {
@@ -274,7 +278,8 @@ impl BlockWriter {
         self.error.clone().map_or(Ok(()), Err)
     }
 
-    /// Takes the oldest answer; `false` when none is awaited.
+    /// Waits for the response to the oldest request and processes it. Returns `false` if no request
+    /// is in flight.
     async fn take_answer(&mut self) -> Result<bool, BlockError> {
         let Some(oldest) = self.in_flight.front_mut() else { return Ok(false) };
         let limit = self.settings.stall_timeout;
@@ -328,7 +333,8 @@ impl BlockWriter {
         Ok(())
     }
 
-    /// Waits until all replicas have the last PutBlock; a majority must do when one does not come.
+    /// Waits until the last PutBlock is committed at the configured watch level. Falls back to a
+    /// majority if a replica does not catch up in time.
     async fn watch(&mut self) -> Result<(), BlockError> {
         let Some(reply) = self.last_reply.take() else { return Ok(()) };
         let index = reply.log_index;
@@ -393,7 +399,8 @@ impl BlockWriter {
     }
 }
 
-/// The chunk of a block with this number, counted from 0, at this offset.
+/// Builds the `ChunkInfo` of a block's chunk from its number (starting at 0), offset, length and
+/// checksums.
 pub(super) fn chunk_info(
     block: BlockId,
     (number, offset): (u64, u64),
@@ -416,7 +423,8 @@ pub(super) fn is_closed(code: Code) -> bool {
     matches!(code, Code::ClosedContainerIo | Code::ContainerNotOpen | Code::ContainerUnhealthy)
 }
 
-/// The block that a request committed, as its answer tells.
+/// Extracts the committed block from the response to a PutBlock, or to a WriteChunk that carried
+/// one.
 fn committed(
     answer: ContainerCommandResponseProto,
     kind: Type,

@@ -1,4 +1,4 @@
-//! The commands of the datanode protocol, built.
+//! Builders for the requests of the datanode container protocol.
 
 use std::ops::Range;
 
@@ -15,17 +15,19 @@ use prost::Message;
 
 /// `ClientVersion` that every command names.
 const CLIENT_VERSION: u32 = 3;
-/// Metadata of an erasure-coded block: the data bytes of its whole group.
+/// The block metadata key under which an erasure-coded block stores the data length of its whole
+/// group.
 pub(crate) const GROUP_LENGTH: &str = "blockGroupLen";
-/// Metadata of the range of a GetBlock: Ozonide's datanodes sync the block's container before they respond.
+/// The metadata key, in the range of a GetBlock, that makes an Ozonide datanode sync the block's
+/// container before it responds.
 pub const SYNC: &str = "sync";
 
-/// What all commands about one block share.
+/// Builds the datanode commands for one block from the fields that they all share.
 #[derive(Clone, Debug)]
 pub struct BlockCommands {
-    /// The block.
+    /// The block that the commands address.
     pub block: BlockId,
-    /// EC: place in the stripe, from 1; 0 for full copies.
+    /// The EC replica index, starting at 1; 0 for a replicated block.
     pub replica_index: i32,
     /// UUID of the first member of the pipeline, or of the node for EC.
     pub node: String,
@@ -46,7 +48,7 @@ impl BlockCommands {
         }
     }
 
-    /// The block on the wire.
+    /// Returns the block id in its protobuf form.
     pub fn wire_id(&self) -> DatanodeBlockId {
         DatanodeBlockId {
             container_id: self.block.container.0.cast_signed(),
@@ -88,7 +90,7 @@ impl BlockCommands {
         }
     }
 
-    /// GetBlock with [`SYNC`].
+    /// Builds a GetBlock with [`SYNC`], which asks the datanode to sync the block to disk.
     pub(crate) fn sync_block(&self) -> ContainerCommandRequestProto {
         let metadata = vec![KeyValue { key: SYNC.to_owned(), value: None }];
         let range = ChunkInfo { len: 1, metadata, ..ChunkInfo::default() };
@@ -130,7 +132,8 @@ impl BlockCommands {
         }
     }
 
-    /// The list of chunks, with what Ozone writes beside it.
+    /// Builds the `BlockData` of a PutBlock: the chunk list, and the `TYPE=KEY` metadata that Java
+    /// Ozone writes.
     pub fn block_data(&self, chunks: Vec<ChunkInfo>) -> BlockData {
         let kind = KeyValue { key: "TYPE".to_owned(), value: Some("KEY".to_owned()) };
         BlockData {
@@ -183,7 +186,7 @@ impl BlockCommands {
         ContainerCommandRequestProto { echo: Some(Box::new(echo)), ..self.envelope(Type::Echo) }
     }
 
-    /// FinalizeBlock: nothing more is written to it.
+    /// Builds a FinalizeBlock, after which the datanode rejects writes to the block.
     pub fn finalize_block(&self) -> ContainerCommandRequestProto {
         ContainerCommandRequestProto {
             finalize_block: Some(Box::new(FinalizeBlockRequestProto { block_id: self.wire_id() })),
@@ -191,8 +194,8 @@ impl BlockCommands {
         }
     }
 
-    /// WriteChunk without its data, which travels behind it ([`ratis_message`]); with a list of
-    /// chunks it commits the block as well.
+    /// Builds a WriteChunk header, to which [`ratis_message`] appends the data. With `commit`, the
+    /// command also commits the block.
     pub fn write_chunk(
         &self,
         chunk: ChunkInfo,

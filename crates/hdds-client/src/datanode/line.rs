@@ -14,13 +14,15 @@ use ratis::frames::BulkPath;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-/// The one method.
+/// The gRPC method that carries all datanode commands.
 const SEND_PATH: &str = "/hadoop.hdds.datanode.XceiverClientProtocolService/send";
-/// Largest message either side takes: a chunk of 32 MB and what surrounds it.
+/// The largest gRPC message in either direction, in bytes: a 32 MB chunk plus 1 MB of overhead.
 const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
+/// The protobuf field numbers that lead to the chunk data:
 /// `ContainerCommandResponseProto.readChunk.dataBuffers.buffers`.
 const BULK_PATH: BulkPath = &[16, 4, 1];
-/// A call waits no longer for its next read: a Java datanode that stops waits for all calls.
+/// How long an idle gRPC call is kept for the next read. It is short because a Java datanode waits
+/// for all open calls when it stops.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) type CommandCall = ratis::call::StreamingCall<Request, Response>;
@@ -29,7 +31,7 @@ pub(super) type CommandCall = ratis::call::StreamingCall<Request, Response>;
 pub(super) struct Line {
     channel: Channel,
     pub slots: Semaphore,
-    /// Calls without a request under way; `None` while no task is about to end them.
+    /// Idle gRPC calls that reads can reuse; `None` while no task is scheduled to close them.
     idle: Mutex<Option<Vec<CommandCall>>>,
 }
 

@@ -1,4 +1,4 @@
-//! Commands to single datanodes, on port 9859.
+//! Connections to datanodes, and commands sent directly to one datanode on port 9859.
 
 pub mod command;
 mod line;
@@ -23,9 +23,10 @@ use crate::block::ChunkLists;
 use crate::raft_group::RaftGroup;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
 
-/// Window of one stream: a whole default chunk without waiting for the reader.
+/// The HTTP/2 flow-control window of a stream, in bytes. A chunk of the default size fits without
+/// waiting for the reader.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// Window of a connection.
+/// The HTTP/2 flow-control window of a connection, in bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 
 /// The datanodes of a cluster: connections are made on first use and kept. Clones share them.
@@ -36,25 +37,26 @@ pub struct Datanodes {
 }
 
 struct Inner {
-    /// By UUID and address.
+    /// The open connections, by datanode UUID and address.
     channels: Mutex<HashMap<(String, String), Arc<Line>>>,
     raft_groups: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn RaftGroup>>>,
-    /// Rings that are no connections of ours, and are never forgotten.
+    /// Raft groups set by `install_raft_group`. They take precedence over network clients and are
+    /// never evicted.
     installed: Mutex<HashMap<hdds_types::PipelineId, Arc<dyn RaftGroup>>>,
     ratis: ratis::Channels,
     dialer: Dialer,
     chunk_lists: ChunkLists,
-    /// Takes the place of all connections.
+    /// If set, commands use this transport instead of gRPC connections.
     transport: OnceLock<Arc<dyn Transport>>,
 }
 
 impl Datanodes {
-    /// No connection is made yet.
+    /// Creates an empty connection pool. Connections are opened on first use.
     pub fn new(settings: BlockSettings) -> Self {
         Self::dialled_by(settings, Dialer::default())
     }
 
-    /// As [`Self::new`], with connections that are made so: with TLS in a secure cluster.
+    /// Creates a pool that opens its connections with `dialer`, which adds TLS in a secure cluster.
     pub fn dialled_by(settings: BlockSettings, dialer: Dialer) -> Self {
         Self {
             settings: Arc::new(settings),
@@ -70,8 +72,8 @@ impl Datanodes {
         }
     }
 
-    /// The same connections, for data that are read to be stored again: their checksums are verified whatever the settings say,
-    /// because new checksums would hide a corruption for good.
+    /// Returns a handle with shared connections that always verifies checksums. Use it to read data
+    /// that will be stored again, because new checksums would hide a corruption permanently.
     #[must_use]
     pub fn verifying(&self) -> Self {
         self.with_settings(BlockSettings { verify_checksum: true, ..self.settings().clone() })
@@ -92,7 +94,7 @@ impl Datanodes {
         datanodes
     }
 
-    /// Settings in force.
+    /// Returns the block read and write settings of this handle.
     pub fn settings(&self) -> &BlockSettings {
         &self.settings
     }
@@ -123,7 +125,7 @@ impl Datanodes {
         self.exchange_boxed(node, request).await
     }
 
-    /// Compiled here once, and not again in every crate that awaits an exchange.
+    /// Boxes the future so that it is compiled once here, not in every crate that awaits it.
     fn exchange_boxed<'a>(
         &'a self,
         node: &'a Node,
@@ -153,7 +155,7 @@ impl Datanodes {
         }
     }
 
-    /// Sends one command and wants SUCCESS.
+    /// Sends one command, and treats any result code other than SUCCESS as an error.
     ///
     /// # Errors
     /// [`BlockError::Unreachable`] or [`BlockError::Refused`].
@@ -177,12 +179,13 @@ impl Datanodes {
         Arc::clone(raft_group)
     }
 
-    /// Forgets the Raft group of a pipeline, after a failure.
+    /// Drops the cached Raft client of a pipeline after a failure, so that the next write
+    /// reconnects.
     pub fn forget_raft_group(&self, pipeline: &Pipeline) {
         self.inner.raft_groups.lock().remove(&pipeline.id);
     }
 
-    /// Puts another implementation in the place of a pipeline's Raft group, for good.
+    /// Permanently replaces the Raft client of a pipeline with another implementation.
     pub fn install_raft_group(
         &self,
         pipeline: hdds_types::PipelineId,
@@ -232,7 +235,8 @@ fn join(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// A gRPC status with its deepest cause, which is what a person needs ("connection refused").
+/// Formats a gRPC status as its root cause, such as "connection refused", which is the part that
+/// helps an operator.
 fn status_text(status: &tonic::Status) -> String {
     let mut text = format!("{}: {}", status.code(), status.message());
     let mut cause = std::error::Error::source(status);

@@ -52,7 +52,7 @@ impl Datanodes {
 }
 
 impl CommandStream {
-    /// Queues a command. If the stream has failed, [`Self::response`] says so.
+    /// Queues a command. A failure of the stream is reported by [`Self::response`].
     pub fn send(&self, request: Request) {
         let _ = self.requests.send(request);
     }
@@ -77,7 +77,8 @@ impl CommandStream {
     }
 }
 
-/// A call lasts only while commands are outstanding, so that an idle writer does not notice a restart of the datanode.
+/// Forwards queued commands over gRPC. The call stays open only while commands are outstanding, so
+/// that a datanode restart does not affect an idle writer.
 async fn forward(
     line: Arc<Line>,
     mut queue: UnboundedReceiver<Request>,

@@ -1,4 +1,4 @@
-//! Another way to the datanodes than gRPC, for simulations and tests.
+//! A replacement for gRPC to datanodes, for simulations and tests.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::Node;
 
 /// Carries commands to the port 9859 of datanodes.
 pub trait Transport: Send + Sync {
-    /// The response to a command, or why none came.
+    /// Sends a command to a datanode, and returns its response or a description of the transport
+    /// failure.
     fn exchange(&self, to: &Node, request: Request)
     -> BoxFuture<'static, Result<Response, String>>;
 }

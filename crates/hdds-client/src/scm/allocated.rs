@@ -1,5 +1,5 @@
-//! The reply to `AllocateScmBlock`. It names the same few pipelines for hundreds of blocks, and a
-//! pipeline is most of a block: each is decoded once.
+//! Decodes the response to `AllocateScmBlock`. Hundreds of blocks share a few pipelines, which make
+//! up most of the bytes, so each distinct pipeline is decoded only once.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use prost::Message;
 use super::ScmError;
 use super::block::{check, missing};
 
-/// `SCMBlockLocationResponse`, as far as it matters here.
+/// The fields of `SCMBlockLocationResponse` that a block allocation needs.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Reply {
     #[prost(string, optional, tag = "4")]
@@ -29,7 +29,7 @@ struct Allocated {
     blocks: Vec<Block>,
 }
 
-/// `AllocateBlockResponse` with its pipeline as it came.
+/// An `AllocateBlockResponse` whose pipeline is still encoded.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Block {
     #[prost(message, optional, tag = "1")]
@@ -41,10 +41,10 @@ struct Block {
 /// A new block, which shares its pipeline with others.
 pub type SharingBlock<P> = (Option<ContainerBlockId>, Option<Arc<P>>);
 
-/// The blocks of a reply.
+/// Decodes the allocated blocks from SCM's response.
 ///
 /// # Errors
-/// SCM refused, or the reply is malformed.
+/// SCM rejected the request, or the response is malformed.
 pub(super) fn blocks(reply: Bytes) -> Result<Vec<AllocateBlockResponse>, ScmError> {
     let blocks = sharing(reply, |pipeline| pipeline)?.into_iter();
     let own = |(container_block_id, pipeline): SharingBlock<Pipeline>| AllocateBlockResponse {
@@ -54,7 +54,8 @@ pub(super) fn blocks(reply: Bytes) -> Result<Vec<AllocateBlockResponse>, ScmErro
     Ok(blocks.map(own).collect())
 }
 
-/// The same with what `convert` makes of each pipeline.
+/// Decodes the allocated blocks, calling `convert` once per distinct pipeline and sharing the
+/// result among its blocks.
 pub(super) fn sharing<P>(
     reply: Bytes,
     convert: fn(Pipeline) -> P,

@@ -1,4 +1,5 @@
-//! `ScmBlockLocationProtocol`, port 9863: what OM asks SCM.
+//! The client of `ScmBlockLocationProtocol` (port 9863), with which the OM allocates and deletes
+//! blocks.
 
 use std::time::Duration;
 
@@ -23,13 +24,13 @@ use crate::addresses::{self, AddressError, HostPort, ScmPort};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.hdds.scm.protocol.ScmBlockLocationProtocol";
-/// Its only method.
+/// The protocol's only RPC method.
 pub const METHOD: &str = "send";
 
 /// How long [`ScmBlockClient::probe`] waits.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks the leading SCM for blocks and deletes them. Clones share connections.
+/// A client that allocates and deletes blocks on the SCM leader. Clones share connections.
 #[derive(Clone)]
 pub struct ScmBlockClient {
     channel: Channel,
@@ -41,10 +42,11 @@ impl ScmBlockClient {
         Self { channel: Channel::new(PROTOCOL, METHOD, nodes, settings, user) }
     }
 
-    /// A client of these SCMs under this configuration, which says how to prove who we are, with patience of its own.
+    /// Creates a client of `nodes` with explicit retry and timeout `settings`. Authentication and
+    /// IPC settings come from `conf`.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A configuration value is malformed.
     pub fn of_nodes(
         nodes: Vec<HostPort>,
         settings: ScmClientSettings,
@@ -57,7 +59,7 @@ impl ScmBlockClient {
     /// A client of the SCMs that the configuration names.
     ///
     /// # Errors
-    /// Addresses are missing or a value is not understood.
+    /// Addresses are missing or a configuration value is malformed.
     pub fn from_conf(conf: &Configuration, user: &str) -> Result<Self, AddressError> {
         let nodes = addresses::scm_nodes(conf)?;
         let nodes: Result<_, _> =
@@ -89,10 +91,11 @@ impl ScmBlockClient {
         outcomes.into_iter().map(|(scm, outcome)| (scm, status(outcome))).collect()
     }
 
-    /// As [`Self::get_scm_info`], for a daemon that is about to join the cluster for good.
+    /// Returns the cluster id and SCM id after checking that no other SCM leads a different
+    /// cluster. A daemon calls this before it permanently joins a cluster.
     ///
     /// # Errors
-    /// As there; or the SCMs belong to several clusters.
+    /// See [`Self::get_scm_info`]; also fails if the SCMs belong to several clusters.
     pub async fn get_agreed_scm_info(&self) -> Result<GetScmInfoResponseProto, ScmError> {
         let info = self.get_scm_info().await?;
         for (scm, status) in self.probe().await {
@@ -108,7 +111,7 @@ impl ScmBlockClient {
         Ok(info)
     }
 
-    /// Up to `num_blocks` new blocks; fewer, even none, may come back.
+    /// Allocates up to `num_blocks` blocks. SCM may return fewer, or none.
     ///
     /// # Errors
     /// See [`ScmError`]; in safe mode [`ScmError::is_safe_mode`].
@@ -119,10 +122,11 @@ impl ScmBlockClient {
         allocated::blocks(self.allocate(request).await?)
     }
 
-    /// As [`Self::allocate_blocks`]; blocks of one pipeline share what `convert` makes of it.
+    /// Allocates blocks like [`Self::allocate_blocks`], but converts each distinct pipeline once
+    /// and shares it among its blocks.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::allocate_blocks`].
     pub async fn allocate_sharing<P>(
         &self,
         request: AllocateScmBlockRequestProto,
@@ -151,7 +155,7 @@ impl ScmBlockClient {
     /// As [`Self::delete_key_blocks`], with encoded fields that are appended to the envelope.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::delete_key_blocks`].
     pub async fn delete_key_blocks_with(
         &self,
         keys: Vec<KeyBlocks>,
@@ -166,7 +170,7 @@ impl ScmBlockClient {
         Ok(response.ok_or_else(|| missing("deleteScmKeyBlocksResponse"))?.results)
     }
 
-    /// Cluster id and SCM id.
+    /// Returns the cluster id and the SCM id.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -175,7 +179,8 @@ impl ScmBlockClient {
         Ok(*response.ok_or_else(|| missing("getScmInfoResponse"))?)
     }
 
-    /// These datanodes (UUIDs), nearest to `client` (host or address) first.
+    /// Sorts datanodes, given by UUID, by their network distance from `client` (a host name or
+    /// address), nearest first.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -193,7 +198,7 @@ impl ScmBlockClient {
         Ok(response.ok_or_else(|| missing("sortDatanodesResponse"))?.node)
     }
 
-    /// Asks the leader to take another SCM into its Raft ring.
+    /// Asks the leader to add another SCM to the Raft group.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -218,7 +223,7 @@ impl ScmBlockClient {
         Ok(response.ok_or_else(|| missing("getClusterTreeResponse"))?.cluster_tree)
     }
 
-    /// Sends a whole envelope.
+    /// Sends a complete protocol request to the SCM leader and returns the response.
     ///
     /// # Errors
     /// See [`ScmError`]; a status other than OK is [`ScmError::Refused`].
@@ -256,7 +261,7 @@ fn envelope(kind: Type) -> ScmBlockLocationRequest {
     }
 }
 
-/// Whether SCM did what it was asked for. A code that this version does not know is a refusal, too.
+/// Turns a status other than OK, including an unknown one, into [`ScmError::Refused`].
 pub(super) fn check(status: i32, message: Option<&str>) -> Result<(), ScmError> {
     match Status::try_from(status).unwrap_or(Status::InternalError) {
         Status::Ok => Ok(()),

@@ -1,4 +1,4 @@
-//! A call to whichever SCM leads.
+//! Sends RPC calls to the SCM leader, with retries and failover.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,19 +15,21 @@ use super::cluster::{self, Mismatches};
 use super::{Advice, Observer, ScmClientSettings, ScmError};
 use crate::addresses::HostPort;
 
-/// The first pause between two rounds; it doubles up to [`PAUSE_SOON`].
+/// The first pause after all SCMs were tried. It doubles up to [`PAUSE_SOON`].
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// While an SCM that is starting, or being elected, may be there soon.
+/// The longest retry pause during the first [`SOON`] of a call, when a starting SCM or an election
+/// may finish at any moment.
 const PAUSE_SOON: Duration = Duration::from_millis(200);
-/// How long that is; after it, the pauses are those of the configuration.
+/// How long a call retries with short pauses before it uses the configured retry interval.
 const SOON: Duration = Duration::from_secs(5);
-/// Shorter waits are not worth a word.
+/// A call that has waited less than this is not logged or reported to the observer.
 const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
 
-/// How long a request to all SCMs waits for each of them, once one has served it.
+/// The timeout for each SCM in a broadcast request, after one SCM has served the request.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// All SCMs of a service at one port, and which of them answered last. Clones share it.
+/// The RPC client for one protocol on all SCMs of a service. It remembers which SCM responded last,
+/// and clones share that state.
 #[derive(Clone)]
 pub(crate) struct Channel {
     shared: Arc<Shared>,
@@ -41,7 +43,7 @@ struct Shared {
     /// Index of the SCM to try first.
     current: AtomicUsize,
     settings: ScmClientSettings,
-    /// Whether somebody was told that no SCM serves.
+    /// Whether the current SCM outage has been reported, so that it is reported only once.
     away: AtomicBool,
     observer: RwLock<Option<Observer>>,
     mismatches: Mismatches,
@@ -58,7 +60,7 @@ impl Channel {
         Self::with_ipc(protocol, method, nodes, settings, ClientSettings::default(), user)
     }
 
-    /// The same with the `ipc.*` keys of a configuration.
+    /// Creates a channel whose retry and `ipc.*` settings are read from `conf`.
     pub fn configured(
         protocol: &'static str,
         method: &'static str,
@@ -69,7 +71,8 @@ impl Channel {
         Self::chosen(protocol, method, nodes, ScmClientSettings::read(conf)?, conf, user)
     }
 
-    /// The same with other patience.
+    /// Creates a channel with explicit retry and timeout `settings`, and the `ipc.*` settings of
+    /// `conf`.
     pub fn chosen(
         protocol: &'static str,
         method: &'static str,
@@ -104,7 +107,7 @@ impl Channel {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Tells `observer`, instead of the log, when calls begin to wait for an SCM.
+    /// Reports SCM outages to `observer` instead of the log.
     pub fn observe(&self, observer: Observer) {
         *self.shared.observer.write() = Some(observer);
     }
@@ -140,8 +143,8 @@ impl Channel {
         futures_util::future::join_all(calls).await
     }
 
-    /// Sends the request to the SCM that is believed to lead, and elsewhere as errors advise. The
-    /// call keeps its id over all tries.
+    /// Sends the request to the presumed leader, and retries or fails over depending on the error.
+    /// All attempts use the same call id.
     pub fn call(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, ScmError>> {
         self.call_method(self.shared.method, request)
     }
@@ -232,7 +235,7 @@ impl Channel {
 }
 
 impl Shared {
-    /// Says once that calls wait, and why.
+    /// Reports, once per outage, that SCM is unavailable and why.
     fn is_away(&self, at: usize, error: &CallError) {
         if self.away.swap(true, Ordering::Relaxed) {
             return;
@@ -268,7 +271,8 @@ impl Shared {
         let address = match node.resolve().await {
             Ok(address) => address,
             Err(error) => {
-                // Shown like a remote failure, for there is no socket address to show.
+                // A DNS failure is reported as a remote error, because a connection error needs a
+                // socket address.
                 return Err(CallError::Remote {
                     class: "java.net.UnknownHostException".to_owned(),
                     message: format!("{node}: {error}"),
@@ -279,7 +283,8 @@ impl Shared {
         self.rpc.call(address, self.protocol, method, id, request).await
     }
 
-    /// Moves on from `at`, unless another call has done so already.
+    /// Fails over from the SCM at index `at` to the suggested leader or the next SCM, unless a
+    /// concurrent call has already done so.
     fn fail_over(&self, at: usize, advice: &Advice) {
         let suggested = match advice {
             Advice::FailOver { suggested: Some(leader) } => {

@@ -12,7 +12,8 @@ use crate::addresses::HostPort;
 
 /// The class of the error with which [`check`] fails a call. It is never on the wire.
 const MISMATCH: &str = "ClusterIdMismatchException";
-/// An SCM that has not been called for this long may have been replaced.
+/// How long a recorded cluster id mismatch stays valid. After this time, the SCM may have been
+/// replaced.
 const MISMATCH_TTL: Duration = Duration::from_secs(60);
 
 /// The class of the error with which an SCM responds while it waits to be initialized.
@@ -22,15 +23,15 @@ pub const NOT_INITIALIZED: &str = "org.apache.hadoop.hdds.scm.ha.NotInitializedE
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum ScmStatus {
-    /// It leads the cluster with this id.
+    /// The SCM is the leader of the cluster with this id.
     Leader(String),
-    /// It knows of a leader.
+    /// The SCM is a follower and knows the leader.
     Follower,
-    /// It runs, and knows of no leader or rejects the caller.
+    /// The SCM is running, but knows no leader or rejects the caller.
     WithoutLeader,
-    /// Its metadata directory is empty.
+    /// The SCM is waiting to be initialized: its metadata directory is empty.
     NotInitialized,
-    /// It does not respond.
+    /// The SCM does not respond.
     Unreachable,
 }
 
@@ -46,7 +47,8 @@ impl ScmStatus {
     }
 }
 
-/// The check of each connection. `cluster_of` reads the cluster id from the response to `request`.
+/// Builds the per-connection check that an SCM belongs to the `expected` cluster. `cluster_of`
+/// extracts the cluster id from the response to `request`.
 pub(super) fn check(
     (protocol, method): (&'static str, &'static str),
     request: Vec<u8>,
@@ -77,7 +79,8 @@ pub fn mismatch(scm: &HostPort, found: &str, expected: &str) -> String {
     )
 }
 
-/// The SCMs of a client that failed the check when they were last called, by their index.
+/// The SCMs whose last call failed with a cluster id mismatch, by their index in the client's node
+/// list.
 #[derive(Default)]
 pub(super) struct Mismatches(Mutex<BTreeMap<usize, (Instant, String)>>);
 
@@ -96,7 +99,7 @@ impl Mismatches {
         }
     }
 
-    /// The recent ones, with their messages.
+    /// Returns the error messages of the unexpired mismatches, by SCM index.
     pub fn recent(&self) -> BTreeMap<usize, String> {
         let mut known = self.0.lock();
         known.retain(|_, (seen, _)| seen.elapsed() < MISMATCH_TTL);

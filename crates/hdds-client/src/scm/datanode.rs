@@ -15,13 +15,13 @@ use crate::addresses::HostPort;
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.ozone.protocol.StorageContainerDatanodeProtocol";
-/// The same messages towards Recon.
+/// The protocol name under which a datanode sends its SCM reports to Recon.
 pub const RECON_PROTOCOL: &str = "org.apache.hadoop.ozone.protocol.ReconDatanodeProtocol";
-/// Its only method.
+/// The protocol's only RPC method.
 pub const METHOD: &str = "submitRequest";
 
-/// One datanode's line to one SCM. It tries each call once: the datanode's heartbeat loop decides
-/// what to repeat. Clones share the connection.
+/// A datanode's client for one SCM. Each call is attempted once, and the heartbeat loop decides
+/// what to retry. Clones share the connection.
 #[derive(Clone)]
 pub struct ScmDatanodeClient {
     rpc: RpcClient,
@@ -56,7 +56,8 @@ impl ScmDatanodeClient {
         Self { rpc: RpcClient::new(rpc, user), protocol, address }
     }
 
-    /// The same, proving who it is as others of this login do; as it was without one.
+    /// Returns a client that authenticates with `login`, or the unchanged client if `login` is
+    /// `None`.
     #[must_use]
     pub fn logged_in(self, login: Option<&ClientSecurity>) -> Self {
         match login {
@@ -77,7 +78,7 @@ impl ScmDatanodeClient {
         self.rpc.check_servers(super::cluster::check(target, request, cluster_of, cluster_id));
     }
 
-    /// Whom this client talks to.
+    /// Returns the address of the SCM or Recon that this client calls.
     pub fn address(&self) -> &HostPort {
         &self.address
     }
@@ -93,7 +94,8 @@ impl ScmDatanodeClient {
         Ok(*response.ok_or_else(|| missing("getVersionResponse"))?)
     }
 
-    /// Introduces the datanode with its reports. Look at the answer's `error_code`.
+    /// Registers the datanode and sends its initial reports. The caller must check `error_code` in
+    /// the response.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -107,7 +109,7 @@ impl ScmDatanodeClient {
         Ok(*response.ok_or_else(|| missing("registerResponse"))?)
     }
 
-    /// Reports, and fetches SCM's commands.
+    /// Sends a heartbeat with reports. The response carries SCM's commands.
     ///
     /// # Errors
     /// See [`ScmError`].

@@ -1,4 +1,4 @@
-//! What SCM says instead of an answer, and what to do about it.
+//! Errors of SCM requests, and the retry policy for each.
 
 use hadoop_rpc::client::CallError;
 use hdds_proto::block::Status;
@@ -7,37 +7,37 @@ use thiserror::Error;
 /// Why a request to SCM failed.
 #[derive(Clone, Debug, Error)]
 pub enum ScmError {
-    /// SCM refused the request; the status is that of the block protocol (`SCMException`).
+    /// SCM rejected the request with a status of the block protocol (`SCMException`).
     #[error("{}: {message}", status.as_str_name())]
     Refused {
-        /// Why, as a code.
+        /// The status code in SCM's response.
         status: Status,
-        /// Why, in words.
+        /// The error message in SCM's response.
         message: String,
     },
     /// SCM, or the connection to it, failed: Java class and message.
     #[error("{class}: {message}")]
     Remote {
-        /// Java class.
+        /// The Java class of the exception.
         class: String,
-        /// First line of its message.
+        /// The first line of the exception's message.
         message: String,
     },
-    /// No SCM answered, or none leads. `last` is what the last one said.
+    /// No SCM responded, or none is the leader, and the retries are exhausted.
     #[error("SCM request failed after {tries} attempts; last error: {last}")]
     Unavailable {
-        /// Calls made.
+        /// The number of attempts made.
         tries: u32,
-        /// The last failure.
+        /// The error of the last attempt.
         last: String,
     },
-    /// The answer lacks what it must have.
+    /// The response could not be decoded, or lacks a required field.
     #[error("malformed SCM response: {0}")]
     Malformed(String),
 }
 
 impl ScmError {
-    /// The code, where SCM gave one.
+    /// Returns the status code if SCM rejected the request with one.
     pub fn status(&self) -> Option<Status> {
         match self {
             Self::Refused { status, .. } => Some(*status),
@@ -45,7 +45,7 @@ impl ScmError {
         }
     }
 
-    /// SCM is still in safe mode: nothing is allocated before it leaves it.
+    /// Whether the request failed because SCM is in safe mode, in which it allocates no blocks.
     pub fn is_safe_mode(&self) -> bool {
         match self {
             Self::Refused { status, .. } => {
@@ -71,7 +71,7 @@ impl ScmError {
             )
     }
 
-    /// The Java class, for passing the failure on.
+    /// Returns the Java exception class under which to forward this error to a client.
     pub fn class(&self) -> &str {
         match self {
             Self::Refused { .. } => "org.apache.hadoop.hdds.scm.exceptions.SCMException",
@@ -81,21 +81,21 @@ impl ScmError {
     }
 }
 
-/// What the genuine client does after a failure (`SCMHAUtils.getRetryAction`).
+/// The retry action after a failed SCM call, as in the Java client (`SCMHAUtils.getRetryAction`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Advice {
-    /// Report it to the caller.
+    /// Return the error to the caller without a retry.
     Fail,
     /// Try the same SCM again after the retry interval.
     RetryHere,
     /// Go to another SCM: the suggested `host:port` if it is known, else the next.
     FailOver {
-        /// Leader as the refusing SCM knows it.
+        /// The leader's `host:port`, as suggested by the SCM that rejected the call.
         suggested: Option<String>,
     },
 }
 
-/// Simple names of classes after which nothing is tried again.
+/// The simple names of the Java exception classes that are never retried.
 const FINAL: [&str; 12] = [
     "AccessControlException",
     "SaslException",
@@ -112,7 +112,7 @@ const FINAL: [&str; 12] = [
 ];
 
 impl Advice {
-    /// The advice for a failed call.
+    /// Chooses the retry action for a failed call from its exception class.
     pub fn after(error: &CallError) -> Self {
         let CallError::Remote { class, message, .. } = error else {
             return Self::FailOver { suggested: None };

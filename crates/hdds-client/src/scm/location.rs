@@ -47,7 +47,8 @@ pub struct ScmClient {
     channel: Channel,
 }
 
-/// One method per command: fills its field of the envelope and takes its field of the answer.
+/// Generates one method per command, which wraps the request in the protocol's envelope and unwraps
+/// the response.
 macro_rules! commands {
     ($( $(#[$doc:meta])* $name:ident($kind:ident, $field:ident: $request:ty) -> $answer:ident: $response:ty; )*) => {
         impl ScmClient {
@@ -68,19 +69,19 @@ macro_rules! commands {
 }
 
 commands! {
-    /// Tools only: a new container.
+    /// Allocates a new container. Only tools use this.
     allocate_container_raw(AllocateContainer, container_request: ContainerRequestProto)
         -> container_response: ContainerResponseProto;
     /// Creates a pipeline.
     allocate_pipeline(AllocatePipeline, pipeline_request: PipelineRequestProto)
         -> pipeline_response: PipelineResponseProto;
-    /// Takes data again into a pipeline.
+    /// Activates a pipeline, so that new blocks are allocated on it again.
     activate_pipeline(ActivatePipeline, activate_pipeline_request: ActivatePipelineRequestProto)
         -> activate_pipeline_response: ActivatePipelineResponseProto;
-    /// Takes no new data into a pipeline for now.
+    /// Deactivates a pipeline, so that no new blocks are allocated on it.
     deactivate_pipeline(DeactivatePipeline, deactivate_pipeline_request: DeactivatePipelineRequestProto)
         -> deactivate_pipeline_response: DeactivatePipelineResponseProto;
-    /// Takes datanodes out of service.
+    /// Starts decommissioning datanodes.
     decommission_nodes(DecommissionNodes, decommission_nodes_request: DecommissionNodesRequestProto)
         -> decommission_nodes_response: DecommissionNodesResponseProto;
     /// Takes datanodes back into service.
@@ -89,13 +90,13 @@ commands! {
     /// Puts datanodes into maintenance.
     start_maintenance_nodes(StartMaintenanceNodes, start_maintenance_nodes_request: StartMaintenanceNodesRequestProto)
         -> start_maintenance_nodes_response: StartMaintenanceNodesResponseProto;
-    /// Space per datanode.
+    /// Returns the space usage of datanodes.
     datanode_usage(DatanodeUsageInfo, datanode_usage_info_request: DatanodeUsageInfoRequestProto)
         -> datanode_usage_info_response: DatanodeUsageInfoResponseProto;
     /// Finalizes an upgrade.
     finalize_upgrade(FinalizeScmUpgrade, finalize_scm_upgrade_request: FinalizeScmUpgradeRequestProto)
         -> finalize_scm_upgrade_response: FinalizeScmUpgradeResponseProto;
-    /// How far finalization is.
+    /// Returns the progress of an upgrade's finalization.
     finalization_progress(QueryUpgradeFinalizationProgress, query_upgrade_finalization_progress_request: QueryUpgradeFinalizationProgressRequestProto)
         -> query_upgrade_finalization_progress_response: QueryUpgradeFinalizationProgressResponseProto;
     /// Hands leadership to another SCM.
@@ -104,7 +105,7 @@ commands! {
     /// Removes an SCM from the service.
     decommission_scm_raw(DecommissionScm, decommission_scm_request: DecommissionScmRequestProto)
         -> decommission_scm_response: DecommissionScmResponseProto;
-    /// What waits to be deleted.
+    /// Returns a summary of the pending block deletion transactions.
     deleted_blocks_summary(GetDeletedBlocksTransactionSummary, get_deleted_blocks_txn_summary_request: GetDeletedBlocksTxnSummaryRequestProto)
         -> get_deleted_blocks_txn_summary_response: GetDeletedBlocksTxnSummaryResponseProto;
     /// The last replication report.
@@ -113,28 +114,28 @@ commands! {
     /// Hides containers from reports, or shows them again.
     suppress_containers(SuppressContainer, suppress_container_request: SuppressContainerRequestProto)
         -> suppress_container_response: SuppressContainerResponseProto;
-    /// Beans of SCM's metrics, as JSON.
+    /// Returns SCM's metrics beans, as JSON.
     metrics_raw(GetMetrics, get_metrics_request: GetMetricsRequestProto)
         -> get_metrics_response: GetMetricsResponseProto;
-    /// Containers that keep a datanode from leaving, by what they lack.
+    /// Returns the containers that block a datanode's decommissioning, grouped by reason.
     containers_on_decommissioning_node(GetContainersOnDecomNode, get_containers_on_decom_node_request: GetContainersOnDecomNodeRequestProto)
         -> get_containers_on_decom_node_response: GetContainersOnDecomNodeResponseProto;
-    /// Replaces lost copies from now on.
+    /// Starts the replication manager, which re-replicates lost replicas.
     start_replication_manager_raw(StartReplicationManager, start_replication_manager_request: StartReplicationManagerRequestProto)
         -> start_replication_manager_response: StartReplicationManagerResponseProto;
-    /// Replaces lost copies no longer.
+    /// Stops the replication manager, so that lost replicas are no longer re-replicated.
     stop_replication_manager_raw(StopReplicationManager, stop_replication_manager_request: StopReplicationManagerRequestProto)
         -> stop_replication_manager_response: StopReplicationManagerResponseProto;
-    /// Lets the datanodes that hold a container compare their copies.
+    /// Starts the reconciliation of a container's replicas.
     reconcile_container_raw(ReconcileContainer, reconcile_container_request: ReconcileContainerRequestProto)
         -> reconcile_container_response: ReconcileContainerResponseProto;
-    /// Moves containers from full datanodes to empty ones.
+    /// Starts the container balancer, which moves containers from fuller to emptier datanodes.
     start_container_balancer(StartContainerBalancer, start_container_balancer_request: StartContainerBalancerRequestProto)
         -> start_container_balancer_response: StartContainerBalancerResponseProto;
-    /// Ends that.
+    /// Stops the container balancer.
     stop_container_balancer(StopContainerBalancer, stop_container_balancer_request: StopContainerBalancerRequestProto)
         -> stop_container_balancer_response: StopContainerBalancerResponseProto;
-    /// How far it is.
+    /// Returns the status and progress of the container balancer.
     container_balancer_status(GetContainerBalancerStatusInfo, container_balancer_status_info_request: ContainerBalancerStatusInfoRequestProto)
         -> container_balancer_status_info_response: ContainerBalancerStatusInfoResponseProto;
     /// A token for operations on a container.
@@ -148,10 +149,11 @@ impl ScmClient {
         Self { channel: Channel::new(PROTOCOL, METHOD, nodes, settings, user) }
     }
 
-    /// A client of these SCMs under this configuration, which says how to prove who we are, with patience of its own.
+    /// Creates a client of `nodes` with explicit retry and timeout `settings`. Authentication and
+    /// IPC settings come from `conf`.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A configuration value is malformed.
     pub fn of_nodes(
         nodes: Vec<HostPort>,
         settings: ScmClientSettings,
@@ -164,14 +166,14 @@ impl ScmClient {
     /// A client of the SCMs that the configuration names.
     ///
     /// # Errors
-    /// Addresses are missing or a value is not understood.
+    /// Addresses are missing or a configuration value is malformed.
     pub fn from_conf(conf: &Configuration, user: &str) -> Result<Self, AddressError> {
         let nodes = addresses::scm_nodes(conf)?;
         let nodes: Result<_, _> = nodes.iter().map(|node| node.require(ScmPort::Client)).collect();
         Ok(Self { channel: Channel::configured(PROTOCOL, METHOD, nodes?, conf, user)? })
     }
 
-    /// Calls `observer`, instead of writing to the log, when calls begin to wait.
+    /// Reports SCM outages to `observer` instead of the log.
     pub fn observe(&self, observer: Observer) {
         self.channel.observe(observer);
     }
@@ -202,7 +204,7 @@ impl ScmClient {
         self.channel.mismatches()
     }
 
-    /// A container.
+    /// Returns SCM's record of a container.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -232,7 +234,7 @@ impl ScmClient {
             .container_with_pipeline)
     }
 
-    /// [`Self::get_container_with_pipeline`] for many; fails if any does not exist.
+    /// Returns several containers with their pipelines. Fails if any of them does not exist.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -252,7 +254,7 @@ impl ScmClient {
             .container_with_pipelines)
     }
 
-    /// [`Self::get_container_with_pipeline`] for those that exist.
+    /// Returns several containers with their pipelines, skipping ids that do not exist.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -315,7 +317,7 @@ impl ScmClient {
         Ok((answer.containers, total))
     }
 
-    /// Containers, all or in a state.
+    /// Returns the number of containers, optionally only those in `state`.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -357,7 +359,7 @@ impl ScmClient {
         self.send(&message).await.map(drop)
     }
 
-    /// Datanodes, all or with this health and operational state.
+    /// Lists datanodes, optionally filtered by health and operational state.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -401,7 +403,7 @@ impl ScmClient {
         Ok(answer.ok_or_else(|| missing("listPipelineResponse"))?.pipelines)
     }
 
-    /// A pipeline.
+    /// Returns the pipeline with this id.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -451,7 +453,7 @@ impl ScmClient {
             .safe_mode_rule_statuses_proto)
     }
 
-    /// Leaves safe mode now; says whether SCM did.
+    /// Forces SCM to leave safe mode, and returns whether it did.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -463,7 +465,7 @@ impl ScmClient {
         Ok(answer.ok_or_else(|| missing("forceExitSafeModeResponse"))?.exited_safe_mode)
     }
 
-    /// Makes an upgrade final; `client` is who follows it.
+    /// Finalizes an upgrade. `client` identifies the client that monitors the progress.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -481,7 +483,8 @@ impl ScmClient {
         self.transfer_leadership_raw(request).await.map(drop)
     }
 
-    /// Removes the SCM with this id from the service. A refusal is in the answer.
+    /// Removes the SCM with this id from the HA service. A rejection is reported in the response,
+    /// not as an error.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -492,7 +495,8 @@ impl ScmClient {
         self.decommission_scm_raw(DecommissionScmRequestProto { scm_id: id.to_owned() }).await
     }
 
-    /// How far that is. With `takeover` another client is followed no longer, with `only_look` nobody follows.
+    /// Returns the progress of an upgrade's finalization. `takeover` makes `client` the monitoring
+    /// client in place of another; `only_look` reads the status without monitoring.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -510,7 +514,7 @@ impl ScmClient {
         Ok(self.finalization_progress(request).await?.status)
     }
 
-    /// What SCM's metrics say about beans of this name, as JSON.
+    /// Returns the SCM metrics beans that match `query`, as JSON.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -519,7 +523,7 @@ impl ScmClient {
         Ok(self.metrics_raw(request).await?.metrics_json.unwrap_or_default())
     }
 
-    /// Whether lost copies of containers are replaced.
+    /// Whether the replication manager, which re-replicates lost replicas, is running.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -567,7 +571,8 @@ impl ScmClient {
         }
     }
 
-    /// Sends a whole envelope.
+    /// Sends a complete protocol request and returns the response. Most requests go only to the
+    /// leader.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -578,7 +583,8 @@ impl ScmClient {
         use scm_container_location_response::Status;
         let encoded = Bytes::from(request.encode_to_vec());
         let bytes = match request.cmd_type() {
-            // These are not replicated, and a follower serves them too.
+            // These commands do not go through Raft, so every SCM must receive them. Followers
+            // serve them too.
             Type::ForceExitSafeMode
             | Type::StartReplicationManager
             | Type::StopReplicationManager => Box::pin(self.channel.call_all(encoded)).await?,
@@ -607,7 +613,7 @@ fn envelope(kind: Type) -> ScmContainerLocationRequest {
     }
 }
 
-/// The id as the wire has it.
+/// Converts a container id to the signed integer that the protocol uses.
 fn signed(id: ContainerId) -> i64 {
     id.0.cast_signed()
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!  ScmBlockClient (9863) ──┐                        ┌─ next node, suggested leader, or same again
 //!  ScmClient      (9860) ──┴─► Channel ─► RpcClient ┤
-//!  ScmDatanodeClient (9861) ───────────► RpcClient  └─ refused: ScmError for the caller
+//!  ScmDatanodeClient (9861) ───────────► RpcClient  └─ rejected: ScmError for the caller
 //! ```
 //! Block and location clients know all SCMs and find the leader (`SCMFailoverProxyProviderBase`). A
 //! datanode reports to every SCM, so its client knows one and never goes elsewhere.
@@ -26,7 +26,7 @@ pub use error::{Advice, ScmError};
 pub use location::ScmClient;
 pub use settings::ScmClientSettings;
 
-/// Is told when calls begin to wait for an SCM that serves, with the reason.
+/// A callback that receives the reason when calls begin to wait for an available SCM.
 pub type Observer = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// `version` of every request: `ClientVersion.BUCKET_LAYOUT_SUPPORT`.

@@ -11,7 +11,8 @@ pub struct ScmClientSettings {
     pub call_timeout: Duration,
     /// `hdds.scmclient.max.retry.timeout` (10 min): together with the interval, how often to retry.
     pub retry_timeout: Duration,
-    /// `hdds.scmclient.failover.max.retry` (15): retries, where more than the timeout gives.
+    /// The minimum number of retries, used if the retry timeout allows fewer
+    /// (`hdds.scmclient.failover.max.retry`, default 15).
     pub retries_min: u32,
     /// `hdds.scmclient.failover.retry.interval` (2 s): pause before another round.
     pub retry_interval: Duration,
@@ -35,10 +36,10 @@ impl Default for ScmClientSettings {
 }
 
 impl ScmClientSettings {
-    /// From the configuration.
+    /// Reads the retry and timeout settings from the configuration.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A value is malformed.
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         let default = Self::default();
         let ms = Unit::Milliseconds;

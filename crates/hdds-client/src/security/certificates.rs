@@ -1,4 +1,4 @@
-//! The certificate of a daemon: found on its disk, asked for, renewed.
+//! Loads a daemon's certificate from disk, requests one from SCM, and renews it.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const VALIDITY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest pause between two requests while the certificate is not valid.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
-/// Who asks for a certificate.
+/// The daemon that requests a certificate, with the details that identify it to SCM.
 #[derive(Clone, Debug)]
 pub enum Member {
     /// An Ozone Manager, with the ids of SCM and cluster.
@@ -48,24 +48,25 @@ impl Member {
     }
 }
 
-/// What a daemon needs to keep its certificate.
+/// Everything a daemon needs to obtain, store and renew its certificate.
 #[derive(Clone)]
 pub struct Holder {
-    /// Who it is.
+    /// The identity of the daemon.
     pub member: Member,
-    /// Its short user name.
+    /// The daemon's short user name, which goes into the certificate's subject.
     pub user: String,
-    /// Where its files are.
+    /// The on-disk store of the daemon's key and certificates.
     pub store: Store,
-    /// Who signs.
+    /// The client of SCM, which signs certificates.
     pub scm: ScmSecurityClient,
-    /// Bits and times.
+    /// The key length and renewal times.
     pub settings: SecuritySettings,
-    /// Where the certificate is shown.
+    /// The TLS credentials into which the certificate is installed.
     pub credentials: Credentials,
 }
 
-/// Shows the certificate of the number `serial`, or a new one if there is none that is good. Returns its number.
+/// Installs the stored certificate `serial` for TLS, or requests a new one if it is missing,
+/// invalid or due for renewal. Returns the serial number in use.
 ///
 /// # Errors
 /// SCM does not sign, or the files cannot be written.
@@ -117,7 +118,8 @@ pub async fn keep_certificate(
     Ok(serial)
 }
 
-/// Fails if certificates from SCM name another cluster than the daemon's `own` does: its root would be trusted for good.
+/// Fails if certificates from SCM name a different cluster than the daemon's `own` chain. Otherwise
+/// that cluster's root would be trusted permanently.
 fn check_cluster(
     received: &[CertificateDer<'_>],
     own: &[CertificateDer<'_>],
@@ -145,7 +147,8 @@ async fn ask(
     }
 }
 
-/// Whether a certificate is not valid yet, or it or one that signed it ends so soon that another one should be had.
+/// Whether a certificate must be renewed: it is not valid now, or it or one of its issuers expires
+/// soon.
 fn is_due(
     chain: &[CertificateDer<'_>],
     roots: &[CertificateDer<'_>],
@@ -173,9 +176,11 @@ pub async fn renew_certificates(
     stop: CancellationToken,
 ) {
     let mut retry = VALIDITY_CHECK_INTERVAL;
-    // Once for each start: an SCM that leaves a name out would otherwise be asked for ever.
+    // Renew for a changed host name only once per start. Otherwise an SCM that omits the name would
+    // cause endless renewals.
     let mut has_moved = !names_host(&holder, &serial);
-    // The first look is at once: there may be a new root since this daemon last ran.
+    // The first check runs immediately, because the root may have been rotated while this daemon
+    // was down.
     loop {
         let Some(roots) = stop.run_until_cancelled(holder.scm.roots()).await else { return };
         match roots {
@@ -208,7 +213,8 @@ pub async fn renew_certificates(
     }
 }
 
-/// Waits for the next regular look, or only for `retry` if the certificate in use is not valid.
+/// Waits until the next periodic certificate check, or only for the `retry` backoff if the
+/// certificate in use is invalid.
 async fn next_look(holder: &Holder, retry: &mut Duration) {
     let (began, interval) = (Instant::now(), holder.settings.root_rotation().look());
     while let Some(left) = interval.checked_sub(began.elapsed()).filter(|left| !left.is_zero()) {

@@ -29,13 +29,13 @@ use crate::scm::{Channel, ScmError};
 const CERTIFICATES: &str = "org.apache.hadoop.hdds.protocol.SCMSecurityProtocol";
 const METHOD: &str = "submitRequest";
 
-/// Something without which a daemon has no place in a secure cluster.
+/// A failure to set up a daemon's login, certificate or secret keys in a secure cluster.
 #[derive(Clone, Debug, Error)]
 pub enum SecurityError {
     /// SCM did not answer.
     #[error(transparent)]
     Scm(#[from] ScmError),
-    /// What is missing or wrong here, or why SCM refuses.
+    /// A local configuration or credential error, or SCM's reason for rejecting the request.
     #[error("{0}")]
     Other(String),
 }
@@ -57,7 +57,8 @@ macro_rules! other {
 }
 other!(AuthError, ConfigError, AddressError, CertificateError, SecretKeyError);
 
-/// Asks the leading SCM, as one of the cluster's daemons. Clones share connections.
+/// A daemon's client for certificate and secret key requests to the SCM leader. Clones share
+/// connections.
 #[derive(Clone)]
 pub struct ScmSecurityClient {
     certificates: Channel,
@@ -68,7 +69,7 @@ impl ScmSecurityClient {
     /// A client of the SCMs that the configuration names.
     ///
     /// # Errors
-    /// Addresses are missing or a value is not understood.
+    /// Addresses are missing or a configuration value is malformed.
     pub fn from_conf(conf: &Configuration, service: Service) -> Result<Self, SecurityError> {
         let nodes = addresses::scm_nodes(conf)?;
         let nodes: Result<Vec<_>, _> =
@@ -79,7 +80,7 @@ impl ScmSecurityClient {
     /// A client of one SCM.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A configuration value is malformed.
     pub fn of_node(
         conf: &Configuration,
         node: HostPort,
@@ -100,7 +101,7 @@ impl ScmSecurityClient {
                 "org.apache.hadoop.hdds.protocol.SecretKeyProtocolOm"
             }
         };
-        // The name is that of the login.
+        // The user name is empty because it comes from the login.
         let channel = |protocol| Channel::configured(protocol, METHOD, nodes.to_vec(), conf, "");
         Ok(Self { certificates: channel(CERTIFICATES)?, secrets: channel(secrets)? })
     }
@@ -119,12 +120,12 @@ impl ScmSecurityClient {
         Err(SecurityError::new(format!("SCM: {}: {message}", answer.status().as_str_name())))
     }
 
-    /// The own certificate first, the root last.
+    /// Extracts the certificate chain from a response, leaf first and root last.
     fn chain(answer: ScmSecurityResponse) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
         let missing = || SecurityError::new("SCM sent no certificate");
         let answer = answer.get_cert_response_proto.ok_or_else(missing)?;
         let mut chain = certificate::from_pem(&answer.x509_certificate)?;
-        // Older SCMs send the own one alone.
+        // Older SCMs send only the leaf in that field, and the CA certificates separately.
         for more in [answer.x509_ca_certificate, answer.x509_root_ca_certificate] {
             for one in certificate::from_pem(&more.unwrap_or_default())? {
                 if !chain.contains(&one) {
@@ -135,10 +136,10 @@ impl ScmSecurityClient {
         if chain.is_empty() { Err(missing()) } else { Ok(chain) }
     }
 
-    /// Has an Ozone Manager's request signed.
+    /// Sends an Ozone Manager's certificate signing request, and returns the signed chain.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn for_ozone_manager(
         &self,
         details: OzoneManagerDetailsProto,
@@ -152,10 +153,10 @@ impl ScmSecurityClient {
         Self::chain(self.certificate(request).await?)
     }
 
-    /// Has a datanode's request signed.
+    /// Sends a datanode's certificate signing request, and returns the signed chain.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn for_datanode(
         &self,
         details: DatanodeDetailsProto,
@@ -172,10 +173,10 @@ impl ScmSecurityClient {
         Self::chain(self.certificate(request).await?)
     }
 
-    /// Has another SCM's request signed.
+    /// Sends another SCM's certificate signing request, and returns the signed chain.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn for_scm(
         &self,
         details: ScmNodeDetailsProto,
@@ -193,26 +194,27 @@ impl ScmSecurityClient {
         Self::chain(self.certificate(request).await?)
     }
 
-    /// All roots of the cluster.
+    /// Returns all root CA certificates of the cluster.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn roots(&self) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
         self.ask_for_roots(false).await
     }
 
-    /// Those that this SCM trusts, also as a follower.
+    /// Returns the root CA certificates that the contacted SCM trusts. A follower also serves this
+    /// request.
     ///
     /// # Errors
-    /// It refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn own_roots(&self) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
         self.ask_for_roots(true).await
     }
 
-    /// The certificate by which the leader signs, and those above it.
+    /// Returns the CA certificate with which the leader signs, followed by its issuers.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn signers(&self) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
         let request = ScmSecurityRequest {
             cmd_type: Type::GetCaCertificate.into(),
@@ -321,10 +323,10 @@ impl ScmSecurityClient {
         Err(SecurityError::new(format!("SCM: {}: {message}", answer.status().as_str_name())))
     }
 
-    /// The key to sign with.
+    /// Returns the secret key with which new tokens are signed.
     ///
     /// # Errors
-    /// SCM refuses, has none yet, or does not answer.
+    /// SCM rejects the request, has no key yet, or does not respond.
     pub async fn current_secret_key(&self) -> Result<SecretKey, SecurityError> {
         let cmd_type = KeyType::GetCurrentSecretKey.into();
         let answer = self.secret(ScmSecretKeyRequest { cmd_type, ..Default::default() }).await?;
@@ -333,10 +335,10 @@ impl ScmSecurityClient {
         Ok(SecretKey::from_proto(&key)?)
     }
 
-    /// The key of an id, if SCM still has it.
+    /// Returns the secret key with this id, or `None` if SCM no longer has it.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn secret_key(&self, id: Uuid) -> Result<Option<SecretKey>, SecurityError> {
         let (most, least) = id.as_u64_pair();
         let secret_key_id = hdds_proto::hdds::Uuid {
@@ -356,7 +358,7 @@ impl ScmSecurityClient {
     /// Every key that SCM has.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the request or does not respond.
     pub async fn all_secret_keys(&self) -> Result<Vec<SecretKey>, SecurityError> {
         let cmd_type = KeyType::GetAllSecretKeys.into();
         let answer = self.secret(ScmSecretKeyRequest { cmd_type, ..Default::default() }).await?;

@@ -1,4 +1,5 @@
-//! The secret keys of a daemon that is no SCM: the current one is fetched ahead, others when a token names them.
+//! The token secret keys of a daemon other than SCM. The current key is fetched in advance, and
+//! other keys when a token refers to them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,7 +11,7 @@ use uuid::Uuid;
 
 use super::{ScmSecurityClient, SecurityError, SecuritySettings};
 
-/// Pauses between tries while SCM has no key yet, the first and the longest.
+/// The initial retry pause while SCM has no secret key yet. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
@@ -20,7 +21,7 @@ pub(super) fn now_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Keys, and where more come from. Clones share them.
+/// A cache of token secret keys that is filled from SCM. Clones share the cache.
 #[derive(Clone)]
 pub struct SecretKeySource {
     keys: SecretKeys,
@@ -35,17 +36,17 @@ impl std::fmt::Debug for SecretKeySource {
 }
 
 impl SecretKeySource {
-    /// Nothing is fetched yet.
+    /// Creates an empty cache without contacting SCM.
     pub fn new(scm: ScmSecurityClient, settings: &SecuritySettings) -> Self {
         Self { keys: SecretKeys::default(), scm, rotation: settings.key_rotation() }
     }
 
-    /// What is known so far.
+    /// Returns the secret keys that have been fetched so far.
     pub fn known(&self) -> &SecretKeys {
         &self.keys
     }
 
-    /// The key of an id; SCM is asked if it is not known.
+    /// Returns the secret key with this id, fetching it from SCM if it is not cached.
     ///
     /// # Errors
     /// SCM does not answer.
@@ -57,7 +58,7 @@ impl SecretKeySource {
         Ok(key.map(|key| self.keys.add(key, now_ms())))
     }
 
-    /// Fetches the current key now, and tells its id.
+    /// Fetches the current secret key from SCM and returns its id.
     ///
     /// # Errors
     /// SCM does not answer, or has none yet.

@@ -1,4 +1,4 @@
-//! What a secure cluster's configuration says.
+//! The security settings of a cluster, and a daemon's login and RPC authentication.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub enum Service {
 }
 
 impl Service {
-    /// Settings of principal and keytab.
+    /// Returns the configuration keys of this daemon's Kerberos principal and keytab.
     pub const fn keys(self) -> (&'static str, &'static str) {
         match self {
             Self::Scm => ("hdds.scm.kerberos.principal", "hdds.scm.kerberos.keytab.file"),
@@ -41,7 +41,7 @@ impl Service {
     }
 }
 
-/// What has to be on where names prove themselves with keys.
+/// The settings that must all be true when authentication uses a key file.
 const WHOLE: [&str; 5] = [
     "ozone.security.enabled",
     "hdds.grpc.tls.enabled",
@@ -50,16 +50,16 @@ const WHOLE: [&str; 5] = [
     "ozone.acl.enabled",
 ];
 
-/// The switches and times of a secure cluster.
+/// The TLS, token, certificate and secret key settings of a secure cluster.
 #[derive(Clone, Debug)]
 pub struct SecuritySettings {
     /// `hdds.grpc.tls.enabled`: TLS on all gRPC ports.
     pub tls: bool,
-    /// `hdds.block.token.enabled`.
+    /// Whether block access requires a token (`hdds.block.token.enabled`).
     pub block_tokens: bool,
-    /// `hdds.container.token.enabled`.
+    /// Whether container operations require a token (`hdds.container.token.enabled`).
     pub container_tokens: bool,
-    /// `hdds.block.token.expiry.time`, 1 day: life of both.
+    /// The lifetime of block and container tokens (`hdds.block.token.expiry.time`, default 1 day).
     pub token_life: Duration,
     /// `hdds.key.len`: bits of RSA keys.
     pub key_bits: usize,
@@ -67,41 +67,44 @@ pub struct SecuritySettings {
     pub certificate_life: Duration,
     /// `hdds.x509.max.duration`: life of the certificates of SCMs.
     pub authority_life: Duration,
-    /// `hdds.x509.renew.grace.duration`: a certificate is renewed so long before its end.
+    /// How long before its expiry a certificate is renewed (`hdds.x509.renew.grace.duration`).
     pub renew_before: Duration,
-    /// `hdds.x509.rootca.certificate.polling.interval`, 2 hours.
+    /// How often a daemon polls for new root certificates
+    /// (`hdds.x509.rootca.certificate.polling.interval`, default 2 hours).
     pub root_poll: Duration,
-    /// `hdds.secret.key.algorithm`.
+    /// The HMAC algorithm of the secret keys that sign tokens (`hdds.secret.key.algorithm`).
     pub secret_algorithm: String,
-    /// `hdds.secret.key.expiry.duration`, 9 days.
+    /// The lifetime of a secret key (`hdds.secret.key.expiry.duration`, default 9 days).
     pub secret_life: Duration,
-    /// `hdds.secret.key.rotate.duration`, 1 day: age at which a successor is made.
+    /// The age at which a secret key is rotated (`hdds.secret.key.rotate.duration`, default 1 day).
     pub secret_rotation: Duration,
-    /// `hdds.secret.key.rotate.check.duration`, 10 minutes.
+    /// How often to check whether rotation is due (`hdds.secret.key.rotate.check.duration`, default
+    /// 10 minutes).
     pub secret_check: Duration,
 }
 
 impl SecuritySettings {
-    /// When the keys that sign tokens change.
+    /// Returns the rotation schedule of the secret keys that sign tokens.
     pub fn key_rotation(&self) -> KeyRotation {
         KeyRotation { interval: self.secret_rotation, check: self.secret_check }
     }
 
-    /// When the root certificate changes.
+    /// Returns the rotation schedule of the root certificate.
     pub fn root_rotation(&self) -> RootRotation {
         RootRotation { grace: self.renew_before, poll: self.root_poll }
     }
 
-    /// `None` for an open cluster (`ozone.security.enabled`).
+    /// Reads the security settings. Returns `None` if `ozone.security.enabled` is false.
     ///
     /// # Errors
-    /// A value is not understood, or the cluster would be secure in part only.
+    /// A value is malformed, or security is only partly enabled.
     pub fn read(conf: &Configuration) -> Result<Option<Self>, ConfigError> {
         const ENABLED: &str = "ozone.security.enabled";
         let method = hadoop_auth::method(conf)?;
         let is_enabled = conf.boolean(ENABLED, false)?;
         if method == Method::Keys {
-            // Whoever chose keys wants a closed cluster: half of one does not start.
+            // Key file authentication implies a fully secured cluster, so a partly secured one must
+            // not start.
             for key in WHOLE {
                 if !conf.boolean(key, false)? {
                     let value = conf.get(key)?.unwrap_or_else(|| "nothing".to_owned());
@@ -129,7 +132,8 @@ impl SecuritySettings {
         let iso = |key, days: u64| conf.iso_duration(key, Duration::from_secs(days * 86_400));
         let token_life = duration("hdds.block.token.expiry.time", 1)?;
         let renew_before = iso("hdds.x509.renew.grace.duration", 28)?;
-        // Java clients of such a cluster cannot write, and do not say why.
+        // If tokens outlive the renewal grace period, Java clients fail to write without reporting
+        // why.
         let is_checked = conf.boolean("hdds.x509.grace.duration.token.checks.enabled", true)?;
         if is_checked && token_life > renew_before {
             let (key, accepted) =
@@ -164,7 +168,7 @@ impl SecuritySettings {
     /// Principal and keytab of a daemon on `host`.
     ///
     /// # Errors
-    /// One is not set.
+    /// The principal or the keytab is not configured.
     pub fn principal(
         conf: &Configuration,
         service: Service,
@@ -203,7 +207,8 @@ impl SecuritySettings {
         Ok(conf)
     }
 
-    /// What a daemon's RPC ports ask of who connects; `None` in an open cluster.
+    /// Returns the authentication and authorization settings of a daemon's RPC servers, or `None`
+    /// if security is disabled.
     ///
     /// # Errors
     /// The keytab is missing or lacks the daemon's key, or a rule is malformed.
