@@ -1,4 +1,4 @@
-//! Access control entries: text, wire, and the four operations on them.
+//! ACL entries: their text and protobuf forms, and the requests that get, add, remove and set them.
 
 use std::fmt;
 
@@ -26,35 +26,35 @@ const RIGHTS: [(&str, char); 10] = [
     ("ASSUME_ROLE", 'm'),
 ];
 
-/// Who may do what.
+/// One ACL entry, which grants permissions to a user, a group or another kind of identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acl {
     /// Kind of identity.
     pub kind: OzoneAclType,
     /// User or group; the kind's name for WORLD and ANONYMOUS.
     pub name: String,
-    /// Rights as bits, in the order of the wire.
+    /// The granted permissions as a bit set, in the protocol's bit order.
     pub rights: u16,
     /// DEFAULT entries are inherited by what is created below.
     pub scope: OzoneAclScope,
 }
 
-/// What an ACL is about.
+/// The volume, bucket, key or prefix that an ACL request refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AclObject {
     /// Volume, bucket, key or prefix.
     pub kind: ObjectType,
-    /// Ozone's own or S3's store.
+    /// Whether the path is in the Ozone store or the S3 store.
     pub store: StoreType,
     /// `/volume/bucket/key`.
     pub path: String,
 }
 
 impl Acl {
-    /// Reads `user:name:rw[DEFAULT]`.
+    /// Parses an entry such as `user:name:rw[DEFAULT]`.
     ///
     /// # Errors
-    /// What is wrong with it, in the words of the genuine client.
+    /// The text is malformed. The message is that of the Java client.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.is_empty() {
             return Err("ACLs cannot be null or empty".to_owned());
@@ -95,7 +95,7 @@ impl Acl {
         self.set_rights().map(|(name, _)| name).collect()
     }
 
-    /// Without the scope when it is ACCESS, as `getacl --no-json` prints it.
+    /// Formats the entry as `getacl --no-json` prints it, omitting the scope if it is ACCESS.
     pub fn short(&self) -> String {
         let text = self.to_string();
         text.strip_suffix("[ACCESS]").map_or(text.clone(), str::to_owned)
@@ -117,7 +117,7 @@ impl Acl {
         }
     }
 
-    /// From a message; `None` where its kind or scope is not known.
+    /// Converts a protobuf ACL entry. Returns `None` if its type or scope is unknown.
     pub fn from_wire(info: &OzoneAclInfo) -> Option<Self> {
         let byte = |at: usize| info.rights.get(at).copied().unwrap_or(0);
         Some(Self {
@@ -157,16 +157,16 @@ impl fmt::Display for Acl {
     }
 }
 
-/// Whether somebody has a right, and what decides it.
+/// The Ozone Manager's decision on whether an identity has one permission, with the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AclVerdict {
-    /// As in an entry: `user:alice`, `group:staff`, `world:`.
+    /// The identity, written as in an ACL entry: `user:alice`, `group:staff` or `world:`.
     pub who: String,
-    /// `READ`, `WRITE`, …
+    /// The name of the permission, such as `READ` or `WRITE`.
     pub right: String,
-    /// Whether he has it.
+    /// Whether the permission is granted.
     pub allowed: bool,
-    /// What decides it.
+    /// Why the permission is granted or denied.
     pub reason: String,
 }
 
@@ -190,8 +190,9 @@ impl OzoneClient {
         Ok(acls.iter().filter_map(Acl::from_wire).collect())
     }
 
-    /// What a user may do with an object, and why; without a name, everybody who may do something with it. Nothing from
-    /// an Ozone Manager that does not know this question.
+    /// Returns the permissions of `user` on an object with their reasons, or without a user those
+    /// of every identity that has access. The result is empty if the Ozone Manager does not support
+    /// this query.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -225,7 +226,7 @@ impl OzoneClient {
         Ok(response.get_acl_response.map(|found| *found).unwrap_or_default())
     }
 
-    /// Adds an entry; `false` if it was there.
+    /// Adds an ACL entry to an object. Returns `false` if the entry already existed.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -240,7 +241,8 @@ impl OzoneClient {
         Ok(response.add_acl_response.is_some_and(|answer| answer.response))
     }
 
-    /// Takes an entry's rights away; `false` if it was not there.
+    /// Removes the permissions of an ACL entry from an object. Returns `false` if the entry did not
+    /// exist.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -1,5 +1,5 @@
-//! What administrators ask an Ozone Manager: preparing it for a change of version, finalizing one, who
-//! leads, open files, repair of quotas.
+//! Administrative requests to the Ozone Manager: upgrade preparation and finalization, HA roles,
+//! open files and quota repair.
 
 use bytes::Bytes;
 use hdds_proto::convert;
@@ -23,23 +23,24 @@ use crate::{ClientError, OmError, OzoneClient};
 /// `NodeType.OM` of a service.
 const NODE_TYPE_OM: i32 = hdds_proto::hdds::NodeType::Om as i32;
 
-/// Where an Ozone Manager stands between versions.
+/// The state of an Ozone Manager's preparation for an upgrade or downgrade.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Preparation {
     /// As Ozone names it: `NOT_PREPARED`, `PREPARE_GATE_ENABLED` or `PREPARE_COMPLETED`.
     pub status: &'static str,
-    /// Everything up to this entry of the log is in the database; -1 when it is not prepared.
+    /// The Raft log index up to which all entries are flushed to the database; -1 if the OM is not
+    /// prepared.
     pub index: i64,
 }
 
 impl Preparation {
-    /// Whether it waits for the other version.
+    /// Whether the preparation has completed, so that the OM can be restarted with another version.
     pub fn is_complete(&self) -> bool {
         self.status == PrepareStatus::PrepareCompleted.as_str_name()
     }
 }
 
-/// A member of the ring.
+/// An Ozone Manager and its role in the Raft group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OmRole {
     /// Node id.
@@ -50,17 +51,17 @@ pub struct OmRole {
     pub host: String,
 }
 
-/// A file that somebody writes.
+/// A file that is open for writing.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OpenFile {
-    /// The session of its writer.
+    /// The client id of the writer.
     pub client: i64,
-    /// What is known of it so far.
+    /// The OM's current record of the open key.
     pub key: KeyInfo,
 }
 
 impl OpenFile {
-    /// How it is made redundant; `None` in a way that is not known here.
+    /// Returns the file's replication config, or `None` if this client does not recognize it.
     pub fn replication(&self) -> Option<ReplicationConfig> {
         let ec = self.key.ec_replication_config.as_ref();
         convert::replication(self.key.r#type, self.key.factor, ec)
@@ -70,15 +71,15 @@ impl OpenFile {
 /// A page of open files.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OpenFiles {
-    /// In the whole cluster, about.
+    /// The approximate number of open files in the whole cluster.
     pub total: u64,
-    /// This page.
+    /// The open files on this page.
     pub files: Vec<OpenFile>,
     /// Where the next page begins, if there is one.
     pub next: Option<String>,
 }
 
-/// A request with its body.
+/// Builds an `OmRequest` of the given type around a request body.
 macro_rules! request {
     ($kind:ident, $field:ident, $body:expr) => {
         OmRequest {
@@ -90,8 +91,9 @@ macro_rules! request {
 }
 
 impl OzoneClient {
-    /// Has every Ozone Manager write what its log holds, and take no more writes. Gives the index.
-    /// The times are for the server: until it gives up, and between two looks, in seconds.
+    /// Prepares all Ozone Managers for an upgrade: they flush their Raft logs and reject further
+    /// writes. Returns the prepare index. `wait` and `check_interval` are the server's timeout and
+    /// polling interval, in seconds.
     ///
     /// # Errors
     /// `ACCESS_DENIED`, `PREPARE_FAILED`, or see [`ClientError`].
@@ -120,7 +122,7 @@ impl OzoneClient {
         })
     }
 
-    /// Has the Ozone Managers take writes again.
+    /// Cancels the upgrade preparation, so that the Ozone Managers accept writes again.
     ///
     /// # Errors
     /// `ACCESS_DENIED`, or see [`ClientError`].
@@ -129,7 +131,7 @@ impl OzoneClient {
         self.om.submit(request).await.map(drop)
     }
 
-    /// Ends an upgrade: from now on there is no way back to the version before.
+    /// Finalizes an upgrade, after which a rollback is no longer possible.
     ///
     /// # Errors
     /// `ACCESS_DENIED`, or see [`ClientError`].
@@ -143,8 +145,8 @@ impl OzoneClient {
         Ok(answer.ok_or(ClientError::Malformed("finalizeUpgradeResponse"))?.status)
     }
 
-    /// How far an upgrade is. Only a `readonly` look is open to others than the client that finalizes;
-    /// `takeover` makes this one that client.
+    /// Returns the progress of an upgrade's finalization. Clients other than the finalizing one
+    /// must set `readonly`, or set `takeover` to become that client.
     ///
     /// # Errors
     /// `INVALID_REQUEST` for another client, or see [`ClientError`].
@@ -164,7 +166,7 @@ impl OzoneClient {
         Ok(answer.ok_or(ClientError::Malformed("finalizeUpgradeProgressResponse"))?.status)
     }
 
-    /// The members of the ring.
+    /// Returns the members of the OM Raft group with their roles.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -182,10 +184,10 @@ impl OzoneClient {
             .collect())
     }
 
-    /// Has the leader fetch the key that signs tokens from SCM, and tells its id.
+    /// Makes the leader refetch the token signing key from SCM, and returns the key's id.
     ///
     /// # Errors
-    /// The cluster is open, or see [`ClientError`].
+    /// Security is disabled, or see [`ClientError`].
     pub async fn refetch_secret_key(&self) -> Result<String, ClientError> {
         let request =
             request!(RefetchSecretKey, refetch_secret_key_request, RefetchSecretKeyRequest {});
@@ -195,10 +197,10 @@ impl OzoneClient {
         id.ok_or(ClientError::Malformed("refetchSecretKeyResponse"))
     }
 
-    /// Hands leadership to the member of this node id, or to any other without one.
+    /// Transfers leadership to the OM with node id `to`, or to any other OM if `to` is `None`.
     ///
     /// # Errors
-    /// There is none, or it did not take over; `PERMISSION_DENIED`; or see [`ClientError`].
+    /// The target does not exist or did not take over; `PERMISSION_DENIED`; or see [`ClientError`].
     pub async fn transfer_om_leadership(&self, to: Option<&str>) -> Result<(), ClientError> {
         let new_leader_id = to.unwrap_or_default().to_owned();
         let body = TransferLeadershipRequestProto { new_leader_id };
@@ -206,10 +208,11 @@ impl OzoneClient {
         self.om.submit(request).await.map(drop)
     }
 
-    /// Removes a member from the ring.
+    /// Removes an Ozone Manager from the Raft group.
     ///
     /// # Errors
-    /// There is none, or the others are no majority; `PERMISSION_DENIED`; or see [`ClientError`].
+    /// The node is not a member, or the remaining members have no quorum; `PERMISSION_DENIED`; or
+    /// see [`ClientError`].
     pub async fn decommission_om(&self, node: &str, address: &str) -> Result<(), ClientError> {
         let request =
             DecommissionOmRequest { node_id: node.to_owned(), node_address: address.to_owned() };
@@ -223,10 +226,11 @@ impl OzoneClient {
         Err(OmError::new(Status::InternalError, answer.error_msg.unwrap_or_default()).into())
     }
 
-    /// The members whose configuration, as it is on their disks now, does not call `node` decommissioned.
+    /// Returns the other OMs whose current on-disk configuration does not list `node` as
+    /// decommissioned.
     ///
     /// # Errors
-    /// One does not answer.
+    /// An Ozone Manager does not respond.
     pub async fn not_knowing_decommissioned(&self, node: &str) -> Result<Vec<String>, ClientError> {
         let mut others = Vec::new();
         for target in self.om.targets().iter().filter(|target| target.node != node) {
@@ -244,8 +248,8 @@ impl OzoneClient {
         Ok(others)
     }
 
-    /// The version of the Ozone Managers' protocol (`OzoneManagerVersion`), of the oldest of them: what they do
-    /// not know yet, they would leave out without a word. Those that do not tell it count as new.
+    /// Returns the lowest `OzoneManagerVersion` among the OMs, since an older OM silently ignores
+    /// fields that it does not know. Returns `i32::MAX` if the response lists no OM.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -257,7 +261,7 @@ impl OzoneClient {
         Ok(members.map(|service| service.om_version()).min().unwrap_or(i32::MAX))
     }
 
-    /// Files under `path` that are being written, at most `count`, behind `start`.
+    /// Lists up to `count` open files under `path`, continuing after the token `start`.
     ///
     /// # Errors
     /// `PERMISSION_DENIED` for others than administrators, or see [`ClientError`].
@@ -282,10 +286,11 @@ impl OzoneClient {
         Ok(OpenFiles { total, files: files.collect(), next })
     }
 
-    /// Has quotas counted anew in the background, of these buckets (`/<volume>/<bucket>`) or of all.
+    /// Starts recomputing quota usage in the background, for the given buckets
+    /// (`/<volume>/<bucket>`) or for all.
     ///
     /// # Errors
-    /// `QUOTA_ERROR` while it is done already, `PERMISSION_DENIED`, or see [`ClientError`].
+    /// `QUOTA_ERROR` if a repair is already running, `PERMISSION_DENIED`, or see [`ClientError`].
     pub async fn start_quota_repair(&self, buckets: &[String]) -> Result<(), ClientError> {
         let body = StartQuotaRepairRequest { buckets: buckets.to_vec() };
         let request = request!(StartQuotaRepair, start_quota_repair_request, body);

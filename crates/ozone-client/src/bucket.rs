@@ -1,4 +1,4 @@
-//! Buckets.
+//! Bucket types, and the requests that create, list, change and delete buckets.
 
 use std::collections::BTreeMap;
 
@@ -15,68 +15,69 @@ use om_proto::{
 use crate::volume::{check_quotas, metadata};
 use crate::{Acl, ClientError, OzoneClient, QUOTA_OLD, QUOTA_RESET, names, replication};
 
-/// READ and WRITE: what everybody may do to a link; the bucket it points to decides the rest.
+/// The READ and WRITE permissions that all users get on a bucket link. The source bucket's ACL
+/// decides the actual access.
 const LINK_RIGHTS: u16 = 0b11;
 
 /// A bucket as the Ozone Manager describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bucket {
-    /// Its volume.
+    /// The volume that contains the bucket.
     pub volume: String,
-    /// Name.
+    /// The bucket's name, unique within its volume.
     pub name: String,
-    /// Kind of disk.
+    /// The storage type of the bucket, such as DISK or SSD.
     pub storage_type: StorageTypeProto,
     /// Keeps old versions of keys.
     pub versioning: bool,
-    /// Milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub creation_time: i64,
-    /// Milliseconds since 1970.
+    /// The modification time, in milliseconds since 1970.
     pub modification_time: i64,
-    /// Free properties.
+    /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
     /// Name of the encryption key.
     pub encryption_key: Option<String>,
     /// Volume and bucket that a link points to.
     pub source: Option<(String, String)>,
-    /// Bytes on all disks, of keys and of what awaits deletion.
+    /// The replicated bytes used, including data that awaits deletion.
     pub used_bytes: i64,
-    /// Keys and directories, with those that await deletion.
+    /// The number of keys and directories, including those that await deletion.
     pub used_namespace: i64,
     /// Bytes that await deletion.
     pub pending_delete_bytes: i64,
     /// Keys that await deletion.
     pub pending_delete_namespace: i64,
-    /// Limit in bytes; [`QUOTA_RESET`] for none.
+    /// The space quota in bytes; [`QUOTA_RESET`] for none.
     pub quota_in_bytes: i64,
-    /// Limit in keys; [`QUOTA_RESET`] for none.
+    /// The quota on the number of keys; [`QUOTA_RESET`] for none.
     pub quota_in_namespace: i64,
-    /// How keys are stored.
+    /// The bucket layout: FILE_SYSTEM_OPTIMIZED, OBJECT_STORE or LEGACY.
     pub layout: BucketLayoutProto,
-    /// Owner.
+    /// The user who owns the bucket.
     pub owner: Option<String>,
-    /// Replication of keys that ask for none.
+    /// The default replication config for keys that specify none.
     pub replication: Option<ReplicationConfig>,
 }
 
-/// What a new bucket should be like.
+/// The properties of a bucket to create.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewBucket {
-    /// How keys are stored; the server decides if not given.
+    /// The bucket layout; the server's default if `None`.
     pub layout: Option<BucketLayoutProto>,
-    /// Owner; the user if not given.
+    /// The bucket's owner; the client's user if `None`.
     pub owner: Option<String>,
-    /// Limit in bytes.
+    /// The space quota in bytes; [`QUOTA_RESET`] for none.
     pub quota_in_bytes: i64,
-    /// Limit in keys.
+    /// The quota on the number of keys; [`QUOTA_RESET`] for none.
     pub quota_in_namespace: i64,
-    /// Replication of keys that ask for none.
+    /// The default replication config for keys that specify none.
     pub replication: Option<ReplicationConfig>,
     /// Volume and bucket that a link points to.
     pub source: Option<(String, String)>,
     /// Name of the encryption key.
     pub encryption_key: Option<String>,
-    /// Free properties.
+    /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
 }
 
@@ -96,7 +97,7 @@ impl Default for NewBucket {
 }
 
 impl Bucket {
-    /// Whether it points to another bucket.
+    /// Whether this bucket is a link to another bucket.
     pub fn is_link(&self) -> bool {
         self.source.is_some()
     }
@@ -183,7 +184,7 @@ impl OzoneClient {
         self.om.submit(request).await.map(drop)
     }
 
-    /// One bucket.
+    /// Looks up a bucket by name.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -234,7 +235,7 @@ impl OzoneClient {
         Ok(found.unwrap_or_default().into_iter().map(Bucket::from_wire).collect())
     }
 
-    /// Gives a bucket to another owner; `false` if it had this one.
+    /// Changes the owner of a bucket. Returns `false` if `owner` already owned it.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -248,7 +249,7 @@ impl OzoneClient {
         self.set_bucket(args).await
     }
 
-    /// Limits a bucket; [`QUOTA_RESET`] for no limit.
+    /// Sets the space and namespace quotas of a bucket. [`QUOTA_RESET`] removes a quota.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -268,7 +269,7 @@ impl OzoneClient {
         self.set_bucket(args).await.map(drop)
     }
 
-    /// Sets the replication of new keys that ask for none.
+    /// Sets the default replication config for new keys of a bucket.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -285,8 +286,8 @@ impl OzoneClient {
         self.set_bucket(args).await.map(drop)
     }
 
-    /// Encrypts new keys of a bucket with a key of the key management server; those that are there stay
-    /// as they are. Without a name nothing changes, as with Java.
+    /// Sets the KMS key that encrypts new keys of a bucket; existing keys are unchanged. As in Java
+    /// Ozone, `None` changes nothing.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -301,7 +302,7 @@ impl OzoneClient {
         self.set_bucket(BucketArgs { bek_info, ..args(volume, name) }).await.map(drop)
     }
 
-    /// Sets free properties of a bucket; others stay.
+    /// Adds or replaces the given metadata entries of a bucket, and keeps the other entries.
     ///
     /// # Errors
     /// See [`ClientError`].

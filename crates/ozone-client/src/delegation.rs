@@ -1,4 +1,4 @@
-//! Delegation tokens: what jobs log in with that have no ticket of their own.
+//! Delegation tokens, with which jobs authenticate without a Kerberos ticket of their own.
 
 use std::net::ToSocketAddrs;
 
@@ -12,7 +12,7 @@ use prost::Message;
 
 use crate::{ClientError, OmAddress, OzoneClient};
 
-/// What Hadoop calls those of Ozone.
+/// The Hadoop token kind of Ozone delegation tokens.
 pub const KIND: &str = "OzoneToken";
 
 fn to_proto(token: &Token) -> TokenProto {
@@ -24,12 +24,13 @@ fn to_proto(token: &Token) -> TokenProto {
     }
 }
 
-/// What the identifier of a token says; `None` if it is none of Ozone's.
+/// Decodes the identifier of a token. Returns `None` if it is not an Ozone token.
 pub fn describe(token: &Token) -> Option<OmTokenProto> {
     OmTokenProto::decode(&*token.identifier).ok()
 }
 
-/// The Ozone Managers that gave a token, by the service ids of the configuration.
+/// Returns the OM service that issued a token if it is among `services`, and otherwise the
+/// configured default.
 pub fn address_of(token: &Token, services: &[String]) -> OmAddress {
     let known = describe(token).map(|known| known.om_service_id().to_owned());
     match known.filter(|service| services.contains(service)) {
@@ -39,10 +40,11 @@ pub fn address_of(token: &Token, services: &[String]) -> OmAddress {
 }
 
 impl OzoneClient {
-    /// A token with which others act as this user; `None` from a cluster that is not secure. `renewer` may renew it.
+    /// Requests a delegation token for this user that `renewer` may renew. Returns `None` if
+    /// security is disabled.
     ///
     /// # Errors
-    /// `INVALID_AUTH_METHOD` unless a ticket proves who asks; or see [`ClientError`].
+    /// `INVALID_AUTH_METHOD` unless the caller authenticated with a ticket, or see [`ClientError`].
     pub async fn get_delegation_token(&self, renewer: &str) -> Result<Option<Token>, ClientError> {
         let asked = GetDelegationTokenRequestProto { renewer: renewer.to_owned() };
         let request = OmRequest {
@@ -60,7 +62,8 @@ impl OzoneClient {
         }))
     }
 
-    /// Where a token is good: the addresses of all Ozone Managers of the service, by which clients find it.
+    /// Returns the token's service field, by which clients select it: the sorted, comma-separated
+    /// addresses of all OMs.
     fn places(&self) -> String {
         let found = self.om().targets().iter().filter_map(|target| {
             let mut found = (target.rpc.host.as_str(), target.rpc.port).to_socket_addrs().ok()?;
@@ -71,10 +74,11 @@ impl OzoneClient {
         places.join(",")
     }
 
-    /// Until when the token is good now, in ms since 1970.
+    /// Renews a delegation token, and returns its new expiry time in milliseconds since 1970.
     ///
     /// # Errors
-    /// `TOKEN_ERROR_OTHER` unless its renewer asks, in time; or see [`ClientError`].
+    /// `TOKEN_ERROR_OTHER` if the caller is not the renewer or the token has expired, or see
+    /// [`ClientError`].
     pub async fn renew_delegation_token(&self, token: &Token) -> Result<u64, ClientError> {
         let asked = RenewDelegationTokenRequestProto { token: to_proto(token) };
         let request = OmRequest {
@@ -87,7 +91,7 @@ impl OzoneClient {
         Ok(response.map(|response| response.new_expiry_time).unwrap_or_default())
     }
 
-    /// Nobody logs in with the token any more.
+    /// Cancels a delegation token, so that it no longer authenticates.
     ///
     /// # Errors
     /// `TOKEN_ERROR_OTHER` unless its owner or renewer asks; or see [`ClientError`].

@@ -1,5 +1,5 @@
-//! Names of directories whose ids are known: in a tree the Ozone Manager tells of an open file only in which
-//! directory it is, by a number.
+//! Resolves directory object ids to paths. In an FSO bucket, the Ozone Manager reports only the
+//! parent directory's id for an open file.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -9,9 +9,9 @@ use crate::key::key_args;
 use crate::{ClientError, OzoneClient, paging};
 
 impl OzoneClient {
-    /// The full names of those directories of a bucket whose ids are `wanted`, without a slash at the end; the
-    /// bucket itself is empty. Nobody keeps a list of ids: the tree is gone through from its top, with at most
-    /// `requests_max` requests, so that some may be missing.
+    /// Returns the paths of the bucket's directories whose ids are in `wanted`, without a trailing
+    /// slash; the bucket's own path is empty. There is no index by id, so this walks the tree with
+    /// at most `requests_max` requests, and some ids may stay unresolved.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -59,7 +59,7 @@ impl OzoneClient {
         info.and_then(|info| info.object_id).ok_or(ClientError::Malformed("the id of the bucket"))
     }
 
-    /// One page of what is in a directory: full names, and the ids of those that are directories themselves.
+    /// Lists one page of a directory, as full names with the object id of each subdirectory.
     async fn children(
         &self,
         volume: &str,
@@ -79,7 +79,7 @@ impl OzoneClient {
             ..Default::default()
         };
         let response = match self.om.submit_page(self.settings.list_page, request).await {
-            // It was deleted meanwhile.
+            // The directory was deleted during the walk.
             Err(error) if error.status() == Some(Status::FileNotFound) => return Ok(Vec::new()),
             other => other?,
         };

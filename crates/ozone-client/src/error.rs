@@ -1,4 +1,4 @@
-//! What can go wrong for a client.
+//! The error types of the Ozone client.
 
 use std::fmt;
 use std::io;
@@ -11,12 +11,12 @@ use om_proto::Status;
 use ozone_config::ConfigError;
 use thiserror::Error;
 
-/// An answer of the Ozone Manager other than OK.
+/// A response of the Ozone Manager with a status other than OK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OmError {
-    /// The status.
+    /// The status code of the response.
     pub status: Status,
-    /// Its message, often empty.
+    /// The error message of the response, which is often empty.
     pub message: String,
 }
 
@@ -39,10 +39,10 @@ impl std::error::Error for OmError {}
 /// Why an operation of a client failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// The Ozone Manager refused: fix the request.
+    /// The Ozone Manager rejected the request with an error status.
     #[error(transparent)]
     Om(#[from] OmError),
-    /// No Ozone Manager could be reached, or it failed below its own statuses.
+    /// No Ozone Manager was reachable, or the call failed at the RPC level without an OM status.
     #[error("{0}")]
     Rpc(String, #[source] Option<CallError>),
     /// A setting is missing or malformed.
@@ -54,16 +54,16 @@ pub enum ClientError {
     /// Data could not be written to or read from datanodes.
     #[error(transparent)]
     Block(#[from] BlockError),
-    /// The data key of an encrypted key could not be had.
+    /// The KMS failed to provide the data key of an encrypted key.
     #[error(transparent)]
     Kms(#[from] KmsError),
     /// The caller's own source or target of data failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// An argument that no Ozone Manager needs to see.
+    /// An argument is invalid, as detected by the client itself.
     #[error("{0}")]
     Invalid(String),
-    /// The answer of the Ozone Manager is not understood.
+    /// The Ozone Manager's response lacks the named field.
     #[error(
         "the Ozone Manager's response lacks {0}; client and server versions may be incompatible"
     )]
@@ -71,7 +71,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// The Ozone Manager's status, if it was its answer.
+    /// Returns the status code if the error is a response of the Ozone Manager.
     pub fn status(&self) -> Option<Status> {
         match self {
             Self::Om(error) => Some(error.status),

@@ -10,7 +10,7 @@
 //! * The identity of a call (client id, call id) is kept over every retry and failover, so that a
 //!   write resent after a change of leader is answered from the retry cache.
 //! * Failures the Ozone Manager reports carry its own status name and message ([`OmError`]).
-//! * Nothing here prints; long waits are told to an observer ([`OmClient::observe`]).
+//! * Nothing here prints; long waits are reported to an observer ([`OmClient::observe`]).
 //!
 //! Start reading at [`OzoneClient`], then [`om::failover`].
 
@@ -65,19 +65,19 @@ pub struct OzoneClient {
     pub(crate) blocks: hdds_client::Datanodes,
     pub(crate) settings: Arc<ClientSettings>,
     pub(crate) user: Arc<str>,
-    /// Who owns what is written, if that is somebody else.
+    /// The owner of newly written keys, if different from `user`.
     pub(crate) writer: Option<Arc<str>>,
-    /// What access ids are called as users, where those are proven.
+    /// The rules that map access ids to short user names, if the cluster authenticates users.
     names: Option<Arc<NameRules>>,
-    /// Who keeps the keys of encrypted buckets; found on first use.
+    /// The KMS client for encrypted buckets, created on first use.
     pub(crate) key_provider: Arc<OnceCell<KmsClient>>,
-    /// For the login and the trust store of `key_provider`.
+    /// The configuration from which `key_provider` gets its login and trust store.
     pub(crate) conf: Arc<Configuration>,
-    /// For small keys.
+    /// The blocks reserved for future small keys.
     pub(crate) ahead: key::BlocksAhead,
     /// Aborts of open keys that are under way.
     pub(crate) aborts: TaskTracker,
-    /// The blocks that lookups of keys ask for.
+    /// The part of a key's data for which lookups request block locations.
     pub(crate) extent: key::Extent,
 }
 
@@ -134,20 +134,23 @@ impl OzoneClient {
         self.for_s3_user(user, self.om.with_rpc(|rpc| rpc.for_simple_user(user)))
     }
 
-    /// The same connections, in the name of an S3 access id: it owns what is made, and its ACLs count. The Ozone Manager
-    /// assumes that the caller has evaluated the S3 policies, so other servers must use [`Self::for_proxy_user`].
+    /// Returns a client that shares these connections and acts as an S3 access id, for ownership
+    /// and ACL checks. The Ozone Manager assumes that the caller has evaluated the S3 policies, so
+    /// other servers must use [`Self::for_proxy_user`].
     #[must_use]
     pub fn for_access_id(&self, id: &str) -> Self {
         self.for_s3_user(id, self.om.for_access_id(id))
     }
 
-    /// The same, where the Ozone Manager checks itself that this is the signature of the text.
+    /// Returns a client that acts as the S3 access id `id`, whose `signature` of `text` the Ozone
+    /// Manager verifies itself.
     #[must_use]
     pub fn for_signed_text(&self, id: &str, text: &str, signature: &str) -> Self {
         self.for_s3_user(id, self.om.for_signed_text(id, text, signature))
     }
 
-    /// The same access id, which stands for this user: one of a tenant is not named like its user.
+    /// Returns a client that keeps its access id but uses `user` as its user name. A tenant's
+    /// access id differs from the name of its user.
     #[must_use]
     pub fn standing_for(&self, user: &str) -> Self {
         self.for_s3_user(user, self.om.clone())
@@ -159,19 +162,20 @@ impl OzoneClient {
         Self { om, user, ..self.clone() }
     }
 
-    /// The same, but keys that are written belong to somebody else.
+    /// Returns a client whose newly written keys are owned by `owner`.
     #[must_use]
     pub fn writing_for(&self, owner: &str) -> Self {
         Self { writer: Some(owner.into()), ..self.clone() }
     }
 
-    /// The same, for reading data that will be stored again: see [`hdds_client::Datanodes::verifying`].
+    /// Returns a client that always verifies checksums, for reading data that will be stored again;
+    /// see [`hdds_client::Datanodes::verifying`].
     #[must_use]
     pub fn verifying(&self) -> Self {
         Self { blocks: self.blocks.verifying(), ..self.clone() }
     }
 
-    /// Who owns what is written.
+    /// Returns the user who owns the keys that this client writes.
     pub fn writer(&self) -> String {
         self.writer.as_deref().unwrap_or(&self.user).to_owned()
     }
@@ -186,12 +190,12 @@ impl OzoneClient {
         &self.blocks
     }
 
-    /// Who this client acts as.
+    /// Returns the name of the user that this client acts as.
     pub fn user(&self) -> &str {
         &self.user
     }
 
-    /// Settings in force.
+    /// Returns the settings that this client read from the configuration.
     pub fn settings(&self) -> &ClientSettings {
         &self.settings
     }

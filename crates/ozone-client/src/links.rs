@@ -1,15 +1,16 @@
-//! Bucket links.
+//! Resolves bucket links to the layout of their source bucket.
 
 use om_proto::Status;
 
 use crate::{Bucket, ClientError, OmError, OzoneClient};
 
-/// Links that are followed before they are taken for a loop.
+/// The longest chain of bucket links that is followed before a loop is assumed.
 const LINKS_MAX: usize = 64;
 
 impl OzoneClient {
-    /// A link with the layout of the bucket that holds its keys. A list of buckets shows the layout that the link
-    /// itself was created with, which says nothing about them. Other buckets and dangling links stay as they are.
+    /// Returns a bucket link with the layout of its source bucket. Bucket listings show the layout
+    /// that the link was created with, which is unrelated to its keys. Ordinary buckets and
+    /// dangling links are returned unchanged.
     ///
     /// # Errors
     /// `DETECTED_LOOP_IN_BUCKET_LINKS`, or see [`ClientError`].

@@ -6,14 +6,14 @@ use crate::OmError;
 
 const NAME_CHARS_MIN: usize = 3;
 const NAME_CHARS_MAX: usize = 63;
-/// Characters of a name that is too long which an error repeats.
+/// The most characters of an overlong volume name that an error message quotes.
 const NAME_CHARS_REPORTED_MAX: usize = 256;
-/// Full name of a key, in bytes.
+/// The maximum length of a key's full name, in bytes.
 const KEY_NAME_BYTES_MAX: usize = 64 << 10;
-/// Characters of such a name that an error repeats.
+/// The number of characters of an overlong key name that an error message quotes.
 const KEY_NAME_CHARS_REPORTED: usize = 60;
 
-/// Refuses a volume name that the Ozone Manager would refuse too.
+/// Rejects a volume name that the Ozone Manager would reject too.
 ///
 /// # Errors
 /// `INVALID_VOLUME_NAME`.
@@ -21,7 +21,7 @@ pub fn check_volume(name: &str) -> Result<(), OmError> {
     check(name, "volume", true).map_err(|text| OmError::new(Status::InvalidVolumeName, text))
 }
 
-/// Refuses a bucket name that the Ozone Manager would refuse in every layout.
+/// Rejects a bucket name that the Ozone Manager would reject in every layout.
 ///
 /// # Errors
 /// `INVALID_BUCKET_NAME`.
@@ -29,8 +29,9 @@ pub fn check_bucket(name: &str) -> Result<(), OmError> {
     check(name, "bucket", false).map_err(|text| OmError::new(Status::InvalidBucketName, text))
 }
 
-/// Refuses the name of a new key that is longer than any Ozone Manager of this version takes: most likely a
-/// program's mistake. Keys that have such a name from elsewhere can be read, renamed and deleted.
+/// Rejects a new key name that exceeds the Ozone Manager's length limit, which most likely
+/// indicates a bug in the caller. Existing keys with such names can still be read, renamed and
+/// deleted.
 ///
 /// # Errors
 /// `INVALID_KEY_NAME`.

@@ -15,14 +15,14 @@ use crate::{Bucket, ClientError, OzoneClient, Volume};
 /// slash at the end is what flat layouts mark directories with: all that is in them is passed over, too.
 pub(crate) fn behind(name: &str) -> String {
     match name.strip_suffix('/') {
-        // The character that follows the slash.
+        // `0` is the character after `/` in ASCII.
         Some(directory) => format!("{directory}0"),
         None => format!("{name}\u{1}"),
     }
 }
 
 impl OzoneClient {
-    /// Volumes after `start`, at most `limit`, whatever the server's pages hold.
+    /// Lists up to `limit` volumes after `start`, fetching as many pages as needed.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -43,7 +43,7 @@ impl OzoneClient {
         Ok(found.items)
     }
 
-    /// Buckets of a volume after `start`, at most `limit`, whatever the server's pages hold.
+    /// Lists up to `limit` buckets of a volume after `start`, fetching as many pages as needed.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -67,18 +67,19 @@ impl OzoneClient {
     }
 }
 
-/// Items of many pages, each once.
+/// Collects the items of a paged listing, dropping duplicates.
 struct Gathered<T> {
     items: Vec<T>,
     names: HashSet<String>,
     limit: usize,
-    /// The last page held nothing but what was known: another begins behind that.
+    /// Whether the last page had only known items, so that the next request must start past the
+    /// last name.
     stuck: bool,
     ended: bool,
 }
 
 impl<T> Gathered<T> {
-    /// Nothing yet; `start` is known to the caller.
+    /// Creates an empty collection that treats the name `start` as already seen.
     fn new(limit: usize, start: Option<&str>) -> Self {
         let names = start.map(str::to_owned).into_iter().collect();
         Self { items: Vec::new(), names, limit, stuck: false, ended: false }

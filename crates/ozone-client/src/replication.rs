@@ -1,4 +1,4 @@
-//! Replication between texts, `hdds-types` and the wire.
+//! Converts replication configs between text, `hdds-types` and protobuf.
 
 use hdds_proto::convert;
 use hdds_proto::hdds::{DefaultReplicationConfig, EcReplicationConfig};
@@ -12,7 +12,7 @@ use crate::ClientError;
 /// set, so that the bucket or the server decides.
 ///
 /// # Errors
-/// The values do not go together.
+/// The replication type and value are not a valid combination.
 pub fn from_configuration(conf: &Configuration) -> Result<Option<ReplicationConfig>, ConfigError> {
     let Some(kind) = conf.get("ozone.replication.type")? else { return Ok(None) };
     let text = conf.string("ozone.replication", "THREE")?;
@@ -21,10 +21,11 @@ pub fn from_configuration(conf: &Configuration) -> Result<Option<ReplicationConf
     })
 }
 
-/// Unlike the shell, file systems and S3 heed `ozone.replication` without a type.
+/// Reads the replication config for file systems and S3. Unlike the shell, they honor
+/// `ozone.replication` without a type, and assume RATIS.
 ///
 /// # Errors
-/// The values do not go together.
+/// The replication type and value are not a valid combination.
 pub fn of_file_systems(conf: &Configuration) -> Result<Option<ReplicationConfig>, ConfigError> {
     let Some(text) = conf.get("ozone.replication")? else { return Ok(None) };
     let kind = conf.string("ozone.replication.type", "RATIS")?;
@@ -33,10 +34,10 @@ pub fn of_file_systems(conf: &Configuration) -> Result<Option<ReplicationConfig>
     })
 }
 
-/// What `--type` and `--replication` ask for; `None` when neither is given.
+/// Parses the `--type` and `--replication` options. Returns `None` if neither is given.
 ///
 /// # Errors
-/// They do not go together, in the words of the genuine client.
+/// The combination is invalid. The message is that of the Java client.
 pub fn from_options(
     kind: Option<&str>,
     text: Option<&str>,
@@ -48,7 +49,7 @@ pub fn from_options(
         (None, Some(text)) => {
             return invalid(format!("Replication type must be specified for: {text}"));
         }
-        // As ever, RATIS alone takes the factor from the configuration.
+        // RATIS without a replication value takes the factor from the configuration.
         (Some("RATIS"), None) => ("RATIS", conf.string("ozone.replication", "THREE")?),
         (Some(kind), None) => {
             return invalid(format!(
@@ -70,7 +71,8 @@ pub fn from_options(
     }
 }
 
-/// Rejects what cannot be written, or would not survive the failures that its name promises.
+/// Rejects replication configs that cannot be written (STAND_ALONE), or that tolerate fewer
+/// failures than their name implies (XOR with several parity cells).
 pub(crate) fn check_writable(replication: ReplicationConfig) -> Result<(), ClientError> {
     let cause = match replication {
         ReplicationConfig::StandAlone(_) => "use RATIS or EC",
@@ -84,7 +86,7 @@ pub(crate) fn check_writable(replication: ReplicationConfig) -> Result<(), Clien
     )))
 }
 
-/// The three fields that messages carry.
+/// A replication config as the type, factor and EC fields of protobuf messages.
 pub(crate) struct Fields {
     pub kind: i32,
     pub factor: Option<i32>,
@@ -96,7 +98,7 @@ pub(crate) fn to_fields(replication: ReplicationConfig) -> Fields {
     Fields { kind: kind.into(), factor, ec }
 }
 
-/// What a request asks for, if it says so.
+/// Returns the replication config that a request specifies, if any.
 pub(crate) fn of_args(args: &KeyArgs) -> Option<ReplicationConfig> {
     convert::replication(args.r#type?, args.factor, args.ec_replication_config.as_ref())
 }

@@ -1,4 +1,4 @@
-//! Secrets of S3 users: what `ozone s3` asks for.
+//! S3 secrets, user policies and groups, as managed by `ozone s3`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub struct S3Secret {
     pub secret: String,
 }
 
-/// Documents by their names.
+/// IAM policy documents, by policy name.
 pub type Policies = BTreeMap<String, String>;
 
 /// A user of S3, or a group.
@@ -27,11 +27,11 @@ pub type Policies = BTreeMap<String, String>;
 pub struct Identity {
     /// Access id, or name of the group.
     pub name: String,
-    /// Its own policies.
+    /// The policies attached directly to this user or group.
     pub policies: Policies,
     /// The groups of a user.
     pub groups: Vec<String>,
-    /// Their policies, each named `<group>/<policy>`; listings do not tell them.
+    /// The policies of the user's groups, each named `<group>/<policy>`. Listings leave this empty.
     pub group_policies: Policies,
 }
 
@@ -42,27 +42,29 @@ impl Identity {
     }
 }
 
-/// What a secret shall sign, without being told.
+/// What the Ozone Manager should sign with a user's secret, without revealing the secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SignFor {
-    /// All texts of one day, region and service: the answer is a key of signature version 4.
+    /// A SigV4 credential scope. The result is the signing key for that day, region and service.
     Scope {
-        /// `20261222`.
+        /// The date of the scope, such as `20261222`.
         day: String,
-        /// Region.
+        /// The AWS region of the scope.
         region: String,
-        /// `s3`.
+        /// The AWS service of the scope, such as `s3`.
         service: String,
     },
-    /// One text, with signature version 2.
+    /// One string to sign with signature version 2.
     Text(String),
 }
 
 impl OzoneClient {
-    /// Has the Ozone Manager sign with a user's secret, to hold what somebody else signed against it.
+    /// Has the Ozone Manager sign with a user's secret, so that the caller can verify the signature
+    /// of a request.
     ///
     /// # Errors
-    /// `ACCESS_ID_NOT_FOUND`; `PERMISSION_DENIED` unless an administrator asks; or see [`ClientError`].
+    /// `ACCESS_ID_NOT_FOUND`; `PERMISSION_DENIED` unless an administrator asks; or see
+    /// [`ClientError`].
     pub async fn sign_for_s3(
         &self,
         access_id: &str,
@@ -71,7 +73,7 @@ impl OzoneClient {
         self.look_up_s3_user(access_id, what).await.map(|(signature, _)| signature)
     }
 
-    /// The same, and the policies of the user by their names.
+    /// Signs like [`Self::sign_for_s3`], and also returns the user's policies by name.
     ///
     /// # Errors
     /// See [`Self::sign_for_s3`].
@@ -83,7 +85,8 @@ impl OzoneClient {
         self.s3_identity(access_id, what).await.map(|(signature, user)| (signature, user.policies))
     }
 
-    /// The same with the groups of the user.
+    /// Signs like [`Self::sign_for_s3`], and also returns the user's policies, groups and group
+    /// policies.
     ///
     /// # Errors
     /// See [`Self::sign_for_s3`].
@@ -125,15 +128,16 @@ impl OzoneClient {
         found.map(|(_, policies)| policies)
     }
 
-    /// For whom the Ozone Manager takes who asks: the user behind an access id.
+    /// Returns the user to whom the Ozone Manager maps this client's access id.
     ///
     /// # Errors
-    /// `INVALID_TOKEN` for a signature that is not his, or see [`ClientError`].
+    /// `INVALID_TOKEN` for a wrong signature, or see [`ClientError`].
     pub async fn s3_user(&self) -> Result<String, ClientError> {
         Ok(self.s3_context().await?.user)
     }
 
-    /// A page of those who have a secret, behind `after`, each with the policies by their names; an empty one is the last.
+    /// Lists one page of the users that have an S3 secret, after `after`, with their policies. An
+    /// empty page ends the listing.
     ///
     /// # Errors
     /// `PERMISSION_DENIED` unless an administrator asks, or see [`ClientError`].
@@ -145,7 +149,7 @@ impl OzoneClient {
         Ok(page.into_iter().map(|user| (user.name, user.policies)).collect())
     }
 
-    /// Everybody who has a secret; with `groups`, all groups that have policies.
+    /// Lists all users that have an S3 secret or, with `groups`, all groups that have policies.
     ///
     /// # Errors
     /// See [`Self::list_s3_users`].
@@ -183,11 +187,11 @@ impl OzoneClient {
             .collect())
     }
 
-    /// Sets a policy of a user, or takes it away.
+    /// Sets the named policy of a user, or removes it if `document` is `None`.
     ///
     /// # Errors
-    /// `PERMISSION_DENIED` unless an administrator asks, `ACCESS_ID_NOT_FOUND`, `KEY_NOT_FOUND` for a policy that is
-    /// not there, or see [`ClientError`].
+    /// `PERMISSION_DENIED` unless an administrator asks, `ACCESS_ID_NOT_FOUND`, `KEY_NOT_FOUND` for
+    /// a policy that is not there, or see [`ClientError`].
     pub async fn set_s3_user_policy(
         &self,
         access_id: &str,
@@ -198,7 +202,7 @@ impl OzoneClient {
             .await
     }
 
-    /// The same for a group.
+    /// Sets the named policy of a group, or removes it if `document` is `None`.
     ///
     /// # Errors
     /// See [`Self::set_s3_user_policy`].
@@ -250,7 +254,8 @@ impl OzoneClient {
         self.om.submit(request).await.map(drop)
     }
 
-    /// A new secret for a user who has none; it is given out this once.
+    /// Creates and returns the S3 secret of a user who has none. The secret cannot be retrieved
+    /// again.
     ///
     /// # Errors
     /// `S3_SECRET_ALREADY_EXISTS`, `USER_MISMATCH` for another user's unless an administrator asks,
@@ -259,7 +264,8 @@ impl OzoneClient {
         self.ask_for_s3_secret(access_id, true).await
     }
 
-    /// The same; without `create` no secret is made.
+    /// Requests a user's S3 secret like [`Self::get_s3_secret`], but creates one only if `create`
+    /// is set.
     ///
     /// # Errors
     /// `ACCESS_ID_NOT_FOUND`, or see [`Self::get_s3_secret`].
@@ -308,7 +314,7 @@ impl OzoneClient {
         })
     }
 
-    /// Forgets a user's secret.
+    /// Revokes a user's S3 secret.
     ///
     /// # Errors
     /// `ACCESS_ID_NOT_FOUND`, `USER_MISMATCH`, or see [`ClientError`].

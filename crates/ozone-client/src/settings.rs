@@ -25,28 +25,30 @@ pub struct ClientSettings {
     pub replication: Option<ReplicationConfig>,
     /// How often a key write moves to a new block after failures (`ozone.client.max.retries`, 5).
     pub write_retries_max: u32,
-    /// Wait before such a move (`ozone.client.retry.interval`, 0).
+    /// The pause before a write is retried on a new block (`ozone.client.retry.interval`, default
+    /// 0).
     pub write_retry_interval: Duration,
-    /// How often the locations of a key are asked anew when reading fails
-    /// (`ozone.client.read.max.retries`, 3).
+    /// How many times a failed read refetches the key's block locations
+    /// (`ozone.client.read.max.retries`, default 3).
     pub read_retries_max: u32,
-    /// Wait before that (`ozone.client.read.retry.interval`, 1 s).
+    /// The pause before a failed read is retried (`ozone.client.read.retry.interval`, default 1 s).
     pub read_retry_interval: Duration,
-    /// `hadoop.security.key.provider.path`: who keeps the keys of encrypted buckets, where the Ozone
-    /// Manager does not say.
+    /// The KMS URI to use if the Ozone Manager reports none (`hadoop.security.key.provider.path`).
     pub key_provider: Option<String>,
-    /// How that is asked.
+    /// The settings of the KMS client.
     pub kms: KmsSettings,
 }
 
 /// How the client looks for the leader.
 #[derive(Clone, Debug)]
 pub struct FailoverSettings {
-    /// `ozone.client.failover.max.attempts`, 500.
+    /// The maximum number of retries of one call (`ozone.client.failover.max.attempts`, default
+    /// 500).
     pub attempts_max: u32,
-    /// `ozone.client.wait.between.retries.millis`, 2000.
+    /// The longest wait between retries (`ozone.client.wait.between.retries.millis`, default 2000
+    /// ms).
     pub wait: Duration,
-    /// `ozone.om.client.rpc.timeout`, 15 min: one call.
+    /// The timeout of one call (`ozone.om.client.rpc.timeout`, default 15 min).
     pub call_timeout: Duration,
 }
 
@@ -80,7 +82,7 @@ impl FailoverSettings {
 }
 
 impl ClientSettings {
-    /// Reads the client's keys.
+    /// Reads the client settings from the configuration.
     ///
     /// # Errors
     /// A value is malformed.

@@ -21,25 +21,25 @@ use crate::{Bucket, ClientError, OzoneClient};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Snapshot {
-    /// The volume of its bucket.
+    /// The volume of the snapshot's bucket.
     pub volume: String,
-    /// Its bucket; never a link.
+    /// The bucket of which this is a snapshot; never a link.
     pub bucket: String,
-    /// Its name.
+    /// The snapshot's name, unique within its bucket.
     pub name: String,
-    /// A UUID, which stays when it is renamed.
+    /// The snapshot's UUID, which a rename does not change.
     pub id: String,
-    /// Milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub creation_time: i64,
-    /// False from its deletion until it is purged.
+    /// False if the snapshot is deleted but not purged yet.
     pub is_active: bool,
-    /// An estimate of the size of its keys.
+    /// The estimated size of the snapshot's keys, in bytes.
     pub referenced_size: u64,
-    /// The bucket's usage at its creation, on all disks.
+    /// The bucket's replicated usage when the snapshot was created, in bytes.
     pub referenced_replicated_size: u64,
-    /// The data that deleting it would free.
+    /// The data bytes that deleting the snapshot would free.
     pub exclusive_size: u64,
-    /// The same on all disks.
+    /// The disk bytes, including replication, that deleting the snapshot would free.
     pub exclusive_replicated_size: u64,
 }
 
@@ -71,7 +71,7 @@ impl Snapshot {
 }
 
 impl Bucket {
-    /// Its snapshot schedule, if it has one.
+    /// Returns the bucket's snapshot schedule, if it has one.
     pub fn snapshot_schedule(&self) -> Option<Schedule> {
         Schedule::parse(self.metadata.get(SCHEDULE_PROPERTY)?)
     }
@@ -162,7 +162,7 @@ impl OzoneClient {
             .map(drop)
     }
 
-    /// One snapshot.
+    /// Looks up a snapshot by name.
     ///
     /// # Errors
     /// See [`ClientError`].

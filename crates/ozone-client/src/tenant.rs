@@ -1,4 +1,4 @@
-//! Tenants: what `ozone tenant` asks for.
+//! The multi-tenancy requests behind `ozone tenant`.
 
 use om_proto::{
     CreateTenantRequest, DeleteTenantRequest, DeleteTenantResponse, ExtendedUserAccessIdInfo,
@@ -10,17 +10,18 @@ use om_proto::{
 use crate::s3_secret::S3Secret;
 use crate::{ClientError, OzoneClient, names};
 
-/// Between tenant and user in an access id.
+/// The separator between tenant and user in an access id.
 pub const DELIMITER: char = '$';
 
-/// What an S3 access id stands for.
+/// The volume and user to which an S3 access id maps.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct S3Context {
-    /// Where its buckets are.
+    /// The volume that holds the access id's buckets.
     pub volume: String,
-    /// Who owns what it makes.
+    /// The user who owns what the access id creates.
     pub user: String,
-    /// It administers the tenant of the volume; Ozone Managers of Java do not tell.
+    /// Whether the access id administers the volume's tenant. Java Ozone Managers do not report
+    /// this.
     pub is_tenant_admin: bool,
 }
 
@@ -34,10 +35,11 @@ macro_rules! request {
     };
 }
 
-/// All of these but the first fail with `FEATURE_NOT_ENABLED` without `ozone.om.multitenancy.enabled`, and with `PERMISSION_DENIED` for
-/// who administers neither the cluster nor the tenant.
+/// Tenant requests. Except for `s3_context`, they fail with `FEATURE_NOT_ENABLED` unless
+/// `ozone.om.multitenancy.enabled` is set. Restricted ones fail with `PERMISSION_DENIED` unless the
+/// caller administers the cluster or the tenant.
 impl OzoneClient {
-    /// What the access id stands for in whose name this client asks.
+    /// Returns the volume and user of the access id that this client acts as.
     ///
     /// # Errors
     /// `INVALID_TOKEN` for a wrong signature, or see [`ClientError`].
@@ -60,7 +62,7 @@ impl OzoneClient {
         })
     }
 
-    /// Makes a tenant and a volume of its name; with `force` it takes one that is there.
+    /// Creates a tenant and a volume of the same name. With `force`, an existing volume is reused.
     ///
     /// # Errors
     /// `TENANT_ALREADY_EXISTS`, `VOLUME_ALREADY_EXISTS`, or see [`ClientError`].
@@ -75,7 +77,7 @@ impl OzoneClient {
         self.om.submit(request!(CreateTenant, create_tenant_request, create)).await.map(drop)
     }
 
-    /// Deletes a tenant, and tells of its volume, which stays.
+    /// Deletes a tenant. Its volume is kept, and is described in the response.
     ///
     /// # Errors
     /// `TENANT_NOT_EMPTY`, or see [`ClientError`].
@@ -110,7 +112,7 @@ impl OzoneClient {
         Ok(answer.tenant_list_user_response.unwrap_or_default().user_access_id_info)
     }
 
-    /// A user in all their tenants; everybody may ask.
+    /// Returns a user's access ids in all tenants. Any user may call this.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -124,7 +126,8 @@ impl OzoneClient {
         Ok(answer.tenant_get_user_info_response.unwrap_or_default().access_id_info)
     }
 
-    /// Gives a user an access id in a tenant, which has to be `<tenant>$<user>` and is so if none is named.
+    /// Assigns a user to a tenant and returns the new S3 secret. The access id must be
+    /// `<tenant>$<user>`, which is also the default.
     ///
     /// # Errors
     /// `TENANT_USER_ACCESS_ID_ALREADY_EXISTS`, or see [`ClientError`].
@@ -154,7 +157,7 @@ impl OzoneClient {
         Ok(S3Secret { access_id: found.kerberos_id, secret: found.aws_secret })
     }
 
-    /// Takes an access id of a tenant away.
+    /// Revokes an access id from its tenant.
     ///
     /// # Errors
     /// `ACCESS_ID_NOT_FOUND`, or see [`ClientError`].
@@ -173,7 +176,8 @@ impl OzoneClient {
             .map(drop)
     }
 
-    /// Makes an access id an administrator of its tenant, a delegated one or not; with `None`, a user again.
+    /// Makes an access id a delegated or non-delegated administrator of its tenant.
+    /// `delegated: None` revokes the role.
     ///
     /// # Errors
     /// `ACCESS_ID_NOT_FOUND`, or see [`ClientError`].

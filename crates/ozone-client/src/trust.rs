@@ -1,4 +1,5 @@
-//! Whom a client of a secure cluster believes: the Ozone Manager, which it knows by its ticket, says it.
+//! Fetches the root CA certificates for TLS to datanodes from the Ozone Manager, which the client
+//! has already authenticated.
 
 use std::io;
 
@@ -28,7 +29,7 @@ impl Trust for OmTrust {
             };
             let answer = self.0.submit(request).await.map_err(io::Error::other)?;
             let list = answer.service_list_response.unwrap_or_default();
-            // Older Ozone Managers name one.
+            // Older Ozone Managers return a single CA certificate in a separate field.
             let one = list.ca_certificate.filter(|_| list.ca_certs.is_empty());
             let mut roots = Vec::new();
             for pem in list.ca_certs.into_iter().chain(one) {

@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::{ClientError, OzoneClient};
 
-/// Why there is no answer about sizes or the keys of a container.
+/// Why a query for usage or for a container's keys failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum UsageError {

@@ -1,4 +1,4 @@
-//! Who the client acts as when there is no Kerberos.
+//! Determines the user that the client acts as, and looks up local users and groups.
 
 use std::ffi::{CStr, CString};
 
@@ -8,7 +8,7 @@ use ozone_config::Configuration;
 
 use crate::ClientError;
 
-/// Bytes for the answer of `getpwuid_r`.
+/// The size, in bytes, of the result buffer for `getpwuid_r` and related calls.
 const PASSWD_BYTES: usize = 16 << 10;
 
 /// `HADOOP_USER_NAME` if set, else the name of the process's user, else its number.
@@ -19,10 +19,11 @@ pub fn current() -> String {
     }
 }
 
-/// As [`current`]; in a cluster with Kerberos the short name of who is logged in.
+/// Returns the short name of the logged-in principal in a secure cluster, and otherwise
+/// [`current`].
 ///
 /// # Errors
-/// Nobody is logged in.
+/// There is no valid login.
 pub fn of(conf: &Configuration) -> Result<String, ClientError> {
     if !hadoop_auth::is_proven(conf)? || is_job(conf)? {
         return Ok(current());
@@ -34,7 +35,7 @@ pub fn of(conf: &Configuration) -> Result<String, ClientError> {
 /// As [`of`], but the full name in a cluster with Kerberos: S3 secrets are kept under it.
 ///
 /// # Errors
-/// Nobody is logged in.
+/// There is no valid login.
 pub fn full(conf: &Configuration) -> Result<String, ClientError> {
     if !hadoop_auth::is_proven(conf)? || is_job(conf)? {
         return Ok(current());

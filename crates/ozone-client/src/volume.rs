@@ -1,4 +1,4 @@
-//! Volumes.
+//! Volume types, and the requests that create, list, change and delete volumes.
 
 use std::collections::BTreeMap;
 
@@ -13,38 +13,38 @@ use crate::{Acl, ClientError, OzoneClient, QUOTA_OLD, QUOTA_RESET, names};
 /// A volume as the Ozone Manager describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Volume {
-    /// Name.
+    /// The volume's name, unique in the cluster.
     pub name: String,
-    /// Who created it.
+    /// The user who created the volume.
     pub admin: String,
-    /// Owner.
+    /// The user who owns the volume.
     pub owner: String,
-    /// Limit in bytes; [`QUOTA_RESET`] for none.
+    /// The space quota in bytes; [`QUOTA_RESET`] for none.
     pub quota_in_bytes: i64,
-    /// Limit in buckets; [`QUOTA_RESET`] for none.
+    /// The quota on the number of buckets; [`QUOTA_RESET`] for none.
     pub quota_in_namespace: i64,
-    /// Buckets.
+    /// The number of buckets in the volume.
     pub used_namespace: i64,
-    /// Milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub creation_time: i64,
-    /// Milliseconds since 1970.
+    /// The modification time, in milliseconds since 1970.
     pub modification_time: i64,
     /// Access control entries.
     pub acls: Vec<Acl>,
-    /// Free properties.
+    /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
-    /// Uses that forbid deletion, e.g. by a tenant.
+    /// The number of references, such as from a tenant, that prevent the volume's deletion.
     pub ref_count: i64,
 }
 
-/// What a new volume should be like.
+/// The properties of a volume to create.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewVolume {
-    /// Owner; the user if not given.
+    /// The volume's owner; the client's user if `None`.
     pub owner: Option<String>,
-    /// Limit in bytes.
+    /// The space quota in bytes; [`QUOTA_RESET`] for none.
     pub quota_in_bytes: i64,
-    /// Limit in buckets.
+    /// The quota on the number of buckets; [`QUOTA_RESET`] for none.
     pub quota_in_namespace: i64,
 }
 
@@ -57,9 +57,9 @@ impl Default for NewVolume {
 /// Which volumes to list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VolumeScope {
-    /// All that the user may list.
+    /// All volumes that the caller may list.
     Cluster,
-    /// Those that this user owns.
+    /// The volumes that the named user owns.
     OwnedBy(String),
 }
 
@@ -114,7 +114,7 @@ impl OzoneClient {
         self.om.submit(request).await.map(drop)
     }
 
-    /// One volume.
+    /// Looks up a volume by name.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -165,7 +165,7 @@ impl OzoneClient {
         Ok(found.unwrap_or_default().into_iter().map(Volume::from_wire).collect())
     }
 
-    /// Gives a volume to another owner; `false` if it had this one.
+    /// Changes the owner of a volume. Returns `false` if `owner` already owned it.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -178,7 +178,7 @@ impl OzoneClient {
         .await
     }
 
-    /// Limits a volume; [`QUOTA_RESET`] for no limit.
+    /// Sets the space and namespace quotas of a volume. [`QUOTA_RESET`] removes a quota.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -227,7 +227,7 @@ impl OzoneClient {
     }
 }
 
-/// Refuses quotas that mean nothing, in the words of the genuine client.
+/// Rejects a quota of 0 or below [`QUOTA_RESET`], with the Java client's message.
 pub(crate) fn check_quotas(bytes: i64, namespace: i64) -> Result<(), ClientError> {
     let wrong = |quota: i64| quota < QUOTA_RESET || quota == 0;
     let invalid = |kind: &str, quota: i64| {

@@ -1,4 +1,4 @@
-//! What a file system answers when it cannot do something.
+//! The error type of file system operations.
 
 use std::io::{self, ErrorKind};
 
@@ -16,22 +16,22 @@ pub enum FsError {
     /// A file is where a directory should be, or the other way round.
     #[error("{0}")]
     AlreadyExists(String),
-    /// A directory that is not empty would have to be.
+    /// The operation requires an empty directory, but the directory has entries.
     #[error("`{0}': Directory is not empty")]
     NotEmpty(String),
-    /// The Ozone Manager does not allow it.
+    /// The Ozone Manager does not permit the operation on this path.
     #[error("`{0}': Operation not permitted")]
     NotPermitted(String),
-    /// The arguments make no sense: no cluster was asked.
+    /// An argument is invalid, as detected by the client itself.
     #[error("{0}")]
     Illegal(String),
-    /// Ozone has nothing of this kind.
+    /// Ozone does not support the operation.
     #[error("{0}")]
     Unsupported(String),
     /// Anything else that a caller can only report.
     #[error("{0}")]
     Io(String),
-    /// The client failed.
+    /// The underlying Ozone client returned an error.
     #[error("{}", first_words(.0))]
     Client(#[source] ClientError),
 }
@@ -94,7 +94,7 @@ impl FsError {
         }
     }
 
-    /// The Ozone Manager's status, if it was its answer.
+    /// Returns the status code if the error is a response of the Ozone Manager.
     pub fn status(&self) -> Option<Status> {
         match self {
             Self::Client(error) => error.status(),
@@ -116,7 +116,8 @@ impl FsError {
             )
     }
 
-    /// [`FsError::NotFound`] for every way to say so.
+    /// Converts any error for a missing volume, bucket or key into [`FsError::NotFound`] for
+    /// `path`.
     #[must_use]
     pub fn missing(self, path: &str) -> Self {
         if self.is_missing() {
@@ -126,7 +127,8 @@ impl FsError {
         }
     }
 
-    /// [`FsError::NotFound`] with the Ozone Manager's words, as an open file tells it.
+    /// Converts a failure to find a file to open into [`FsError::NotFound`], keeping the Ozone
+    /// Manager's status and message.
     #[must_use]
     pub fn missing_with_status(self) -> Self {
         let Some(status) = self.status() else { return self };

@@ -5,7 +5,8 @@ use om_proto::{BucketLayoutProto, Status};
 use super::{FsError, OzoneFileSystem, ResolvedPath};
 use crate::key::{ABSENT, KeyWriter, NewKey};
 
-/// How [`OzoneFileSystem::create_file`] treats what is there and what is missing.
+/// Whether [`OzoneFileSystem::create_file`] overwrites an existing file and creates missing
+/// parents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct CreateOptions {
@@ -16,7 +17,7 @@ pub struct CreateOptions {
 }
 
 impl CreateOptions {
-    /// See the fields.
+    /// Creates options that may `overwrite` an existing file and create missing `parents`.
     pub fn new(overwrite: bool, parents: bool) -> Self {
         Self { overwrite, parents }
     }
@@ -86,7 +87,8 @@ impl OzoneFileSystem {
             && found.layout == BucketLayoutProto::FileSystemOptimized
         {
             match self.delete_key(path, &found, &key, recursive).await {
-                // The lookup of the general path tells a missing file from a denied one.
+                // Fall back to `delete`, whose lookup distinguishes a missing file from denied
+                // access.
                 Err(error)
                     if !matches!(error, FsError::NotEmpty(_)) && error.status().is_some() => {}
                 deleted => return deleted,

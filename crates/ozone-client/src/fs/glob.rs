@@ -5,7 +5,7 @@ use super::{FileStatus, FsError, OzoneFileSystem};
 
 /// A file system that a [`Glob`] can search. Both methods return [`FsError::NotFound`] for a missing path.
 pub trait Tree {
-    /// One file or directory.
+    /// Returns the status of the file or directory at `path`.
     fn status(&self, path: &str) -> impl Future<Output = Result<FileStatus, FsError>> + Send;
 
     /// All entries of a directory; of a file, the file itself.
@@ -49,7 +49,7 @@ impl Glob {
         Ok(Self { wildcards, rest })
     }
 
-    /// Whether it can match more than one path.
+    /// Whether the glob contains a wildcard, and so can match more than one path.
     pub fn has_wildcard(&self) -> bool {
         !self.wildcards.is_empty()
     }
@@ -63,7 +63,7 @@ impl Glob {
         for (plain, pattern) in &self.wildcards {
             for directory in directories(std::mem::take(&mut matches), plain) {
                 let entries = unless_missing(tree.list(&directory).await)?.unwrap_or_default();
-                // A file lists itself.
+                // Listing a file returns the file itself, which is not a match.
                 matches.extend(entries.into_iter().filter(|entry| {
                     entry.path != directory
                         && pattern.matches(entry.path.rsplit('/').next().unwrap_or_default())
@@ -79,7 +79,7 @@ impl Glob {
     }
 }
 
-/// The path `below` each of the directories among `found`. The root's own path is empty.
+/// Appends `below` to the path of each directory in `found`. The root's own path is empty.
 fn directories(found: Vec<FileStatus>, below: &str) -> Vec<String> {
     let paths = found.into_iter().filter(|it| it.is_directory).map(|it| it.path + below);
     paths.map(|path| if path.is_empty() { "/".to_owned() } else { path }).collect()

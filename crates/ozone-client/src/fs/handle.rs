@@ -33,12 +33,13 @@ impl OzoneFileSystem {
 }
 
 impl FileHandle {
-    /// Its length; of a file that is being written, what was synced.
+    /// Returns the file's length in bytes. For a file that is being written, this is the synced
+    /// length.
     pub fn length(&self) -> u64 {
         self.key.summary.data_size
     }
 
-    /// Its key, with metadata and block locations.
+    /// Returns the file's key, with its metadata and block locations.
     pub fn key(&self) -> &Key {
         &self.key
     }
@@ -78,13 +79,14 @@ impl FileHandle {
 
 type Fetch = BoxFuture<'static, Result<(KeyReader, Option<Bytes>), FsError>>;
 
-/// See [`FileHandle::reader`]. After an error, the next read tries again at the same position.
+/// A sequential, seekable reader created by [`FileHandle::reader`]. After an error, the next read
+/// retries at the same position.
 pub struct FileReader {
     file: FileHandle,
     position: u64,
-    /// The bytes at `position`.
+    /// Fetched data that starts at `position` and was not returned yet.
     piece: Bytes,
-    /// The bytes behind `piece`.
+    /// The reader of the data that follows `piece`.
     stream: Option<KeyReader>,
     fetch: Option<Fetch>,
 }
@@ -149,12 +151,12 @@ impl AsyncSeek for FileReader {
 /// before the commit needs [`Self::hsync`]. After an error every call fails.
 pub struct FileWriter {
     writer: Option<KeyWriter>,
-    /// Returns the writer, unless it has closed it.
+    /// The operation in progress. It returns the writer, or `None` after closing it.
     pending: Option<BoxFuture<'static, Result<Option<KeyWriter>, FsError>>>,
     is_committed: bool,
 }
 
-/// Bytes that one write takes at most, since it copies them.
+/// The most bytes that one write call accepts, because the call copies them.
 const WRITE_BYTES_MAX: usize = 4 << 20;
 
 impl From<KeyWriter> for FileWriter {
@@ -168,10 +170,10 @@ fn ended() -> io::Error {
 }
 
 impl FileWriter {
-    /// See [`KeyWriter::hsync`].
+    /// Makes the data written so far durable and visible; see [`KeyWriter::hsync`].
     ///
     /// # Errors
-    /// As there, or an earlier write failed.
+    /// The hsync or an earlier write failed.
     pub async fn hsync(&mut self) -> io::Result<()> {
         std::future::poll_fn(|context| self.poll_pending(context)).await?;
         let mut writer = self.writer.take().ok_or_else(ended)?;

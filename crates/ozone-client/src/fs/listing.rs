@@ -1,4 +1,4 @@
-//! Listings, page by page, and what a whole tree adds up to.
+//! Paged directory listings, and content summaries of directory trees.
 
 use om_proto::{BucketLayoutProto, ListStatusRequest, OmRequest, Status, Type};
 
@@ -18,16 +18,16 @@ pub struct Page {
     pub next: Option<String>,
 }
 
-/// What a tree adds up to.
+/// The total size and the file and directory counts of a tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
-    /// Bytes of files.
+    /// The total length of the files, in bytes.
     pub length: u64,
-    /// Bytes on all disks.
+    /// The disk space that the files consume, in bytes.
     pub disk_consumed: u64,
-    /// Files.
+    /// The number of files.
     pub files: u64,
-    /// Directories, the first included.
+    /// The number of directories, including the tree's root.
     pub directories: u64,
 }
 
@@ -155,7 +155,7 @@ impl OzoneFileSystem {
             && let Err(error) = self.client.bucket(volume, bucket).await
         {
             let error = FsError::from(error);
-            // A link whose target is gone is empty.
+            // A link whose source bucket no longer exists is listed as empty.
             return if error.is_missing() { Ok(Page::default()) } else { Err(error) };
         }
         let request = |rows: u32| OmRequest {
@@ -184,7 +184,8 @@ impl OzoneFileSystem {
             let is_directory = status.is_directory.unwrap_or_default();
             let Some(info) = status.basic_key_info else { continue };
             let name = info.key_name.clone().unwrap_or_default();
-            // A file lists itself, wherever the listing begins.
+            // Listing a file returns the file itself regardless of the start key, so skip the
+            // repeat.
             if start == Some(name.as_str()) {
                 continue;
             }
@@ -193,13 +194,14 @@ impl OzoneFileSystem {
             let block_size = status.block_size.unwrap_or_default();
             entries.push(FileStatus { path, ..self.shown(info, is_directory, block_size) });
         }
-        // However short the page was, there may be more: only a file has nothing behind itself.
+        // A short page does not mark the end of a listing. Only the listing of a file is known to
+        // be complete.
         let next = next.filter(|name| key.is_empty() || name.trim_end_matches('/') != key);
         Ok(Page { entries, next })
     }
 
-    /// The Ozone Manager's sums for a path in a bucket. Where it has none, `is_offered` becomes false and the caller scans,
-    /// which also reports any error.
+    /// Returns the Ozone Manager's stored usage totals for a path in a bucket. If it keeps none,
+    /// `is_offered` becomes false and the caller walks the tree, which also reports any error.
     async fn stored_summary(&self, path: &str, is_offered: &mut bool) -> Option<Summary> {
         let ResolvedPath::Key { volume, bucket, key, .. } =
             self.resolve_path(path).ok().filter(|_| *is_offered)?
@@ -222,7 +224,8 @@ impl OzoneFileSystem {
         })
     }
 
-    /// What a file or tree adds up to. It lists the tree only where [`crate::OzoneClient::usage`] has no answer.
+    /// Returns the size and counts of a file or tree. The tree is walked only if
+    /// [`crate::OzoneClient::usage`] cannot provide them.
     ///
     /// # Errors
     /// [`FsError::NotFound`], or see [`FsError`].
@@ -258,7 +261,8 @@ impl OzoneFileSystem {
             let mut start = None;
             loop {
                 let page = self.list_page(&directory, start.as_deref()).await?;
-                // A name of slashes only, as flat layouts may hold, leads nowhere.
+                // Flat layouts can hold a name of only slashes. It resolves to the directory itself
+                // and would cause a loop.
                 let entries = page.entries.into_iter().filter(|entry| entry.path != directory);
                 directories.extend(entries.filter_map(|entry| count(entry, &mut sum)));
                 start = page.next;

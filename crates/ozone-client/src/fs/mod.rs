@@ -62,29 +62,31 @@ pub const NOT_A_FILE_SYSTEM: &str = "has layout: OBJECT_STORE, which does not su
 pub struct FileStatus {
     /// Absolute path in the file system.
     pub path: String,
-    /// Not a file.
+    /// Whether the entry is a directory rather than a file.
     pub is_directory: bool,
-    /// Bytes.
+    /// The file's length, in bytes.
     pub length: u64,
-    /// Bytes on all disks.
+    /// The disk space that the file consumes, in bytes.
     pub disk_consumed: u64,
-    /// Nodes that hold a part of it.
+    /// The number of datanodes that hold each block: the replication factor, or data plus parity
+    /// for EC.
     pub replication: u32,
     /// Bytes of a full block.
     pub block_size: u64,
-    /// Milliseconds since 1970.
+    /// The modification time, in milliseconds since 1970.
     pub modification_time: i64,
-    /// Milliseconds since 1970; Ozone keeps none, so that this is the modification time of a key.
+    /// The access time, in milliseconds since 1970. Ozone stores none, so a key reports its
+    /// modification time.
     pub access_time: i64,
     /// Permission bits.
     pub mode: u16,
-    /// Owner; empty if nobody is.
+    /// The owner's user name; empty if there is no owner.
     pub owner: String,
     /// Group; empty if there is none.
     pub group: String,
-    /// Erasure coded.
+    /// Whether the file is erasure coded.
     pub is_erasure_coded: bool,
-    /// How, if it is.
+    /// The erasure coding parameters, if the file is erasure coded.
     pub erasure_coding: Option<Ec>,
 }
 
@@ -102,9 +104,9 @@ pub struct OzoneFileSystem {
     client: OzoneClient,
     view: View,
     settings: FsSettings,
-    /// Consumed space includes all replicas. Only `o3fs` counts one.
+    /// Whether consumed space includes all replicas. Only `o3fs` counts a single replica.
     counts_replicas: bool,
-    /// Buckets that were looked up, and when.
+    /// The cache of buckets by volume and name, with the time of each lookup.
     buckets: Mutex<HashMap<(String, String), (Bucket, Instant)>>,
 }
 
@@ -121,7 +123,7 @@ impl OzoneFileSystem {
     /// The file system of `o3fs://BUCKET.VOLUME.ADDRESS/`.
     ///
     /// # Errors
-    /// There is no such bucket, or it is for objects only.
+    /// The bucket does not exist or has the OBJECT_STORE layout.
     pub async fn in_bucket(
         conf: &Configuration,
         address: &OmAddress,
@@ -161,20 +163,20 @@ impl OzoneFileSystem {
         &self.client
     }
 
-    /// Settings in force.
+    /// Returns the settings of this file system.
     pub fn settings(&self) -> &FsSettings {
         &self.settings
     }
 
-    /// Whether it begins at the volumes (`ofs`).
+    /// Whether this is an `ofs` file system, whose root contains the volumes.
     pub fn is_rooted(&self) -> bool {
         self.view == View::Cluster
     }
 
-    /// What a path names.
+    /// Resolves a path to the root, a volume, or a key in a bucket.
     ///
     /// # Errors
-    /// It has parts that no path may have.
+    /// The path is relative, or has a component that is `.` or `..` or contains a colon.
     pub fn resolve_path(&self, path: &str) -> Result<ResolvedPath, FsError> {
         resolved_path::check(path)?;
         Ok(match &self.view {
@@ -188,10 +190,10 @@ impl OzoneFileSystem {
         })
     }
 
-    /// The bucket, if it is one for files.
+    /// Looks up a bucket through the cache, and checks that it supports file system semantics.
     ///
     /// # Errors
-    /// It does not exist, or holds objects only.
+    /// The bucket does not exist or has the OBJECT_STORE layout.
     pub(crate) async fn bucket(&self, volume: &str, name: &str) -> Result<Bucket, FsError> {
         let id = (volume.to_owned(), name.to_owned());
         if let Some((known, since)) = self.buckets.lock().get(&id)
@@ -216,7 +218,7 @@ impl OzoneFileSystem {
         self.buckets.lock().remove(&(volume.to_owned(), name.to_owned()));
     }
 
-    /// One file or directory.
+    /// Returns the status of the file or directory at `path`.
     ///
     /// # Errors
     /// [`FsError::NotFound`], or see [`FsError`].
@@ -246,7 +248,7 @@ impl OzoneFileSystem {
         }
     }
 
-    /// Whether it is a bucket that stands for another one.
+    /// Whether `path` is a bucket link.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -271,7 +273,7 @@ impl OzoneFileSystem {
         Ok(bucket.metadata.get(VERSIONING).is_some_and(|status| status == VERSIONS_ON))
     }
 
-    /// Whether there is a file or directory.
+    /// Whether a file or directory exists at `path`.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -317,7 +319,8 @@ impl OzoneFileSystem {
         let is_directory = status.is_directory.unwrap_or_default();
         let block_size = status.block_size.unwrap_or_default();
         let Some(info) = status.key_info else {
-            // Nothing is told of the root of a bucket; the genuine client shows a 1.
+            // The OM returns no key info for the root of a bucket. The Java client shows a
+            // replication of 1 there.
             let shown = self.shown(BasicKeyInfo::default(), is_directory, block_size);
             return Ok(FileStatus { replication: 1, ..shown });
         };
@@ -407,7 +410,7 @@ fn basic(info: KeyInfo) -> BasicKeyInfo {
     }
 }
 
-/// A volume or bucket in a listing; its time is shown in whole seconds.
+/// Builds the directory status of a volume or bucket. Its time is truncated to whole seconds.
 fn directory_of(path: String, owner: &str, creation_time: i64) -> FileStatus {
     FileStatus {
         path,

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::FsError;
 
-/// Alternatives that the braces of one pattern may make.
+/// The most alternatives to which the braces of one pattern may expand.
 const ALTERNATIVES_MAX: usize = 10_000;
 
 /// Why a pattern is invalid.
@@ -36,10 +36,10 @@ enum Token {
 }
 
 impl Pattern {
-    /// Reads a pattern.
+    /// Parses a glob pattern for one name.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The pattern is malformed or has too many alternatives.
     pub fn new(text: &str) -> Result<Self, PatternError> {
         let (mut alternatives, mut has_wildcard) = (Vec::new(), false);
         let flat = flatten(text, false)?;
@@ -52,19 +52,20 @@ impl Pattern {
         Ok(Self { alternatives, has_wildcard })
     }
 
-    /// Whether it can match more than one name.
+    /// Whether the pattern contains a wildcard, and so can match more than one name.
     pub fn has_wildcard(&self) -> bool {
         self.has_wildcard
     }
 
-    /// Whether it matches all of a name.
+    /// Whether the pattern matches the whole of `name`.
     pub fn matches(&self, name: &str) -> bool {
         let name: Vec<char> = name.chars().collect();
         self.alternatives.iter().any(|tokens| matches(tokens, &name))
     }
 }
 
-/// Goes back to the last star on a mismatch: time is bounded by the product of both lengths.
+/// Matches a name against tokens, backtracking only to the last star. The time is bounded by the
+/// product of both lengths.
 fn matches(tokens: &[Token], name: &[char]) -> bool {
     let (mut token, mut char, mut star) = (0, 0, None);
     while char < name.len() {
@@ -126,7 +127,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, PatternError> {
     Ok(tokens)
 }
 
-/// The set that begins at `[`, and where its `]` is.
+/// Parses the character class whose `[` is at `begin`, and returns it with the position of its `]`.
 fn set(chars: &[char], begin: usize) -> Option<(Token, usize)> {
     let mut at = begin + 1;
     let negated = matches!(chars.get(at), Some('!' | '^'));
@@ -153,15 +154,15 @@ fn set(chars: &[char], begin: usize) -> Option<(Token, usize)> {
     }
 }
 
-/// As the genuine client words it, position included.
+/// Builds a pattern error with the Java client's wording, including the position.
 fn wrong(what: &str, text: &str, at: usize) -> PatternError {
     PatternError(format!("error parsing regexp: {what} at pos {at}: `{text}`"))
 }
 
-/// The patterns that a path stands for when a brace holds parts of several names: `/{a/b,c}/d`.
+/// Expands the braces that contain a slash, as in `/{a/b,c}/d`, into separate path patterns.
 ///
 /// # Errors
-/// There are too many, or a backslash at the end protects nothing.
+/// There are too many alternatives, or the path ends with a dangling backslash.
 pub fn expand(path: &str) -> Result<Vec<String>, PatternError> {
     let at_end = path.chars().rev().take_while(|char| *char == '\\').count();
     if at_end % 2 == 1 {
@@ -173,7 +174,8 @@ pub fn expand(path: &str) -> Result<Vec<String>, PatternError> {
     flatten(path, true)
 }
 
-/// All ways to choose between the alternatives of braces; only of those with a slash if asked.
+/// Expands braces into all combinations of their alternatives. With `only_slashes`, braces without
+/// a slash are left as they are.
 fn flatten(text: &str, only_slashes: bool) -> Result<Vec<String>, PatternError> {
     let mut done = Vec::new();
     let mut open = vec![(text.to_owned(), 0)];
@@ -250,7 +252,7 @@ fn alternatives(inside: &str) -> Vec<String> {
     parts
 }
 
-/// A name without the backslashes that protect its characters.
+/// Removes the escaping backslashes from a name.
 pub fn unescape(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     let mut chars = name.chars();

@@ -10,17 +10,17 @@ const TMP: &str = "tmp";
 /// What a path of a file system names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResolvedPath {
-    /// The volumes.
+    /// The root of `ofs`, which contains the volumes.
     Root,
     /// A volume.
     Volume(String),
     /// A key, or the root of a bucket (no key).
     Key {
-        /// Volume.
+        /// The name of the volume that contains the bucket.
         volume: String,
-        /// Bucket.
+        /// The name of the bucket that contains the key.
         bucket: String,
-        /// Key without slashes around; empty for the bucket.
+        /// The key name without leading or trailing slashes; empty for the bucket itself.
         key: String,
         /// Path of the bucket in the file system: `/volume/bucket`, `/tmp`, or nothing.
         prefix: String,
@@ -56,7 +56,7 @@ impl ResolvedPath {
         }
     }
 
-    /// Whether it is a bucket itself.
+    /// Whether the path is the root of a bucket.
     pub fn is_bucket(&self) -> bool {
         matches!(self, Self::Key { key, .. } if key.is_empty())
     }
@@ -76,7 +76,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Refuses what no path may have (`OzoneFSUtils.isValidName`).
+/// Rejects a relative path, or one with `.`, `..` or a colon in a component
+/// (`OzoneFSUtils.isValidName`).
 pub(super) fn check(path: &str) -> Result<(), FsError> {
     let bad = |part: &str| part == "." || part == ".." || part.contains(':');
     if !path.starts_with('/') || path.split('/').any(bad) {

@@ -1,4 +1,4 @@
-//! Keys of the configuration that only file systems read.
+//! The configuration settings that only the file systems use.
 
 use hdds_types::ReplicationConfig;
 use om_proto::BucketLayoutProto;
@@ -17,7 +17,7 @@ pub struct FsSettings {
     pub listing_page: u32,
     /// Keys that are deleted with one request (`ozone.fs.iterate.batch-size`).
     pub batch: usize,
-    /// Layout of buckets that are made on the way (`ozone.client.fs.default.bucket.layout`).
+    /// The layout of buckets that are created implicitly (`ozone.client.fs.default.bucket.layout`).
     pub new_bucket_layout: BucketLayoutProto,
     /// `/tmp` is one bucket for all users (`ozone.om.enable.ofs.shared.tmp.dir`).
     pub shared_tmp: bool,
@@ -45,7 +45,7 @@ impl Default for FsSettings {
 }
 
 impl FsSettings {
-    /// Reads the keys.
+    /// Reads the file system settings from the configuration.
     ///
     /// # Errors
     /// A value is malformed.
@@ -71,7 +71,7 @@ impl FsSettings {
             )?,
             shared_tmp: conf.boolean("ozone.om.enable.ofs.shared.tmp.dir", usual.shared_tmp)?,
             replication: of_file_systems(conf)?,
-            // Whole milliseconds, as the genuine client computes them.
+            // Truncate to whole milliseconds, as the Java client does.
             #[expect(clippy::cast_possible_truncation)]
             trash_interval_ms: (minutes * 60_000.0) as i64,
             checksums: Combine::from_configuration(conf)?,

@@ -7,9 +7,9 @@ use super::{FsError, OzoneFileSystem, ResolvedPath};
 
 /// Directory of all users' trash in a bucket.
 pub(super) const TRASH: &str = ".Trash";
-/// What was deleted since the last checkpoint.
+/// The trash directory for everything deleted since the last checkpoint.
 const CURRENT: &str = "Current";
-/// Names of checkpoints.
+/// The timestamp format of checkpoint directory names.
 const CHECKPOINT: &str = "%y%m%d%H%M%S";
 /// Older names of checkpoints, without seconds.
 const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
@@ -27,13 +27,13 @@ pub struct Trash<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Expunged {
-    /// It is a new checkpoint.
+    /// The path is a newly created checkpoint.
     Created,
-    /// It was a checkpoint, and is deleted.
+    /// The path was a checkpoint and has been deleted.
     Deleted,
-    /// It is a checkpoint that could not be deleted.
+    /// The path is a checkpoint that could not be deleted.
     NotDeleted,
-    /// It is not named like a checkpoint, and stays.
+    /// The path is not named like a checkpoint and was left in place.
     Ignored,
 }
 
@@ -45,7 +45,7 @@ impl OzoneFileSystem {
 }
 
 impl<'a> Trash<'a> {
-    /// Errors name paths behind this prefix, such as `ofs://service`.
+    /// Sets the URI prefix, such as `ofs://service`, that error messages put before paths.
     #[must_use]
     pub fn with_uri(self, uri: &'a str) -> Self {
         Self { uri, ..self }
@@ -116,7 +116,8 @@ impl<'a> Trash<'a> {
         }
     }
 
-    /// A deleted file is where a directory has to be now: that one gets a name with the time.
+    /// Returns an alternative to the trash directory `base` when a trashed file blocks it, by
+    /// appending a timestamp to the conflicting component.
     async fn around_file(&self, base: &str) -> Result<String, FsError> {
         let mut existing = base;
         while !existing.is_empty() && !self.fs.exists(existing).await? {

@@ -1,7 +1,7 @@
 //! Renaming and deleting files and trees.
 //!
 //! A bucket of layout FILE_SYSTEM_OPTIMIZED does either in one request. In one of layout LEGACY a
-//! directory is its keys, one after the other: who stops halfway leaves half of it.
+//! directory is its keys, one after the other: an interrupted operation is left half done.
 
 use om_proto::{BucketLayoutProto, Status};
 
@@ -9,7 +9,8 @@ use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath};
 use crate::Bucket;
 
 impl OzoneFileSystem {
-    /// Renames a file or directory within its bucket. `false` if the server refuses.
+    /// Renames a file or directory within its bucket. Returns `false` if the source is missing, the
+    /// target exists, or the OM rejects the rename.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -117,8 +118,8 @@ impl OzoneFileSystem {
         }
     }
 
-    /// Where a renamed file or directory goes: into a directory that exists, else to the path
-    /// itself, whose parent must be a directory. `None` if something is there.
+    /// Returns the final path of a rename: inside `to` if that is an existing directory, otherwise
+    /// `to` itself, whose parent must be a directory. Returns `None` if the destination is taken.
     async fn rename_target(
         &self,
         source: &FileStatus,
@@ -153,7 +154,8 @@ impl OzoneFileSystem {
         }
     }
 
-    /// Deletes a file, directory, bucket or volume. `false` if there is nothing, or it stays.
+    /// Deletes a file, directory, bucket or volume. Returns `false` if the path does not exist or
+    /// is the root.
     ///
     /// # Errors
     /// [`FsError::NotEmpty`] for a directory with entries unless `recursive`, or see [`FsError`].
@@ -226,7 +228,8 @@ impl OzoneFileSystem {
         }
     }
 
-    /// Deletes all that is in a directory or bucket, which stays. `false` if something else stays, too.
+    /// Deletes the contents of a directory or bucket, but not the directory or bucket itself.
+    /// Returns `false` if an entry was not deleted.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -297,8 +300,8 @@ impl OzoneFileSystem {
         }
     }
 
-    /// In a bucket of keys a directory may exist only by what is below it: makes it one of its own
-    /// when that is gone.
+    /// Creates a directory marker for the parent of `path` if it has vanished. In a flat bucket, a
+    /// directory may exist only implicitly through the keys below it.
     async fn keep_parent(&self, path: &str) -> Result<(), FsError> {
         let Some(parent) = parent(path).filter(|parent| *parent != "/") else { return Ok(()) };
         let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(parent)? else {

@@ -1,4 +1,5 @@
-//! Making directories and files, times, and checksums.
+//! Creates directories and files, sets times and replication, recovers leases and computes file
+//! checksums.
 
 use hdds_types::{ReplicationConfig, ReplicationFactor};
 use om_proto::{BucketLayoutProto, OmRequest, SetTimesRequest, Status, Type};
@@ -35,7 +36,7 @@ impl OzoneFileSystem {
         }
     }
 
-    /// The bucket; made, with its volume, if it is not there.
+    /// Returns a bucket. In `ofs`, a missing bucket and its volume are created first.
     pub(super) async fn bucket_or_new(&self, volume: &str, name: &str) -> Result<Bucket, FsError> {
         let error = match self.bucket(volume, name).await {
             Err(error) if self.is_rooted() && error.is_missing() => error,
@@ -65,7 +66,8 @@ impl OzoneFileSystem {
         self.create_with(path, size, overwrite, self.settings.replication).await
     }
 
-    /// As [`Self::create`], with one copy of the data whatever the configuration says.
+    /// Creates a file like [`Self::create`], but with RATIS/ONE in place of the configured
+    /// replication.
     ///
     /// # Errors
     /// As [`Self::create`].
@@ -105,7 +107,8 @@ impl OzoneFileSystem {
             replication: Some(replication(&found, wanted, size)),
             ..NewKey::default()
         };
-        // Only in this layout does a key get its parent directories, and the checks of a file.
+        // Use the small-key path only in FSO buckets, where a key gets parent directories and the
+        // checks of a file.
         if overwrite
             && found.layout == BucketLayoutProto::FileSystemOptimized
             && let Some(writer) = self.client.small_key(&volume, &bucket, &key, &new)?
@@ -176,10 +179,11 @@ impl OzoneFileSystem {
         }
     }
 
-    /// Stores the data of a file anew, with this many copies; its times stay. `false` if it has them already.
+    /// Rewrites a file with the Ratis replication factor `copies`, keeping its modification time.
+    /// Returns `false` if the file already has that factor.
     ///
     /// # Errors
-    /// Somebody else wrote the file meanwhile, or see [`FsError`].
+    /// Another client modified the file during the rewrite, or see [`FsError`].
     pub async fn set_copies(&self, path: &str, copies: ReplicationFactor) -> Result<bool, FsError> {
         let (key, length) = self.file(path).await?;
         let wanted = ReplicationConfig::Ratis(copies);
@@ -197,7 +201,7 @@ impl OzoneFileSystem {
         Ok(true)
     }
 
-    /// A file's checksum; `None` for what has none.
+    /// Returns the checksum of a file, or `None` for the root, a volume or a bucket.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -215,8 +219,9 @@ impl OzoneFileSystem {
     }
 }
 
-/// The wanted one, else three copies; an erasure coded bucket decides itself
-/// (`OzoneClientUtils.resolveClientSideReplicationConfig`), except that small files are replicated.
+/// Chooses a file's replication config (`OzoneClientUtils.resolveClientSideReplicationConfig`): the
+/// bucket's erasure coding, otherwise `wanted`, otherwise RATIS/THREE. Small files in an
+/// erasure-coded bucket are replicated.
 pub(super) fn replication(
     bucket: &Bucket,
     wanted: Option<ReplicationConfig>,
@@ -231,7 +236,7 @@ pub(super) fn replication(
     }
 }
 
-/// Takes an answer that somebody else was faster for success.
+/// Treats the status `fine` as success, for when another client created the volume or bucket first.
 fn unless(outcome: Result<(), ClientError>, fine: Status) -> Result<(), FsError> {
     match outcome {
         Err(error) if error.status() == Some(fine) => Ok(()),

@@ -1,4 +1,5 @@
-//! Frees the blocks of a key that will not be committed. An Ozone Manager that knows no abort leaves it to expire.
+//! Aborts open keys that will not be committed, to free their blocks. If the Ozone Manager does not
+//! support aborts, the open key expires instead.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ pub(super) struct AbortOnDrop {
     key: Option<OpenKeyId>,
     om: OmClient,
     aborts: TaskTracker,
-    /// A writer may be dropped outside of any runtime.
+    /// The runtime on which the abort is spawned, because a writer may be dropped outside any
+    /// runtime.
     runtime: Handle,
 }
 
@@ -69,7 +71,7 @@ impl OzoneClient {
             self.aborts.spawn(send(self.om.clone(), unused));
         }
         self.aborts.close();
-        // What is not done by then expires at the Ozone Manager.
+        // An open key whose abort misses this timeout expires on the Ozone Manager.
         let _ = tokio::time::timeout(CLEAN_UP_TIMEOUT, self.aborts.wait()).await;
     }
 }

@@ -10,17 +10,18 @@ use ozone_config::{ConfigError, Configuration};
 use super::Key;
 use crate::{ClientError, OzoneClient};
 
-/// Where the genuine client's buffer of block checksums begins; its unused rest is digested too.
+/// The initial size, in bytes, of the Java client's buffer of block checksums. The unused rest of
+/// that buffer is part of the MD5 input.
 const BUFFER_BYTES: usize = 32;
-/// An MD5 with its parameters.
+/// The length, in bytes, of a serialized MD5 file checksum with its parameters.
 const MD5_BYTES: usize = 28;
-/// The kind of CRC that is told where there is none to tell of.
+/// The CRC type that is reported for a key without data.
 const USUAL: Algorithm = Algorithm::Crc32;
 
-/// How the checksums of chunks become the one of a key (`ChecksumCombineMode`).
+/// How chunk checksums are combined into the checksum of a key (`ChecksumCombineMode`).
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Combine {
-    /// The CRC over all data: the same however the data is cut.
+    /// The CRC of all data, which is independent of block and chunk boundaries.
     #[default]
     CompositeCrc,
     /// MD5 of MD5s of CRCs, as HDFS did it first.
@@ -28,10 +29,10 @@ pub enum Combine {
 }
 
 impl Combine {
-    /// What the configuration asks for (`ozone.client.checksum.combine.mode`).
+    /// Reads the mode from `ozone.client.checksum.combine.mode`.
     ///
     /// # Errors
-    /// It is neither of the two.
+    /// The value is neither `COMPOSITE_CRC` nor `MD5MD5CRC`.
     pub fn from_configuration(conf: &Configuration) -> Result<Self, ConfigError> {
         conf.typed(
             "ozone.client.checksum.combine.mode",
@@ -54,7 +55,7 @@ impl Combine {
 /// Checksum of a key's data, as Hadoop's `FileChecksum`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileChecksum {
-    /// The name that Hadoop gives it.
+    /// Hadoop's name of the checksum algorithm, such as `COMPOSITE-CRC32`.
     pub algorithm: String,
     /// Its value: 4 bytes of a CRC, or 28 of an MD5 with its parameters.
     pub bytes: Vec<u8>,
@@ -66,7 +67,8 @@ impl FileChecksum {
         self.bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// What `FileChecksum.getBytes` gives: of an MD5 the whole buffer that it is written to.
+    /// Returns the bytes as Java's `FileChecksum.getBytes` does, which pads an MD5 checksum with
+    /// zeros to its buffer size.
     pub fn buffer(&self) -> Vec<u8> {
         let mut buffer = self.bytes.clone();
         if buffer.len() == MD5_BYTES {
@@ -79,8 +81,8 @@ impl FileChecksum {
         Self { algorithm: format!("COMPOSITE-{algorithm}"), bytes: crc.to_be_bytes().to_vec() }
     }
 
-    /// `MD5MD5CRC32FileChecksum`: bytes per CRC, CRCs per block (never told), MD5 over the MD5s of
-    /// the blocks.
+    /// Builds an `MD5MD5CRC32FileChecksum` from the bytes per CRC, the CRCs per block (always 0),
+    /// and the MD5 of the blocks' MD5s.
     fn md5(bytes_per_crc: u32, algorithm: Algorithm, blocks: &[u8]) -> Self {
         let mut capacity = BUFFER_BYTES;
         while capacity < blocks.len() {
@@ -96,7 +98,7 @@ impl FileChecksum {
 }
 
 impl OzoneClient {
-    /// Size and checksum of a key. One without data has the same in both modes.
+    /// Returns the size and checksum of a key. An empty key has the same checksum in both modes.
     ///
     /// # Errors
     /// The key was written without CRCs, or see [`ClientError`].
@@ -137,7 +139,7 @@ impl OzoneClient {
         let (mut blocks, mut bytes_per_crc, mut algorithm) = (Vec::new(), 0, USUAL);
         for location in &key.locations {
             let chunks = data_chunks(&self.blocks, location, key.summary.replication).await?;
-            // What the last block says of itself is told for all.
+            // The CRC type and bytes per CRC of the last block are reported for the whole key.
             if let Some(first) = chunks.first() {
                 algorithm = crc_of(first)?;
                 bytes_per_crc = first.checksum_data.bytes_per_checksum;

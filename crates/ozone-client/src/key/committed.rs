@@ -1,4 +1,5 @@
-//! The answer to `CommitKey`. The block in it names one of few pipelines, and a pipeline is most of the answer: each is decoded once.
+//! Decodes the response to `CommitKey`. Most of it is the pipeline of the reserved block, and
+//! pipelines repeat, so each is decoded once and cached.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,15 +15,15 @@ use prost::Message;
 use crate::ClientError;
 use crate::om::{decode, status_error};
 
-/// Pipelines that are remembered at most.
+/// The most decoded pipelines in the cache, which is cleared when it is full.
 const PIPELINES_MAX: usize = 1024;
 
-/// Reads answers.
+/// A decoder of `CommitKey` responses that caches pipelines by their encoded bytes.
 #[derive(Default)]
 pub(super) struct Answers(Mutex<HashMap<Bytes, Arc<Pipeline>>>);
 
 impl Answers {
-    /// Which version the key is, and the block for the next one.
+    /// Decodes a response into the key's version id and the block reserved for the next key.
     pub fn read(
         &self,
         answer: Bytes,

@@ -19,11 +19,12 @@ use crate::{ClientError, OzoneClient};
 pub struct Encryption {
     /// The cipher, the encrypted data key, and what it was encrypted with.
     pub info: FileEncryptionInfoProto,
-    /// For each block where its part begins within the key, in bytes; all 0 if it is of one piece.
+    /// For each block, the offset in the key at which its multipart part begins, in bytes. All are
+    /// 0 for a key without parts.
     pub(super) part_starts: Vec<u64>,
 }
 
-/// Encrypts or decrypts, which is the same.
+/// An AES-CTR cipher, for which encryption and decryption are the same operation.
 pub(super) enum Cipher {
     Aes128(Ctr128BE<Aes128>),
     Aes192(Ctr128BE<Aes192>),
@@ -31,7 +32,7 @@ pub(super) enum Cipher {
 }
 
 impl Cipher {
-    /// The length of the key says which one.
+    /// Creates AES-128, AES-192 or AES-256, depending on the length of the data key.
     fn new(key: &DataKey, iv: &[u8]) -> Option<Self> {
         let key = key.0.as_slice();
         match key.len() {
@@ -42,7 +43,7 @@ impl Cipher {
         }
     }
 
-    /// Goes to a place of the stream, in bytes from its beginning.
+    /// Seeks to a byte offset in the key stream.
     pub(super) fn seek(&mut self, position: u64) {
         match self {
             Self::Aes128(cipher) => cipher.seek(position),
@@ -51,7 +52,7 @@ impl Cipher {
         }
     }
 
-    /// The next bytes of the stream; in place, if nobody else has them.
+    /// Encrypts or decrypts the next bytes of the stream, in place unless the buffer is shared.
     pub(super) fn apply(&mut self, data: Bytes) -> Bytes {
         let mut data = data.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         match self {
@@ -64,11 +65,11 @@ impl Cipher {
 }
 
 impl OzoneClient {
-    /// The cipher of a key, at its beginning: asks the key management server for the data key.
+    /// Has the KMS decrypt a key's data key, and returns the cipher positioned at offset 0.
     ///
     /// # Errors
-    /// The server does not give it to this user, cannot be reached, or is not known; or the key is
-    /// encrypted in a way that is not.
+    /// The KMS denies this user, is unreachable or is not configured, or the cipher suite or
+    /// protocol version is unsupported.
     pub(super) async fn cipher(
         &self,
         info: &FileEncryptionInfoProto,
@@ -101,8 +102,8 @@ impl OzoneClient {
         })
     }
 
-    /// The key management server, which the Ozone Manager names; else the configuration
-    /// (`RpcClient.getKeyProviderUri`). Found on first use.
+    /// Returns the client of the KMS that the Ozone Manager names, or else of the configured one
+    /// (`RpcClient.getKeyProviderUri`). It is created on first use.
     async fn key_provider(&self) -> Result<&KmsClient, ClientError> {
         self.key_provider
             .get_or_try_init(|| async {
@@ -119,7 +120,8 @@ impl OzoneClient {
             .await
     }
 
-    /// What the Ozone Manager says; nothing if it says nothing, empty if there is none.
+    /// Returns the KMS URI that the Ozone Manager reports: `None` if it reports nothing, and empty
+    /// if it has no KMS.
     async fn server_key_provider(&self) -> Result<Option<String>, ClientError> {
         let request = OmRequest {
             cmd_type: Type::ServiceList.into(),

@@ -14,18 +14,18 @@ use crate::OzoneClient;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Extent {
-    /// All data.
+    /// The whole key will be read.
     Whole,
-    /// Only its size and properties.
+    /// No data will be read, only the key's size and metadata.
     Nothing,
     /// A range, which may reach beyond the end.
     Range {
-        /// Its first byte.
+        /// The offset of the range's first byte.
         offset: u64,
-        /// Its length.
+        /// The length of the range, in bytes.
         length: u64,
     },
-    /// So many bytes at the end.
+    /// The given number of bytes at the end of the key will be read.
     Suffix(u64),
 }
 
@@ -48,7 +48,8 @@ pub(super) fn omitted_blocks(metadata: &mut BTreeMap<String, String>) -> Option<
 }
 
 impl OzoneClient {
-    /// The same client, whose lookups return keys of which only this extent can be read.
+    /// Returns a client whose key lookups fetch only the block locations for `extent`. Other parts
+    /// of those keys cannot be read.
     #[must_use]
     pub fn for_extent(&self, extent: Extent) -> Self {
         Self { extent, ..self.clone() }

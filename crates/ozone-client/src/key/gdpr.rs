@@ -13,31 +13,33 @@ use rand::distr::Alphanumeric;
 
 use crate::ClientError;
 
-/// Metadata of a bucket, and of the keys in it: that they are under the law.
+/// The metadata key that marks a bucket, and the keys in it, as GDPR-enabled.
 pub const FLAG: &str = "gdprEnabled";
-/// Metadata of a key: what it is encrypted with.
+/// The metadata key that holds a key's encryption secret.
 const SECRET: &str = "secret";
-/// Metadata of a key: the cipher.
+/// The metadata key that names the cipher.
 const ALGORITHM: &str = "algorithm";
-/// All of these: none says anything of a key to its users.
+/// The internal GDPR metadata keys, which are of no use to a key's users.
 pub const INTERNAL: [&str; 3] = [FLAG, SECRET, ALGORITHM];
-/// The only one.
+/// The only supported cipher.
 const AES: &str = "AES";
-/// Bytes of a block, and of the secret.
+/// The length of an AES block and of the secret, in bytes.
 const BLOCK_BYTES: usize = 16;
 
-/// Whether metadata says so.
+/// Whether the metadata of a bucket or key enables GDPR encryption.
 pub fn is_on(metadata: &BTreeMap<String, String>) -> bool {
     metadata.get(FLAG).is_some_and(|flag| flag.eq_ignore_ascii_case("true"))
 }
 
-/// Takes the secret out of metadata that somebody is to see, or another key is to have.
+/// Removes the secret and cipher name from metadata before it is shown to a user or copied to
+/// another key.
 pub fn forget_secret(metadata: &mut BTreeMap<String, String>) {
     metadata.remove(SECRET);
     metadata.remove(ALGORITHM);
 }
 
-/// What encrypts a new key, if its metadata says that it is to be: notes a new secret there.
+/// Returns the encryptor for a new key if its metadata enables GDPR, and stores a new random secret
+/// in that metadata.
 pub(super) fn encryptor(metadata: &mut BTreeMap<String, String>) -> Option<Encryptor> {
     if !is_on(metadata) {
         return None;
@@ -50,10 +52,10 @@ pub(super) fn encryptor(metadata: &mut BTreeMap<String, String>) -> Option<Encry
     Some(Encryptor { cipher, rest: BytesMut::new() })
 }
 
-/// What decrypts a key; `None` for one that is not encrypted.
+/// Returns the decryptor for a GDPR key, or `None` for any other key.
 ///
 /// # Errors
-/// It is encrypted in another way.
+/// The metadata has no valid AES secret.
 pub(super) fn decryptor(
     metadata: &BTreeMap<String, String>,
 ) -> Result<Option<Decryptor>, ClientError> {
@@ -75,12 +77,12 @@ fn broken(what: &str) -> ClientError {
 /// Encrypts a stream.
 pub(super) struct Encryptor {
     cipher: Aes128,
-    /// What does not fill a block yet.
+    /// Buffered bytes that do not fill an AES block yet.
     rest: BytesMut,
 }
 
 impl Encryptor {
-    /// As much as is complete with `data`.
+    /// Appends `data`, and returns the ciphertext of all complete AES blocks.
     pub fn update(&mut self, data: &[u8]) -> Bytes {
         self.rest.extend_from_slice(data);
         let complete = self.rest.len() - self.rest.len() % BLOCK_BYTES;
@@ -89,7 +91,7 @@ impl Encryptor {
         done.freeze()
     }
 
-    /// The last block; there always is one.
+    /// Pads and encrypts the final AES block, which exists even if no data is buffered.
     pub fn finish(&mut self) -> Bytes {
         let padding = BLOCK_BYTES - self.rest.len();
         self.rest.resize(BLOCK_BYTES, u8::try_from(padding).unwrap_or_default());
@@ -110,12 +112,13 @@ impl Encryptor {
 /// Decrypts a stream.
 pub(super) struct Decryptor {
     cipher: Aes128,
-    /// At least the last block until the end: it may be padding.
+    /// Buffered ciphertext. The last AES block is held back until the end, because it may contain
+    /// padding.
     rest: BytesMut,
 }
 
 impl Decryptor {
-    /// As much as is certain with `data`.
+    /// Appends `data`, and returns the plaintext of all AES blocks that cannot be the final one.
     pub fn update(&mut self, data: &[u8]) -> Bytes {
         self.rest.extend_from_slice(data);
         let certain = self.rest.len().saturating_sub(1) / BLOCK_BYTES * BLOCK_BYTES;
@@ -124,10 +127,10 @@ impl Decryptor {
         done.freeze()
     }
 
-    /// What is left, without its padding.
+    /// Decrypts the final AES block and removes its padding.
     ///
     /// # Errors
-    /// The key was cut, or is not encrypted with this secret.
+    /// The data is truncated, or was not encrypted with this secret.
     pub fn finish(&mut self) -> Result<Bytes, ClientError> {
         let mut last = self.rest.split();
         if last.is_empty() {

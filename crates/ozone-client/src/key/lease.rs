@@ -14,18 +14,20 @@ use om_proto::{
 use super::{Extent, Key, key_args, location};
 use crate::{ClientError, OzoneClient};
 
-/// The metadata that marks such a file.
+/// The metadata key that marks a file as open after an hsync.
 pub(super) const HSYNC_CLIENT: &str = "hsyncClientId";
 
 impl Key {
-    /// Whether an hsync made it visible and it has not been closed: it may still grow.
+    /// Whether the key was made visible by an hsync and is not closed yet, so that it may still
+    /// grow.
     pub fn is_hsynced(&self) -> bool {
         self.metadata.contains_key(HSYNC_CLIENT)
     }
 }
 
 impl OzoneClient {
-    /// A key, or one of its versions, with all data that was synced.
+    /// Looks up a key or one of its versions. The size of an hsynced key is extended to all synced
+    /// data.
     pub(super) async fn key_info(
         &self,
         volume: &str,
@@ -41,12 +43,13 @@ impl OzoneClient {
                 return Ok(info);
             }
             if self.extent != Extent::Whole && !refresh {
-                // Its size depends on its last block.
+                // The size of an hsynced key depends on its last block, so repeat the lookup with
+                // all blocks.
                 refresh = true;
                 continue;
             }
             match Box::pin(self.extend_to_synced(&mut info)).await {
-                // The Ozone Manager may have cached where the block was.
+                // The Ozone Manager's cached block location may be stale.
                 Err(_) if !refresh => refresh = true,
                 extended => return Ok(extended.map(|()| info)?),
             }
@@ -68,8 +71,9 @@ impl OzoneClient {
         Ok(())
     }
 
-    /// Closes an open file of a FILE_SYSTEM_OPTIMIZED bucket. `false` if it is closed already. Without `force` the
-    /// writer of a file that was written to a moment ago keeps it: `KEY_UNDER_LEASE_SOFT_LIMIT_PERIOD`.
+    /// Recovers the lease of an open file in a FILE_SYSTEM_OPTIMIZED bucket and closes it. Returns
+    /// `false` if it is already closed. Without `force`, a recently written file fails with
+    /// `KEY_UNDER_LEASE_SOFT_LIMIT_PERIOD`.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -102,8 +106,9 @@ impl OzoneClient {
         Ok(true)
     }
 
-    /// The blocks of the file with their real lengths. The writer may have gone on into one more than the last hsync
-    /// told of. That one counts only behind a full block: after a failure it repeats data of the one before.
+    /// Returns the file's blocks with their final lengths. The writer may have started one more
+    /// block than its last hsync reported. That block counts only if the previous one is full,
+    /// because after a failure it repeats data of the previous one.
     async fn written_blocks(
         &self,
         visible: &KeyInfo,
@@ -134,8 +139,9 @@ impl OzoneClient {
         Ok(known)
     }
 
-    /// While a pipeline is open, its replicas may lag behind its log: only the pipeline itself can tell, unless it
-    /// answers that the container is closed.
+    /// Finalizes a block and returns its length. Replicas of an open pipeline may lag behind its
+    /// Raft log, so they are queried directly only if the pipeline is closed or rejects the
+    /// command.
     async fn final_length(&self, block: &KeyLocation) -> Result<Option<BlockLength>, BlockError> {
         let is_open = block
             .pipeline
@@ -171,7 +177,7 @@ impl OzoneClient {
                 metadata: visible.metadata,
                 ..key_args(volume, bucket, key)
             },
-            // The Ozone Manager knows whose file it is.
+            // A recovery needs no client id, because the Ozone Manager knows the file's writer.
             client_id: 0,
             hsync: Some(false),
             recovery: Some(true),

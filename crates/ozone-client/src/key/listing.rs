@@ -23,25 +23,26 @@ const PROBE_ROWS: u32 = 32;
 #[derive(Clone, Copy, Default, Debug)]
 #[non_exhaustive]
 pub struct Query<'a> {
-    /// All names begin with it.
+    /// Only names that begin with this prefix are listed.
     pub prefix: &'a str,
-    /// Empty if names are not grouped.
+    /// The delimiter that groups names into common prefixes; empty for no grouping.
     pub delimiter: &'a str,
     /// The listing begins after this name, and after its common prefix if it has one.
     pub marker: &'a str,
     /// If not empty, the listing begins after this version or upload of the marker instead.
     pub id_marker: &'a str,
-    /// Items and common prefixes of a page, at most.
+    /// The maximum number of items plus common prefixes on a page.
     pub count_max: u32,
 }
 
 impl<'a> Query<'a> {
-    /// From the first name on.
+    /// Creates a query that starts at the first name.
     pub fn new(prefix: &'a str, delimiter: &'a str, count_max: u32) -> Self {
         Self { prefix, delimiter, count_max, ..Self::default() }
     }
 
-    /// The same after a name, or after one of its versions or uploads.
+    /// Returns this query starting after the name `marker`, or after its version or upload
+    /// `id_marker`.
     #[must_use]
     pub fn after(self, marker: &'a str, id_marker: &'a str) -> Self {
         Self { marker, id_marker, ..self }
@@ -52,13 +53,13 @@ impl<'a> Query<'a> {
     }
 }
 
-/// One page.
+/// One page of an S3 listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Listing<T> {
-    /// What belongs to no common prefix.
+    /// The objects, versions or uploads that belong to no common prefix.
     pub items: Vec<T>,
-    /// Each ends with the delimiter.
+    /// The common prefixes, each of which ends with the delimiter.
     pub common_prefixes: Vec<String>,
     /// The name after which the next page begins; `None` on the last page.
     pub next_marker: Option<String>,
@@ -76,7 +77,7 @@ impl<T> Default for Listing<T> {
 pub struct ListedKey {
     /// The name of an empty directory ends with a slash. An encrypted object has the size of its plaintext.
     pub summary: KeySummary,
-    /// Its checksum properties, see [`RowExtension::checksums`]. Java Ozone lists none.
+    /// The key's checksum properties; see [`RowExtension::checksums`]. Java Ozone lists none.
     pub checksums: BTreeMap<String, String>,
 }
 
@@ -89,7 +90,8 @@ impl ListedKey {
 
 /// An item of a listing.
 pub(super) trait Item {
-    /// Its name, and what distinguishes it from other items of that name.
+    /// Returns the item's key name, and the version or upload id that distinguishes items of the
+    /// same name.
     fn position(&self) -> (&str, &str);
 }
 
@@ -117,7 +119,7 @@ pub(super) struct Collector<'a, T> {
     listing: Listing<T>,
     /// The last common prefix, which an earlier page may have returned.
     group: Option<String>,
-    /// Items of it that were skipped.
+    /// The number of items that were skipped within the common prefix `group`.
     skipped: u32,
     ends_with_group: bool,
 }
@@ -134,7 +136,8 @@ impl<'a, T: Item> Collector<'a, T> {
         self.query.count_max.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX))
     }
 
-    /// Returns false if the page is full and the item belongs to the next one.
+    /// Adds an item to the page. Returns false if the page is full and the item belongs to the next
+    /// one.
     pub(super) fn offer(&mut self, item: T) -> bool {
         let group = self.query.common_prefix(item.position().0);
         if group.is_some() && group == self.group.as_deref() {
@@ -183,7 +186,8 @@ impl<'a, T: Item> Pager<'a, T> {
         pager
     }
 
-    /// Rows of the next request, if one is needed. One more than fit shows whether the listing goes on.
+    /// Returns how many rows to request next, or `None` when done. One row more than fits on the
+    /// page reveals whether the listing is truncated.
     fn rows(&self) -> Option<u32> {
         (!self.is_done).then(|| self.rows.min(self.collector.remaining().saturating_add(1)))
     }
@@ -192,8 +196,8 @@ impl<'a, T: Item> Pager<'a, T> {
         (&self.position.0, &self.position.1)
     }
 
-    /// Moves behind a row and, as far as a name can say so, behind its common prefix. The collector skips the
-    /// names that remain.
+    /// Moves the start position past a row and, as far as a start key can express it, past the
+    /// row's common prefix. The collector skips any remaining names of that prefix.
     fn advance(&mut self, row: (String, String)) {
         let group = self.collector.query.common_prefix(&row.0);
         let behind = group.map(|group| format!("{group}{}", char::MAX));
@@ -353,7 +357,7 @@ impl OzoneClient {
     ) -> Result<(Vec<ListedKey>, bool), ClientError> {
         let start_key = match start {
             "" => None,
-            // Ozone takes these for no start at all.
+            // Java Ozone treats a slash or a blank start key as no start key.
             start if start == "/" || start.trim().is_empty() => Some(format!("{start}\0")),
             start => Some(start.to_owned()),
         };

@@ -11,11 +11,11 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{KeyReader, KeySummary, NewKey};
 use crate::{Bucket, ClientError, OzoneClient};
 
-/// Keys on their way at once.
+/// The number of keys that are written or read concurrently.
 pub const IN_FLIGHT: usize = 1024;
 
-/// Runs up to `count` jobs at once and yields what they return, in their order. They go on while the caller is busy with a
-/// result, and end when the stream is dropped.
+/// Runs up to `count` jobs concurrently and yields their results in input order. The jobs continue
+/// while the caller processes a result, and are cancelled when the stream is dropped.
 pub fn at_once<F>(count: usize, jobs: impl Stream<Item = F>) -> impl Stream<Item = F::Output>
 where
     F: Future + Send + 'static,
@@ -24,7 +24,8 @@ where
     jobs.map(begin).buffered(count.max(1))
 }
 
-/// Runs a job as a task of the current runtime. It goes on while nobody waits for it, and ends when this is dropped.
+/// Spawns a job on the current runtime. The job runs even if the returned future is not polled, and
+/// is cancelled when that future is dropped.
 pub fn begin<F>(job: F) -> impl Future<Output = F::Output>
 where
     F: Future + Send + 'static,
@@ -37,8 +38,8 @@ where
 }
 
 impl OzoneClient {
-    /// Stores keys whose data are in memory, [`IN_FLIGHT`] at once, each as `like` says. Yields the name of each with what
-    /// became of it, in the order of `keys`; one that fails does not stop the others.
+    /// Writes in-memory keys with the properties of `like`, [`IN_FLIGHT`] at a time. Yields each
+    /// name with its result in input order; a failed key does not stop the others.
     pub fn put_keys(
         &self,
         bucket: &Bucket,
@@ -62,7 +63,8 @@ impl OzoneClient {
         at_once(IN_FLIGHT, jobs)
     }
 
-    /// The keys and directories whose names begin with `prefix`, page after page. It ends behind an error.
+    /// Streams the keys and directories whose names begin with `prefix`. The stream ends after the
+    /// first error.
     pub fn keys_with_prefix(
         &self,
         bucket: &Bucket,

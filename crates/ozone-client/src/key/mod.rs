@@ -1,4 +1,4 @@
-//! Keys: what they are, and what can be done with one besides reading and writing it.
+//! Key types, and the requests that look up, list, rename and delete keys.
 
 mod abort;
 mod append;
@@ -51,42 +51,43 @@ use crate::{Bucket, ClientError, OmError, OzoneClient, names, paging};
 /// A key as listings describe it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeySummary {
-    /// Its volume.
+    /// The volume that contains the key.
     pub volume: String,
-    /// Its bucket.
+    /// The bucket that contains the key.
     pub bucket: String,
-    /// Name.
+    /// The key's full name within its bucket.
     pub name: String,
-    /// Owner.
+    /// The user who owns the key.
     pub owner: Option<String>,
-    /// Bytes.
+    /// The key's size, in bytes.
     pub data_size: u64,
-    /// Milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub creation_time: i64,
-    /// Milliseconds since 1970.
+    /// The modification time, in milliseconds since 1970.
     pub modification_time: i64,
     /// Replication; `None` if the server names none that is known.
     pub replication: Option<ReplicationConfig>,
-    /// Not a directory.
+    /// Whether the entry is a file rather than a directory.
     pub is_file: bool,
     /// ETag, from S3.
     pub etag: Option<String>,
 }
 
-/// A key with the places of its data.
+/// A key with its metadata and block locations.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Key {
-    /// What listings tell too.
+    /// The attributes that listings also return.
     pub summary: KeySummary,
-    /// Free properties.
+    /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
     /// S3 tags.
     pub tags: BTreeMap<String, String>,
     /// Blocks of the newest version, in order.
     pub locations: Vec<BlockLocation>,
-    /// Number of the change that wrote it, for atomic rewrites (`updateID`).
+    /// The id of the update that wrote the key (`updateID`). Atomic rewrites use it to detect
+    /// concurrent changes.
     pub generation: u64,
-    /// How the client that wrote it encrypted it, in an encrypted bucket.
+    /// The encryption parameters of a key in an encrypted bucket.
     pub encryption: Option<Encryption>,
 }
 
@@ -147,12 +148,14 @@ impl Key {
     }
 }
 
-/// Ozone Managers before 2.2 do not say it of listed keys: there a slash ends the names of directories.
+/// Whether a listed key is a file. Ozone Managers before 2.2 do not report this, so a trailing
+/// slash then marks a directory.
 fn is_file(reported: Option<bool>, name: &str) -> bool {
     reported.unwrap_or_else(|| !name.ends_with('/'))
 }
 
-/// For each block where its part of the upload begins, in bytes; 0 for keys that were written in one.
+/// Returns, for each block, the byte offset in the key at which its multipart part begins; 0 for a
+/// key without parts.
 fn part_starts(newest: Option<&KeyLocationList>) -> Vec<u64> {
     let Some(list) = newest else { return Vec::new() };
     let is_multipart = list.is_multipart_key.unwrap_or_default();
@@ -177,7 +180,7 @@ fn location(wire: &om_proto::KeyLocation) -> BlockLocation {
     )
 }
 
-/// What all requests about one key begin with.
+/// Builds the `KeyArgs` that identify a key, the basis of every key request.
 pub(crate) fn key_args(volume: &str, bucket: &str, key: &str) -> KeyArgs {
     KeyArgs {
         volume_name: volume.to_owned(),
@@ -188,8 +191,9 @@ pub(crate) fn key_args(volume: &str, bucket: &str, key: &str) -> KeyArgs {
 }
 
 impl OzoneClient {
-    /// A key with the places of its data. `refresh` makes the server ask SCM again where they are. The size of a
-    /// file that is open after an hsync includes all that was synced, for which datanodes are asked.
+    /// Looks up a key with its block locations. `refresh` makes the OM refetch the locations from
+    /// SCM. For a file that is open after an hsync, datanodes are queried so that the size includes
+    /// all synced data.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -282,7 +286,7 @@ impl OzoneClient {
             let response =
                 self.om.submit_page(count_max, |count| request(from.clone(), count)).await?;
             let found = response.list_keys_light_response.unwrap_or_default();
-            // A server that does not say whether there is more is asked.
+            // If the server omits the truncation flag, assume that more keys may follow.
             let truncated = found.is_truncated.unwrap_or(true);
             let rows = found.basic_key_info.len();
             let keys = found.basic_key_info.into_iter();
@@ -291,11 +295,12 @@ impl OzoneClient {
                 .filter(|key| start != Some(key.name.as_str()))
                 .collect();
             if truncated && keys.is_empty() && rows > 0 && from.as_deref() == start {
-                // Nothing but the start again: what follows begins right behind it.
+                // The page held only the start key, so continue with the next possible name.
                 from = start.map(|start| format!("{start}\u{1}"));
                 continue;
             }
-            // The server calls a page full even if nothing follows it: an empty page ends a listing.
+            // The server may flag a page as truncated although nothing follows, so an empty page
+            // ends the listing.
             let more = truncated && !keys.is_empty();
             return Ok((keys, more));
         }
@@ -317,7 +322,8 @@ impl OzoneClient {
                 self.directory_piece(bucket, directory, &start, self.settings.list_page).await?;
             let before = children.len();
             let last = children.last().map(|last| last.name.clone());
-            // A file lists itself, wherever the listing begins.
+            // Listing a file returns the file itself regardless of the start key, so skip the
+            // repeat.
             children.extend(piece.into_iter().filter(|child| Some(&child.name) != last.as_ref()));
             if children.len() == before {
                 return Ok(children);
@@ -445,8 +451,8 @@ impl OzoneClient {
         }
     }
 
-    /// Ozone Managers before 2.0 name the keys that they did not delete, and no reasons: those that are there
-    /// could not be deleted.
+    /// Checks that none of `keys` still exists after a partial delete. Ozone Managers before 2.0
+    /// list undeleted keys without reasons, so a missing key looks like a failure.
     async fn expect_missing(
         &self,
         volume: &str,

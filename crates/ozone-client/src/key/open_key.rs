@@ -32,7 +32,8 @@ use super::writer::put_replication;
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
-/// An hsync ends a block that has so many chunks: each one adds a chunk, and sends the list of all.
+/// An hsync closes a block that has reached this many chunks, because each hsync adds a chunk and
+/// resends the whole chunk list.
 const SYNCED_CHUNKS_MAX: usize = 1024;
 /// The pause before a retry when block groups keep failing: each needs all its datanodes, and one may be restarting.
 const STRIPED_RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -53,28 +54,29 @@ pub(super) struct OpenKey {
     to_sync: Option<Vec<BlockLocation>>,
     /// Bytes that do not fill a chunk yet.
     buffer: Chunk,
-    /// Of the upload, if this is a part.
+    /// The metadata of the multipart upload, if this writer writes a part.
     pub upload_properties: BTreeMap<String, String>,
     pub exclude: ExcludeList,
     retries: Retries,
     /// The number of blocks that an hsync has committed to the OM.
     synced_blocks: Option<usize>,
-    /// Until the commit is sent.
+    /// Aborts the open key if the writer is dropped. It is removed when a commit is sent.
     abort: Option<Box<AbortOnDrop>>,
 }
 
-/// What bytes go through before they are stored.
+/// The encryption that is applied to data before it is stored.
 enum Secret {
-    /// Nothing.
+    /// The data is stored unencrypted.
     None,
-    /// Of a key under GDPR.
+    /// The data is encrypted with the key's GDPR secret.
     Gdpr(Box<Encryptor>),
-    /// Of a key in an encrypted bucket.
+    /// The data is encrypted with the data key of an encrypted bucket.
     Bucket(Box<Cipher>),
 }
 
 impl OzoneClient {
-    /// Opens a key by `create`; `args` is what every later request about it says.
+    /// Opens a key with the `CreateKey` arguments `create`. `args` is reused in all later requests
+    /// for the key.
     pub(super) async fn open_key(
         &self,
         args: KeyArgs,
@@ -98,7 +100,7 @@ impl OzoneClient {
         Ok(OpenKey { upload_properties, ..opened.await? })
     }
 
-    /// Opens a file.
+    /// Opens a file for writing with a `CreateFile` request.
     pub(super) async fn open_file(
         &self,
         args: KeyArgs,
@@ -116,7 +118,8 @@ impl OzoneClient {
         self.opened(args, metadata, created.key_info, created.id, version, None).await
     }
 
-    /// A file that the server has opened for an append, and its length. It is as if this writer had synced its blocks.
+    /// Builds the writer of a file that the OM has opened for append, and returns the file's
+    /// length. The existing blocks count as already synced by this writer.
     pub(super) async fn reopened(
         &self,
         args: KeyArgs,
@@ -139,7 +142,7 @@ impl OzoneClient {
         Ok((key, length))
     }
 
-    /// A key that the server has opened.
+    /// Builds the writer of a key from the OM's response to opening it.
     async fn opened(
         &self,
         mut args: KeyArgs,
@@ -202,7 +205,7 @@ impl OpenKey {
         self.append(data).await
     }
 
-    /// For a key that replaces durable data with the same.
+    /// Makes `close` sync all blocks before the commit. Used when a rewrite replaces durable data.
     pub fn sync_before_commit(&mut self) {
         self.to_sync = Some(Vec::new());
     }
@@ -213,7 +216,7 @@ impl OpenKey {
 
     async fn append(&mut self, mut data: Bytes) -> Result<(), ClientError> {
         if self.is_striped() && !data.is_empty() {
-            // Its writer gathers the stripes itself.
+            // The erasure-coded writer buffers stripes itself, so bypass the chunk buffer.
             let mut rest = VecDeque::from([data]);
             return match self.send_all(&mut rest).await? {
                 Some(error) => self.recover(error, rest).await,
@@ -255,7 +258,8 @@ impl OpenKey {
         }
     }
 
-    /// Under GDPR nothing is done: the padding is still to come.
+    /// Writes the buffered data and finishes the current block. Does nothing for a GDPR key, whose
+    /// padding is written only on close.
     pub async fn finish_blocks(&mut self) -> Result<(), ClientError> {
         match self.secret {
             Secret::Gdpr(_) => Ok(()),
@@ -272,7 +276,8 @@ impl OpenKey {
         self.finish_block().await
     }
 
-    /// Makes all data durable. The OM is asked only for a new block: readers get the length of the last from its datanodes.
+    /// Makes all written data durable. The OM is updated only if there is a new block, because
+    /// readers get the last block's length from its datanodes.
     pub async fn hsync(&mut self) -> Result<(), ClientError> {
         let is_part = self.args.multipart_number.is_some();
         if is_part || self.is_striped() || matches!(self.secret, Secret::Gdpr(_)) {
@@ -334,7 +339,8 @@ impl OpenKey {
         Ok(None)
     }
 
-    /// Bytes that make the next chunk: the chunk size, or what is left of the block.
+    /// Returns the size of the next chunk in bytes: the configured chunk size, or the rest of the
+    /// block if that is less.
     async fn next_chunk_bytes(&mut self) -> Result<usize, ClientError> {
         let full = self.current.as_ref().is_some_and(|block| block.remaining() == 0);
         if full {
@@ -411,7 +417,7 @@ impl OpenKey {
     }
 
     async fn finish_block(&mut self) -> Result<(), ClientError> {
-        // A recovery may end with a block that has to be finished in its turn.
+        // Recovery may resend data to a new block, which must then be finished too.
         while let Some(block) = &mut self.current {
             match block.finish().await {
                 Ok(written) => {
@@ -427,7 +433,8 @@ impl OpenKey {
         Ok(())
     }
 
-    /// Leaves the failed block: keeps what is acknowledged, sends the rest and then `again` to other blocks.
+    /// Recovers from a failed block: keeps its acknowledged part, and writes the unacknowledged
+    /// data and then `again` to new blocks.
     async fn recover(
         &mut self,
         mut error: BlockError,
@@ -440,7 +447,8 @@ impl OpenKey {
             again = self.leave_block(&error, again);
             tracing::debug!(%error, "failed to write a block");
             if let Some(node) = lagging {
-                // This uses up no retry: a key leaves each datanode for its lag at most once.
+                // This does not count as a retry, because a key excludes each datanode for lag at
+                // most once.
                 self.exclude.add_lagging(node);
             } else {
                 let settings = &self.client.settings;
@@ -461,7 +469,8 @@ impl OpenKey {
         }
     }
 
-    /// Takes the failed block away; returns its unacknowledged chunks before those in `rest`.
+    /// Abandons the failed block and records its exclusions. Returns its unacknowledged chunks
+    /// followed by `rest`.
     fn leave_block(&mut self, error: &BlockError, rest: VecDeque<Bytes>) -> VecDeque<Bytes> {
         let Some(block) = self.current.take() else { return rest };
         let (exclusions, (written, unacknowledged)) = block.abandon(&self.client.blocks, error);
@@ -472,7 +481,8 @@ impl OpenKey {
         unacknowledged.into_iter().chain(rest).collect()
     }
 
-    /// Sends chunks to as many blocks as it takes; the failure of one is returned with the rest left in `chunks`.
+    /// Writes `chunks` to as many blocks as needed. If a block fails, returns its error and leaves
+    /// the unsent data in `chunks`.
     async fn send_all(
         &mut self,
         chunks: &mut VecDeque<Bytes>,

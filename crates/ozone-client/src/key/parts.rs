@@ -11,13 +11,13 @@ use crate::{ClientError, OmError, OzoneClient};
 /// A part of a key that was uploaded in parts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyPart {
-    /// Its number in the upload.
+    /// The part number in the multipart upload.
     pub number: u32,
-    /// Bytes.
+    /// The part's size, in bytes.
     pub size: u64,
 }
 
-/// None for keys that were written in one piece.
+/// Returns the parts of a multipart key; empty for any other key.
 pub(super) fn parts(info: &KeyInfo) -> Vec<KeyPart> {
     object::parts(info).into_iter().map(|(number, size)| KeyPart { number, size }).collect()
 }
@@ -38,8 +38,8 @@ impl OzoneClient {
         Ok((Key::from_wire(info), parts))
     }
 
-    /// The metadata for a key that receives the same bytes as this one. It records the parts of a multipart object
-    /// that has them only in its block list, which a copy or rewrite does not keep.
+    /// Returns the metadata for a copy or rewrite of `key`. If the part sizes of a multipart object
+    /// exist only in its block list, which a copy does not keep, they are added to the metadata.
     ///
     /// # Errors
     /// The key was overwritten since it was looked up, or see [`ClientError`].

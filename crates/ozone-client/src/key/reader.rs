@@ -16,7 +16,7 @@ use super::gdpr::{self, Decryptor};
 use super::{Key, KeySummary};
 use crate::{ClientError, OzoneClient};
 
-/// How long a block without a known replica is looked for at least.
+/// The minimum time for which a read retries a block that has no known replica.
 const LOST_WAIT: Duration = Duration::from_secs(5);
 
 /// Reads a range of a key, in order. When every replica of a block fails, the Ozone Manager is asked
@@ -29,10 +29,10 @@ pub struct KeyReader {
     current: Option<(Range, Reader)>,
     length: u64,
     retries: u32,
-    /// When the first of these failed.
+    /// When the current series of failed attempts began.
     failing_since: Option<Instant>,
     secret: Secret,
-    /// The next piece, if it was fetched before anybody asked.
+    /// The next piece of data, if it was prefetched.
     fetched: Option<Bytes>,
     piece_bytes: Option<NonZeroU64>,
 }
@@ -43,17 +43,17 @@ struct Range {
     block: usize,
     offset: u64,
     length: u64,
-    /// Place of its first byte in the key.
+    /// The offset of the range's first byte within the key.
     position: u64,
 }
 
-/// What stored bytes have to go through.
+/// The decryption that is applied to stored data.
 enum Secret {
-    /// Nothing.
+    /// The data is stored unencrypted.
     None,
-    /// Of a key under GDPR.
+    /// The data is decrypted with the key's GDPR secret.
     Gdpr(Box<Decryptor>),
-    /// Of a key in an encrypted bucket.
+    /// The data is decrypted with the data key of an encrypted bucket.
     Bucket(Box<Cipher>),
 }
 
@@ -73,11 +73,12 @@ impl OzoneClient {
         self.read(key, 0, length).await
     }
 
-    /// A reader of `length` bytes of a known key, from `offset`; less at the key's end.
+    /// Opens a reader of `length` bytes from `offset` of a key that was already looked up. The
+    /// range is cut at the key's end.
     ///
     /// # Errors
-    /// The data key of an encrypted key cannot be had; or the key is under GDPR and not to be read from
-    /// its beginning to its end.
+    /// The data key of an encrypted key is unavailable, or a partial range of a GDPR key is
+    /// requested.
     pub async fn read(&self, key: Key, offset: u64, length: u64) -> Result<KeyReader, ClientError> {
         let secret = match &key.encryption {
             Some(encryption) => {
@@ -136,17 +137,18 @@ impl KeyReader {
         &self.key
     }
 
-    /// Bytes in all.
+    /// Returns the total length of the range being read, in bytes.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// Before the first piece: has so many bytes read at a time, and nothing ahead. Slower, and needs little memory.
+    /// Limits each read to `piece_bytes` and disables read-ahead, which is slower but needs little
+    /// memory. Call it before the first read.
     pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
         self.piece_bytes = Some(piece_bytes);
     }
 
-    /// The same reader with its data in memory, if they are those of a small key.
+    /// Prefetches the data if the range is no longer than a small key, and returns the reader.
     ///
     /// # Errors
     /// As [`Self::next`].
@@ -178,7 +180,7 @@ impl KeyReader {
                 }
                 Secret::Gdpr(decryptor) => {
                     let Some(piece) = piece else {
-                        // Empty when asked again.
+                        // `finish` returns no data on later calls, which ends the stream.
                         return Ok(Some(decryptor.finish()?).filter(|last| !last.is_empty()));
                     };
                     let bytes = decryptor.update(&piece.bytes);
@@ -190,8 +192,8 @@ impl KeyReader {
         }
     }
 
-    /// The next piece as the datanodes have it.
-    /// Boxed: compiled here once, and not again in every crate that awaits it.
+    /// Returns the next piece of stored data, before decryption. The future is boxed so that it is
+    /// compiled once here, not in every crate that awaits it.
     fn stored(&mut self) -> BoxFuture<'_, Result<Option<Piece>, ClientError>> {
         Box::pin(self.next_stored())
     }
@@ -245,10 +247,11 @@ impl KeyReader {
         }
     }
 
-    /// Asks anew where the blocks are, and goes on where reading failed.
+    /// Refetches the block locations after a read error, so that the read resumes at the failed
+    /// position.
     async fn refresh(&mut self, error: BlockError) -> Result<(), ClientError> {
-        // The Ozone Manager may take long to find out that nobody has a block: once it has looked anew, more tries
-        // would only be more of the same.
+        // The Ozone Manager may take long to find that a block has no replica. Once it has
+        // refreshed the location, further retries would give the same result.
         let began = *self.failing_since.get_or_insert_with(Instant::now);
         let is_lost = matches!(error, BlockError::Location { .. })
             && self.retries > 0
@@ -267,7 +270,8 @@ impl KeyReader {
         let current = self.look_up(None).await;
         let is_found = match (current, version_id) {
             (Ok(current), _) if self.move_to(&current) => true,
-            // It may have become a noncurrent version, or have been one all along.
+            // The version being read may have become noncurrent, or may have been noncurrent from
+            // the start.
             (_, Some(id)) => self.look_up(Some(id)).await.is_ok_and(|found| self.move_to(&found)),
             (current, None) => current.map(|_| false)?,
         };
@@ -282,7 +286,8 @@ impl KeyReader {
             .map(Key::from_wire)
     }
 
-    /// Goes on with the locations of `found`; false if that has other data than the key that was read so far.
+    /// Switches to the block locations of `found`. Returns false if `found` has different data than
+    /// the key being read.
     fn move_to(&mut self, found: &Key) -> bool {
         if let Some((range, _)) = self.current.take() {
             self.pending.push_front(range);
@@ -310,11 +315,11 @@ impl KeyReader {
     }
 }
 
-/// Bytes as the datanodes have them.
+/// A piece of stored data, before decryption.
 struct Piece {
-    /// Index of their block.
+    /// The index of the piece's block in the key's locations.
     block: usize,
-    /// Place of the first one in the key.
+    /// The offset of the piece's first byte within the key.
     position: u64,
     bytes: Bytes,
 }

@@ -1,4 +1,4 @@
-//! Overwriting a key with its own data and other properties.
+//! Replaces the metadata and tags of a key without rewriting its data.
 
 use std::collections::BTreeMap;
 

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 #[derive(Default)]
 pub(super) struct Retries {
     used: u32,
-    /// When the last of them was counted.
+    /// When the last retry was counted.
     counted: Option<Instant>,
 }
 
 impl Retries {
-    /// Counts the move to another block, and says how many count so far.
+    /// Counts a retry on a new block, and returns the number of retries used so far.
     ///
     /// A pipeline without a majority is left at once, though a writer has `leaderless_timeout` with it. Such moves count once in that time,
     /// so that the key outlasts a restart of the datanodes where there are no others.

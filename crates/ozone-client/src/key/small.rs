@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!  create_key ─► a block is at hand? ─► data kept ─► close: data written there ─► CommitKey(create) ─► next block
-//!                     └─ no, too much came, or refused ─► the key is opened, as any other
+//!                     └─ no, too large, or rejected ─► the key is opened, as any other
 //! ```
-//! A client that writes one key alone never asks for a block: nobody would come back with it.
+//! A client that writes only one key reserves no block, because the block would never be used.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -23,24 +23,25 @@ use super::open_key::{OpenKey, wire};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
-/// Keys of at most so many bytes are small.
+/// The largest key, in bytes, that counts as small and can be written with one OM request.
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
-/// Blocks are not used after this: their containers may be closed by then.
+/// The age after which a reserved block is discarded, because its container may have been closed.
 const FRESH: Duration = Duration::from_secs(60);
-/// Who writes so many small keys within [`BUSY`] is likely to write more.
+/// A client that writes this many small keys within [`BUSY`] is expected to write more, and
+/// reserves blocks.
 const BUSY_KEYS: u32 = 2;
 const BUSY: Duration = Duration::from_secs(1);
-/// Blocks that wait for keys of one bucket, at most.
+/// The maximum number of reserved blocks per user and bucket.
 const WAITING_MAX: usize = super::many::IN_FLIGHT;
 
-/// Blocks that wait for small keys. Clones share them.
+/// The pools of blocks reserved for future small keys. Clones share the pools.
 #[derive(Clone, Default)]
 pub(crate) struct BlocksAhead {
     pools: Arc<Mutex<HashMap<PoolKey, BlockPool>>>,
     answers: Arc<Answers>,
 }
 
-/// Who gets them, and for which bucket.
+/// The user and bucket for which a pool's blocks are reserved.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct PoolKey {
     user: Arc<str>,
@@ -51,7 +52,7 @@ struct PoolKey {
 #[derive(Default)]
 struct BlockPool {
     blocks: Vec<SpareBlock>,
-    /// Small keys written, and since when they are counted.
+    /// The number of small keys written in the interval that began at `since`.
     keys: u32,
     since: Option<Instant>,
 }
@@ -76,7 +77,8 @@ impl BlocksAhead {
         work(self.pools.lock().entry(pool_key).or_default())
     }
 
-    /// The newest block: the others may wait for ever once there is less to write.
+    /// Takes the newest reserved block if its replication config fits. Older blocks are left to
+    /// expire when the write rate drops.
     pub(super) fn take(&self, client: &OzoneClient, create: &KeyArgs) -> Option<SpareBlock> {
         let now = Instant::now();
         self.pool(client, create, |pool| {
@@ -88,7 +90,8 @@ impl BlocksAhead {
         })
     }
 
-    /// Empties the shelves of this user; returns what gives their blocks back.
+    /// Removes all pools of the client's user, and returns the abort requests that release their
+    /// blocks.
     pub(super) fn take_all(&self, client: &OzoneClient) -> Vec<Abort> {
         let mut pools = self.pools.lock();
         let own = pools.extract_if(|pool_key, _| pool_key.user == client.user);
@@ -100,12 +103,13 @@ impl BlocksAhead {
         unused.collect()
     }
 
-    /// A small key was written: whether to ask for a block for the next.
+    /// Counts a small key write, and returns whether its commit should reserve a block for the next
+    /// key.
     pub fn wants(&self, client: &OzoneClient, args: &KeyArgs) -> bool {
         let now = Instant::now();
         self.pool(client, args, |pool| {
             if pool.since.is_none_or(|since| now - since > BUSY) {
-                // One that went on so far goes on.
+                // A client that was busy in the previous interval stays busy.
                 pool.keys = if pool.keys >= BUSY_KEYS { BUSY_KEYS - 1 } else { 0 };
                 pool.since = Some(now);
             }
@@ -134,21 +138,22 @@ pub(super) fn is_small(args: &KeyArgs) -> bool {
 /// A key whose data stay in memory until it is closed, and then go to a reserved block.
 pub(super) struct SmallKey {
     client: OzoneClient,
-    /// What every request about the key says.
+    /// The arguments shared by all requests for this key.
     args: KeyArgs,
-    /// What the request says that opens it.
+    /// The arguments of the request that opens the key.
     create: KeyArgs,
     pub metadata: BTreeMap<String, String>,
     block: SpareBlock,
     data: Chunk,
     exclude: ExcludeList,
-    /// An attempt to open it has failed or was cancelled, so data are missing: it must not be committed.
+    /// Set if an attempt to open the key failed or was cancelled. Data is then missing, so the key
+    /// must not be committed.
     is_incomplete: bool,
 }
 
-/// How the put with one request has ended.
+/// The outcome of writing a small key with a single OM request.
 enum Put {
-    /// With the version id, if the bucket has versioning.
+    /// The key was committed. The value is its version id, if the bucket has versioning.
     Committed(Option<String>),
     /// The block could not be written, or the OM does not accept it.
     MustOpen,
@@ -179,7 +184,7 @@ impl SmallKey {
         fits
     }
 
-    /// Opens the key after all, and writes the data so far and `more` to it.
+    /// Falls back to a regular open key, and writes the buffered data and `more` to it.
     pub async fn open(&mut self, more: Bytes) -> Result<OpenKey, ClientError> {
         if std::mem::replace(&mut self.is_incomplete, true) {
             let name = &self.args.key_name;
@@ -245,15 +250,16 @@ impl SmallKey {
 /// The open key that a commit belongs to.
 #[derive(Clone, Copy)]
 pub(super) enum Session {
-    /// The commit opens it.
+    /// No open key exists yet: the commit request also creates the key.
     New,
-    /// It is open; `is_plain` unless the client encrypts its data, which a [`SmallKey`] does not.
+    /// The key is open under client id `id`. `is_plain` is false if the client encrypts the data,
+    /// which a [`SmallKey`] never does.
     Open { id: u64, is_plain: bool },
 }
 
 impl OzoneClient {
-    /// Commits a key of any size in the bucket that `bucket` names. With a small one, a busy client reserves a block for the
-    /// next.
+    /// Commits a key of any size in `bucket`, and returns its version id. When a busy client
+    /// commits a small key, it also reserves a block for the next one.
     pub(super) async fn commit_key(
         &self,
         bucket: &KeyArgs,

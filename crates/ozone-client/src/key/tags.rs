@@ -33,7 +33,7 @@ impl OzoneClient {
         Ok(crate::volume::metadata(tags.unwrap_or_default()))
     }
 
-    /// Replaces the tags of a key; none removes them.
+    /// Replaces the tags of a key. An empty map deletes all tags.
     ///
     /// # Errors
     /// See [`ClientError`].

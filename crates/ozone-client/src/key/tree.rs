@@ -17,12 +17,12 @@ use super::{Condition, KeySummary, key_args, may_hold};
 use crate::bucket::pairs;
 use crate::{Bucket, ClientError, OzoneClient, names, paging};
 
-/// Children to ask for first where only some of a directory match the prefix.
+/// The size of the first page of a directory in which only some children can match the prefix.
 const PARTIAL_ROWS: u32 = 32;
 
 /// A directory that is listed piece by piece.
 struct Level {
-    /// Its full name without a slash at the end; empty for the bucket.
+    /// The directory's full name without a trailing slash; empty for the bucket.
     path: String,
     /// The last child that was listed, by its full name without a slash.
     last: String,
@@ -38,11 +38,11 @@ struct Children {
     is_end: bool,
 }
 
-/// Which directories a listing has.
+/// Whether a listing shows directories as a file system does or as S3 does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum View {
     Files,
-    /// Without those that only existed for deleted or unfinished keys.
+    /// The S3 view, which hides directories that existed only for deleted or uncommitted keys.
     Objects,
 }
 
@@ -54,9 +54,11 @@ struct Walk<'a> {
     view: View,
     /// Directories with children that were not listed yet.
     levels: Vec<Level>,
-    /// Listed and not shown, by full name; directories with a slash at the end.
+    /// Entries that were fetched but not returned yet, by full name. Directory names end with a
+    /// slash.
     waiting: BTreeMap<String, ListedKey>,
-    /// Waiting directories whose children are all waiting, too.
+    /// The directories in `waiting` whose children are all in `waiting` too, and so need no
+    /// request.
     included: HashSet<String>,
 }
 
@@ -126,7 +128,8 @@ impl<'a> Walk<'a> {
             return Ok(walk);
         }
         match prefix.strip_suffix('/').filter(|directory| !directory.is_empty()) {
-            // The directory itself has a name that begins so, too; what is in it follows.
+            // The directory's own name also matches the prefix, so it is listed before its
+            // contents.
             Some(directory) => {
                 let name = directory.rsplit('/').next().unwrap_or(directory);
                 walk.look_for_directory(&directory[..directory.len() - name.len()], name).await?;
@@ -169,15 +172,16 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Begins with the children of a directory, at the first one that the page may show.
+    /// Starts listing a directory, at the first child that can appear on the page.
     async fn enter(&mut self, path: &str) -> Result<(), ClientError> {
         let inside = if path.is_empty() { String::new() } else { format!("{path}/") };
         let after = |text: &str| text.strip_prefix(&inside).map(str::to_owned);
         let child = |rest: String| rest.split('/').next().unwrap_or("").to_owned();
         let start = after(self.query.marker).map(child).unwrap_or_default();
-        // All names that begin with the prefix have this much of it in this directory.
+        // The component of the prefix with which matching children of this directory must begin.
         let prefix = after(self.query.prefix).map(child).unwrap_or_default();
-        // Directories whose names are shorter sort after the start, though the server lists them before.
+        // A directory whose name is a prefix of `start` can sort after it once the slash is
+        // appended, although the server lists it earlier.
         for (end, _) in start.char_indices().filter(|(end, c)| *end > 0 && *c < '/') {
             self.look_for_directory(&inside, &start[..end]).await?;
         }
@@ -200,14 +204,15 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// The next piece of a directory; one that `continues` another begins behind its last child.
+    /// Fetches one page of a directory into `waiting`. With `continues`, the page starts after the
+    /// last child already listed.
     async fn read(&mut self, level: Level, continues: bool, rows: u32) -> Result<(), ClientError> {
         let start = if continues { paging::behind(&level.last) } else { level.last.clone() };
         let children = self.list(&level.path, &start, rows, Some(self.query.delimiter)).await?;
         let (mut last, mut is_repeated) = (None, false);
         for child in children.keys {
             let mut name = child.summary.name.trim_end_matches('/').to_owned();
-            // What is in a subdirectory follows it at once.
+            // The children of an included subdirectory directly follow it in the response.
             if name.rfind('/').is_none_or(|slash| slash <= level.path.len()) {
                 is_repeated = continues && name <= level.last;
                 if !is_repeated {
@@ -223,7 +228,7 @@ impl<'a> Walk<'a> {
             self.waiting.insert(name, child);
         }
         self.included.extend(children.included);
-        // However short the piece was, there may be more.
+        // A short page does not mark the end of the directory.
         if let Some(last) = last.filter(|_| !children.is_end) {
             self.levels.push(Level { last, ..level });
         }
@@ -318,11 +323,13 @@ impl OzoneClient {
         self.put_directory(volume, bucket, path, BTreeMap::new(), Condition::Absent).await
     }
 
-    /// Creates a directory with metadata, or replaces the metadata of one that exists. Only Ozonide's Ozone Managers
-    /// store them, and only for a client with an S3 access id. An ETag in the condition is not compared.
+    /// Creates a directory with metadata, or replaces the metadata of an existing one. Only
+    /// Ozonide's Ozone Managers store that metadata, and only for a client with an S3 access id. An
+    /// ETag in the condition is not compared.
     ///
     /// # Errors
-    /// `DIRECTORY_ALREADY_EXISTS` if nothing changed, `ATOMIC_WRITE_CONFLICT`, or see [`ClientError`].
+    /// `DIRECTORY_ALREADY_EXISTS` if nothing changed, `ATOMIC_WRITE_CONFLICT`, or see
+    /// [`ClientError`].
     pub async fn put_directory(
         &self,
         volume: &str,

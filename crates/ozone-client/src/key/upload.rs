@@ -19,54 +19,54 @@ use crate::{ClientError, OzoneClient, names};
 /// An upload that is neither completed nor aborted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upload {
-    /// The key that it will make.
+    /// The name of the key that the upload creates.
     pub key: String,
-    /// Its id.
+    /// The id that the Ozone Manager assigned to the upload.
     pub id: String,
-    /// Milliseconds since 1970.
+    /// When the upload was initiated, in milliseconds since 1970.
     pub begun: i64,
-    /// Who began it, where the Ozone Manager says so.
+    /// The user who initiated the upload, if the Ozone Manager reports it.
     pub owner: Option<String>,
 }
 
-/// A part that is there.
+/// A committed part of a multipart upload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UploadedPart {
-    /// Its number, from 1.
+    /// The part number, starting at 1.
     pub number: u32,
-    /// Bytes.
+    /// The part's size, in bytes.
     pub size: u64,
-    /// Milliseconds since 1970.
+    /// When the part was written, in milliseconds since 1970.
     pub modification_time: i64,
-    /// What identifies its data.
+    /// The ETag that identifies the part's data.
     pub etag: String,
-    /// Its checksums, where the Ozone Manager tells them.
+    /// The part's checksums, if the Ozone Manager reports them.
     pub checksums: BTreeMap<String, String>,
 }
 
-/// Some of the parts of an upload.
+/// One page of the parts of a multipart upload.
 #[derive(Clone, Default, Debug)]
 pub struct UploadedParts {
-    /// By number.
+    /// The parts, sorted by part number.
     pub parts: Vec<UploadedPart>,
-    /// There are more.
+    /// Whether more parts follow this page.
     pub has_more: bool,
-    /// Who began the upload, where the Ozone Manager says so.
+    /// The user who initiated the upload, if the Ozone Manager reports it.
     pub owner: Option<String>,
-    /// What the key will have, where the Ozone Manager tells it.
+    /// The metadata that the completed key will have, if the Ozone Manager reports it.
     pub properties: BTreeMap<String, String>,
 }
 
-/// Where a part belongs.
+/// Identifies a multipart upload.
 #[derive(Clone, Copy, Debug)]
 pub struct PartOf<'a> {
-    /// Volume.
+    /// The volume that contains the bucket.
     pub volume: &'a str,
-    /// Bucket.
+    /// The bucket in which the upload creates its key.
     pub bucket: &'a str,
     /// The key that the upload will make.
     pub key: &'a str,
-    /// The upload.
+    /// The id that the Ozone Manager assigned to the upload.
     pub id: &'a str,
 }
 
@@ -116,7 +116,7 @@ impl OzoneClient {
             .ok_or(ClientError::Malformed("the upload's id"))
     }
 
-    /// Opens a part for writing. One of the same number is replaced when it is closed.
+    /// Opens a part for writing. Closing the writer replaces any earlier part with the same number.
     ///
     /// # Errors
     /// `NO_SUCH_MULTIPART_UPLOAD_ERROR`, or see [`ClientError`].
@@ -136,7 +136,8 @@ impl OzoneClient {
         self.create_in(args).await
     }
 
-    /// Makes the key out of these parts, by number and ETag; returns its ETag.
+    /// Completes a multipart upload from `parts`, given by number and ETag, and returns the key's
+    /// ETag.
     ///
     /// # Errors
     /// `INVALID_PART`, `INVALID_PART_ORDER`, `ENTITY_TOO_SMALL`, or see [`ClientError`].
@@ -151,7 +152,8 @@ impl OzoneClient {
         done.map(|(etag, _)| etag)
     }
 
-    /// The same, and keeps checksums with the key; returns also which version it is, where the bucket keeps them.
+    /// Completes a multipart upload and stores `checksums` with the key. Returns the ETag and, if
+    /// the bucket has versioning, the version id.
     ///
     /// # Errors
     /// See [`Self::complete_upload`].
@@ -183,7 +185,7 @@ impl OzoneClient {
         Ok((etag, done.version_id))
     }
 
-    /// Gives up an upload with all its parts.
+    /// Aborts a multipart upload and discards its parts.
     ///
     /// # Errors
     /// `NO_SUCH_MULTIPART_UPLOAD_ERROR`, or see [`ClientError`].
@@ -214,7 +216,7 @@ impl OzoneClient {
     /// As [`Self::list_parts`], with the upload's replication config.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Self::list_parts`].
     pub async fn list_parts_with_replication(
         &self,
         upload: PartOf<'_>,

@@ -1,4 +1,4 @@
-//! Versions of keys, in buckets that keep them for S3. Only our Ozone Managers do.
+//! S3 object versioning, which only Ozonide's Ozone Managers support.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +19,11 @@ use crate::{ClientError, OmError, OzoneClient};
 /// A version of a key, as listings describe it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Version {
-    /// Its id; `null` where none were kept when it was written.
+    /// The version id; `null` if versioning was not enabled when the version was written.
     pub id: String,
-    /// It says when the key was deleted, and has no data.
+    /// Whether this version is a delete marker, which has no data.
     pub is_marker: bool,
-    /// The key, without the places of its data.
+    /// The key's attributes, without block locations.
     pub key: Key,
 }
 
@@ -57,14 +57,14 @@ pub struct DeletedBatch {
     pub failed: BTreeSet<String>,
 }
 
-/// What a key or one of its versions shall become.
+/// The changes to apply to the metadata and tags of a key or version.
 #[derive(Clone, Default, Debug)]
 pub struct Changes {
-    /// Free properties; those without a value go.
+    /// The metadata entries to set. An entry with the value `None` is removed.
     pub properties: BTreeMap<String, Option<String>>,
-    /// All its tags, if they change.
+    /// The complete new set of tags, or `None` to keep the current tags.
     pub tags: Option<BTreeMap<String, String>>,
-    /// Also what an administrator must allow.
+    /// Whether to bypass Object Lock retention in governance mode, which needs permission.
     pub bypass_governance: bool,
 }
 
@@ -72,7 +72,8 @@ pub struct Changes {
 const VERSIONS_MAX: u32 = 1000;
 
 impl OzoneClient {
-    /// One version of a key, with the parts in which it was uploaded. The newest, be it a mark of deletion, if `id` is empty.
+    /// Returns one version of a key with its multipart parts. An empty `id` selects the latest
+    /// version, even if it is a delete marker.
     ///
     /// # Errors
     /// `KEY_NOT_FOUND`, or see [`ClientError`].
@@ -86,7 +87,7 @@ impl OzoneClient {
         let info = self.key_info(volume, bucket, key, Some(id.to_owned()), false).await?;
         let parts = parts(&info);
         let version = Version::from_wire(info);
-        // An Ozone Manager of Java knows nothing of versions, and shows the only one.
+        // A Java Ozone Manager ignores the version id and returns the only version.
         if !id.is_empty() && version.id != id {
             return Err(
                 OmError::new(Status::KeyNotFound, format!("{key} has no version {id}")).into()
@@ -95,8 +96,9 @@ impl OzoneClient {
         Ok((version, parts))
     }
 
-    /// One page of all versions of the keys that begin with `prefix`, by name and the newest first: those behind a version,
-    /// or behind all of a key where that is empty. And whether there are more.
+    /// Lists one page of the versions of keys that begin with `prefix`, by name and newest first,
+    /// and returns whether more follow. `after` is a key name and version marker; an empty version
+    /// marker skips all versions of that key.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -142,8 +144,8 @@ impl OzoneClient {
         Ok((versions.collect(), found.is_truncated.unwrap_or_default()))
     }
 
-    /// Deletes versions for good: for each whether it was a mark of deletion, or why it stays. One that is not there is no
-    /// error.
+    /// Permanently deletes versions. Returns, for each, whether it was a delete marker, or the
+    /// error that prevented its deletion. A missing version is not an error.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -178,10 +180,11 @@ impl OzoneClient {
         Ok(outcomes.collect())
     }
 
-    /// Deletes all versions of all keys for good.
+    /// Permanently deletes all versions of all keys in a bucket.
     ///
     /// # Errors
-    /// `PERMISSION_DENIED`: some are locked, and the others gone. Or see [`ClientError`].
+    /// `PERMISSION_DENIED` if some versions are locked, in which case the rest are deleted; or see
+    /// [`ClientError`].
     pub async fn delete_all_versions(&self, volume: &str, bucket: &str) -> Result<(), ClientError> {
         let (mut name, mut id, mut locked) = (String::new(), String::new(), None);
         loop {
@@ -201,8 +204,8 @@ impl OzoneClient {
         }
     }
 
-    /// Deletes a key as S3 does: where the bucket keeps versions, a mark stays, whose id is returned, even if the key was
-    /// not there.
+    /// Deletes a key with S3 semantics. In a bucket with versioning, this adds a delete marker and
+    /// returns its id, even if the key did not exist.
     ///
     /// # Errors
     /// `KEY_NOT_FOUND` where no versions are kept, or see [`ClientError`].
@@ -216,8 +219,8 @@ impl OzoneClient {
             .await
     }
 
-    /// As [`Self::delete_object`], if the key is there and has `etag`, where one is given. Ozone Managers of Java do not
-    /// compare it.
+    /// Deletes a key like [`Self::delete_object`], but only if it exists and matches `etag`, if
+    /// given. Java Ozone Managers do not compare the ETag.
     ///
     /// # Errors
     /// `KEY_NOT_FOUND`, `ETAG_MISMATCH`, `ETAG_NOT_AVAILABLE`, or see [`ClientError`].
@@ -286,11 +289,12 @@ impl OzoneClient {
         Ok(DeletedBatch { markers: markers.collect(), failed })
     }
 
-    /// Changes properties or tags of a key that is there, or of one of its versions if `id` is not empty; returns which one
-    /// it was.
+    /// Changes the metadata or tags of an existing key, or of its version `id` if that is not
+    /// empty. Returns the id of the changed version.
     ///
     /// # Errors
-    /// `KEY_NOT_FOUND`, `PERMISSION_DENIED` for a lock that would be weaker, or see [`ClientError`].
+    /// `KEY_NOT_FOUND`, `PERMISSION_DENIED` if the change would weaken an Object Lock, or see
+    /// [`ClientError`].
     pub async fn change_key(
         &self,
         volume: &str,

@@ -22,30 +22,31 @@ use crate::{ClientError, OzoneClient, names, replication};
 /// The first version of Ozone Managers that heed the expected generation (`OzoneManagerVersion.ATOMIC_REWRITE_KEY`).
 const ATOMIC_REWRITE_VERSION: i32 = 6;
 
-/// What a new key should be like.
+/// The properties of a key to create.
 #[derive(Clone, Debug, Default)]
 pub struct NewKey {
-    /// Bytes that will come, if known: the server reserves blocks for them at once.
+    /// The expected size in bytes, or 0 if unknown. The OM preallocates blocks for this size.
     pub size: u64,
     /// Replication; the bucket or the server decides if not given.
     pub replication: Option<ReplicationConfig>,
-    /// Free properties.
+    /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
     /// Replace the key only if it is of this generation. With 0, write it only if it does not exist.
     pub expected_generation: Option<u64>,
 }
 
-/// What must hold of a key that exists already; the Ozone Manager looks when the key is opened, and again when it is closed.
+/// A precondition on the existing key for a conditional write. The Ozone Manager checks it when the
+/// key is opened and again at the commit.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub enum Condition {
-    /// Nothing.
+    /// The write is unconditional.
     #[default]
     None,
-    /// There is none.
+    /// The key must not exist.
     Absent,
-    /// It has this ETag.
+    /// The existing key must have this ETag.
     ETag(String),
-    /// It is of this generation.
+    /// The existing key must have this generation.
     Generation(u64),
 }
 
@@ -90,10 +91,11 @@ impl OzoneClient {
         self.create(args, create, new.metadata, gdpr).await
     }
 
-    /// As [`Self::create_key`], with tags, if a condition holds.
+    /// Opens a key for writing like [`Self::create_key`], with tags, and only if `condition` holds.
     ///
     /// # Errors
-    /// `KEY_ALREADY_EXISTS`, `KEY_NOT_FOUND`, `ETAG_MISMATCH`, at its end `ATOMIC_WRITE_CONFLICT`, or see [`ClientError`].
+    /// `KEY_ALREADY_EXISTS`, `KEY_NOT_FOUND`, `ETAG_MISMATCH`, at its end `ATOMIC_WRITE_CONFLICT`,
+    /// or see [`ClientError`].
     pub async fn create_key_if(
         &self,
         volume: &str,
@@ -110,7 +112,7 @@ impl OzoneClient {
         self.create(args, create, new.metadata, gdpr).await
     }
 
-    /// A part of an upload.
+    /// Opens a part of a multipart upload for writing.
     pub(super) async fn create_in(&self, args: KeyArgs) -> Result<KeyWriter, ClientError> {
         let create =
             KeyArgs { tell_upload: Some(true), owner_name: Some(self.writer()), ..args.clone() };
@@ -131,7 +133,8 @@ impl OzoneClient {
         {
             return Ok(SmallKey::new(self, args, create, metadata, block).into());
         }
-        // Boxed, as all that small keys do without: hundreds of them are in flight.
+        // Boxed to keep the future small for small keys, hundreds of which are in flight and skip
+        // this step.
         Ok(Box::pin(self.open_key(args, create, metadata, gdpr)).await?.into())
     }
 
@@ -165,7 +168,7 @@ impl OzoneClient {
         let gdpr = gdpr::encryptor(&mut new.metadata);
         let KeySummary { volume, bucket, name, .. } = &key.summary;
         let (args, create) = self.opening(volume, bucket, name, &new)?;
-        // Naming the writer would ask for an overwrite.
+        // Omit the owner if it is the writer, because naming the writer would request an overwrite.
         let owner_name = key.summary.owner.clone().filter(|owner| *owner != self.writer());
         let create = KeyArgs { tags: pairs(key.tags.clone()), owner_name, ..create };
         let mut client = self.clone();
@@ -215,7 +218,8 @@ impl OzoneClient {
         Ok(block.map(|block| SmallKey::new(self, args, create, new.metadata.clone(), block).into()))
     }
 
-    /// What every request about the new key says, and what the one that opens it adds.
+    /// Validates the names, and returns the `KeyArgs` shared by all requests for a new key and the
+    /// fuller ones for the request that opens it.
     fn opening(
         &self,
         volume: &str,
@@ -284,7 +288,8 @@ impl KeyWriter {
         }
     }
 
-    /// Free properties of the upload that a part belongs to, as far as the Ozone Manager tells them: those of Java do not.
+    /// Returns the metadata of the multipart upload that this part belongs to. It is empty with a
+    /// Java Ozone Manager, which does not report it.
     pub fn upload_properties(&self) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         match &self.0 {
@@ -293,7 +298,7 @@ impl KeyWriter {
         }
     }
 
-    /// Sets a free property that is known only after the data, such as a checksum of them.
+    /// Sets a metadata entry that is known only after the data was written, such as a checksum.
     pub fn set_property(&mut self, name: &str, value: String) {
         let metadata = match &mut self.0 {
             State::Small(key) => &mut key.metadata,
@@ -302,7 +307,7 @@ impl KeyWriter {
         metadata.insert(name.to_owned(), value);
     }
 
-    /// Appends data; waits while too much is on its way.
+    /// Appends data to the key, waiting while too much data is unacknowledged.
     ///
     /// # Errors
     /// Data could not be written although other blocks were tried.
@@ -315,7 +320,8 @@ impl KeyWriter {
         self.append(data).await
     }
 
-    /// Boxed, as [`Self::finish`]: compiled here once, and not again in every crate that awaits it.
+    /// Appends data, first opening the key if it was buffered as a small key. The future is boxed
+    /// so that it is compiled once here, not in every crate that awaits it.
     fn append(&mut self, data: Bytes) -> BoxFuture<'_, Result<(), ClientError>> {
         Box::pin(async move {
             match &mut self.0 {
@@ -357,12 +363,13 @@ impl KeyWriter {
     /// Writes what is left, waits for the replicas and makes the key visible.
     ///
     /// # Errors
-    /// Data could not be written, or the Ozone Manager refuses the commit.
+    /// Data could not be written, or the Ozone Manager rejects the commit.
     pub async fn close(self) -> Result<(), ClientError> {
         self.finish().await.map(drop)
     }
 
-    /// As [`Self::close`]; returns which version the key is, where the bucket keeps them.
+    /// Commits the key like [`Self::close`], and returns its version id if the bucket has
+    /// versioning.
     ///
     /// # Errors
     /// See [`Self::close`].

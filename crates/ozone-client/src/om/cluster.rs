@@ -8,7 +8,7 @@ use hadoop_rpc::client::{CallError, ServerCheck};
 
 use super::{OmClient, SUBMIT};
 
-/// Its response is the cluster id as text. Java Ozone and earlier releases lack it.
+/// The RPC method that returns the cluster id as text. Java Ozone and earlier releases lack it.
 const METHOD: &str = "getClusterId";
 
 impl OmClient {

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | not the leader | the suggested one, else the next; a wait only after a full round |
 //! | leader, but not ready | the same again after a wait |
-//! | access denied, not authorized, token refused | every one once |
+//! | access denied, not authorized, token rejected | every one once |
 //! | method, protocol or message unknown, answer too long | fail at once |
 //! | anything else | the next |
 //!
@@ -18,42 +18,43 @@ use hadoop_rpc::client::CallError;
 use super::OmTarget;
 use crate::settings::FailoverSettings;
 
-/// The first wait.
+/// The first retry wait, which doubles up to the configured wait.
 const WAIT_MIN: Duration = Duration::from_millis(10);
 
 /// What a failed call means for the search of the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Another one leads.
+    /// The contacted OM is not the leader.
     NotLeader {
-        /// Which, if it said so and we know it.
+        /// The index of the suggested leader, if the OM named one that is among the targets.
         suggested: Option<usize>,
     },
-    /// It leads, but cannot serve yet.
+    /// The contacted OM is the leader, but is not ready to serve requests yet.
     NotReady,
-    /// Identity refused.
+    /// The OM rejected the caller's credentials or denied access.
     Denied,
-    /// It will never understand this call.
+    /// No retry can succeed: the method, protocol or message is unknown, or the response is too
+    /// long.
     Unsupported,
-    /// Connection refused, timeout, anything unknown.
+    /// The connection failed, the call timed out, or the error is not recognized.
     Unreachable,
 }
 
-/// What to do now.
+/// The action to take after a failed call to an Ozone Manager.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// Ask [`Failover::target`] after this wait.
+    /// Retry on [`Failover::target`] after a wait.
     Retry {
-        /// The wait.
+        /// How long to wait before the retry.
         wait: Duration,
     },
-    /// Report this error.
+    /// Return the error to the caller without a retry.
     Fail,
-    /// Enough tries.
+    /// Fail because the maximum number of attempts is reached.
     GiveUp,
 }
 
-/// The search of one call.
+/// The failover state of one call: the OM to try next, and the attempts so far.
 #[derive(Debug)]
 pub struct Failover<'a> {
     count: usize,
@@ -71,12 +72,12 @@ impl<'a> Failover<'a> {
         Self { count, target, settings, attempts: 0, moves: 0, waits: 0, denied: 0 }
     }
 
-    /// Whom to ask.
+    /// Returns the index of the OM to try next.
     pub fn target(&self) -> usize {
         self.target
     }
 
-    /// What follows from a failure of the current target.
+    /// Records a failure of the current target, and decides whether and where to retry.
     pub fn on(&mut self, outcome: Outcome) -> Next {
         self.attempts += 1;
         match outcome {
@@ -104,7 +105,7 @@ impl<'a> Failover<'a> {
         Next::Retry { wait: if round_done { self.next_wait() } else { Duration::ZERO } }
     }
 
-    /// Somebody else has answered meanwhile: the search goes on there.
+    /// Continues the search at `target`, which responded while the current target was silent.
     pub fn move_to(&mut self, target: usize) {
         self.target = target;
     }
@@ -116,14 +117,14 @@ impl<'a> Failover<'a> {
     }
 }
 
-/// What an error means.
+/// Classifies an RPC error for failover by its Java exception class.
 pub fn classify(error: &CallError, targets: &[OmTarget]) -> Outcome {
     let CallError::Remote { class, message, .. } = error else { return Outcome::Unreachable };
     let name = class.rsplit(['.', '$']).next().unwrap_or(class);
     match name {
         "OMNotLeaderException" => Outcome::NotLeader { suggested: suggested(message, targets) },
         "OMLeaderNotReadyException" => Outcome::NotReady,
-        // The second extends the first (`org.apache.hadoop.security`).
+        // `AuthorizationException` extends `AccessControlException` (`org.apache.hadoop.security`).
         "AccessControlException" | "AuthorizationException" | "InvalidToken" | "SaslException" => {
             Outcome::Denied
         }
@@ -136,7 +137,7 @@ pub fn classify(error: &CallError, targets: &[OmTarget]) -> Outcome {
     }
 }
 
-/// `… Suggested leader is OM:om2[host:9862].`
+/// Finds the target named in a message such as `… Suggested leader is OM:om2[host:9862].`
 fn suggested(message: &str, targets: &[OmTarget]) -> Option<usize> {
     let rest = message.split_once("Suggested leader is OM:")?.1;
     let node = rest.split_once('[')?.0;

@@ -1,4 +1,4 @@
-//! Requests to the Ozone Manager that leads.
+//! The RPC client of the Ozone Manager, with leader failover and follower reads.
 
 pub mod cluster;
 mod failover;
@@ -35,7 +35,7 @@ pub(crate) struct Method {
     name: &'static str,
 }
 
-/// What clients ask.
+/// The RPC method that carries regular client requests.
 const SUBMIT: Method = Method {
     protocol: "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol",
     name: "submitRequest",
@@ -44,7 +44,7 @@ const SUBMIT: Method = Method {
 const SUBMIT_EXTENDED: Method = Method { name: extended::METHOD, ..SUBMIT };
 
 impl Method {
-    /// What administrators ask a member.
+    /// Returns the method `name` of `OMAdminProtocol`.
     pub(crate) const fn of_admins(name: &'static str) -> Self {
         Self { protocol: "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol", name }
     }
@@ -53,15 +53,16 @@ impl Method {
 const CLIENT_VERSION: u32 = 3;
 /// How long a create or allocate is retried while SCM is in safe mode or has no pipeline, as by Java's client.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(90);
-/// Wait between these retries.
+/// The pause between allocation retries while SCM is in safe mode or has no pipeline.
 const ALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Below the default timeout of a Kubernetes probe.
+/// The timeout of the readiness check, which is below the default timeout of a Kubernetes probe.
 const READINESS_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// Shorter waits are not worth a word.
+/// Retry waits shorter than this are not reported to the observer.
 const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
-/// An Ozone Manager that says nothing for so long may hang: another one is asked who leads.
+/// How long an Ozone Manager may stay silent before the client suspects a hang and also tries
+/// another one.
 const SILENCE: Duration = Duration::from_millis(500);
 
 /// Reads that any member may answer (`OmUtils.shouldSendToFollower`).
@@ -85,27 +86,30 @@ const READS: [Type; 17] = [
     Type::GetS3VolumeContext,
 ];
 
-/// Is told when a call has to wait, with the reason.
+/// A callback that receives the reason whenever a call has to wait for a retry.
 pub type Observer = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The Ozone Managers of one service. Clones share connections and the memory of who leads.
+/// A client of the Ozone Managers of one service. Clones share the connections and the last known
+/// leader.
 #[derive(Clone)]
 pub struct OmClient {
     inner: Arc<Inner>,
-    /// For whom requests are made, where they are not its own user's.
+    /// The S3 identity on whose behalf requests are sent, if any.
     s3: Option<Arc<S3Authentication>>,
 }
 
 struct Inner {
     rpc: RpcClient,
     targets: Vec<OmTarget>,
-    /// A host that the user named has not been found yet; a mistake is likelier than an outage.
+    /// Whether the host name that the user gave has never resolved. A resolution failure is then
+    /// more likely a typo than an outage, and is not retried.
     doubtful: AtomicBool,
     /// `ozone.om.service.ids`.
     services: Vec<String>,
-    /// Who answered last.
+    /// The index in `targets` of the last known leader.
     leader: AtomicUsize,
-    /// Whether reads go to any member (`ozone.client.follower.read.enabled`); not any more once one refused.
+    /// Whether reads may go to followers (`ozone.client.follower.read.enabled`). Cleared once a
+    /// follower rejects a read.
     follower_reads: AtomicBool,
     /// Free text that identifies this client in OM's logs (`OMRequest.clientId`).
     name: String,
@@ -116,7 +120,8 @@ struct Inner {
 }
 
 impl OmClient {
-    /// The same connections, in the name of an S3 access id, whose signature was checked.
+    /// Returns a client that shares these connections and acts as an S3 access id whose signature
+    /// the caller has verified.
     #[must_use]
     pub fn for_access_id(&self, id: &str) -> Self {
         self.for_s3(S3Authentication {
@@ -126,7 +131,8 @@ impl OmClient {
         })
     }
 
-    /// The same connections, in the name of an S3 access id, whose `signature` of `text` the Ozone Manager checks itself.
+    /// Returns a client that shares these connections and acts as an S3 access id, whose
+    /// `signature` of `text` the Ozone Manager verifies itself.
     #[must_use]
     pub fn for_signed_text(&self, id: &str, text: &str, signature: &str) -> Self {
         self.for_s3(S3Authentication {
@@ -155,10 +161,11 @@ impl OmClient {
         Self { inner: Arc::new(inner), s3: None }
     }
 
-    /// Whether a leader responds within a second, for the readiness of a gateway. Both results are a sentence for an operator.
+    /// Checks that a leader responds within a second, for a gateway's readiness probe. Both results
+    /// carry a message for the operator.
     ///
     /// # Errors
-    /// None does.
+    /// No leader responded in time.
     pub async fn check_leader(&self) -> Result<String, String> {
         let request = OmRequest {
             cmd_type: Type::ServiceList.into(),
@@ -244,8 +251,8 @@ impl OmClient {
         Err(status_error(response.status, response.message))
     }
 
-    /// As [`Self::submit`], for a page of `rows` rows: with half of them as long as the answer is longer than
-    /// this client takes. A few long names do not end a listing.
+    /// Submits a request for a page of `rows` rows, and halves the page size while the response
+    /// exceeds the client's size limit. A few long names therefore do not fail a listing.
     ///
     /// # Errors
     /// See [`Self::submit`].
@@ -298,7 +305,8 @@ impl OmClient {
         decode(self.ask(request).await?)
     }
 
-    /// The answer as it comes. Boxed: compiled here once, and not again in every crate that awaits a request.
+    /// Sends a request and returns the undecoded response. The future is boxed so that it is
+    /// compiled once here, not in every crate that awaits it.
     pub(crate) fn ask(&self, mut request: OmRequest) -> BoxFuture<'_, Result<Bytes, ClientError>> {
         request.trace_id = Some(trace::current());
         request.client_id.clone_from(&self.inner.name);
@@ -306,7 +314,8 @@ impl OmClient {
         if let Some(caller) = &self.s3 {
             request.s3_authentication = Some(Box::new(S3Authentication::clone(caller)));
         }
-        // Java's members forget who signed when they read together.
+        // Signed requests go to the leader, because Java OMs lose the signer's identity on follower
+        // reads.
         let is_signed = self.s3.as_ref().is_some_and(|caller| caller.signature.is_some());
         let anywhere = self.inner.targets.len() > 1
             && !is_signed
@@ -351,7 +360,7 @@ impl OmClient {
         }
     }
 
-    /// Asks the leader something else than what clients ask.
+    /// Calls the given RPC method on the leader, with failover.
     pub(crate) async fn ask_leader_as(
         &self,
         method: Method,
@@ -373,7 +382,7 @@ impl OmClient {
         self.ask_leader_as(Method::of_admins(method), body).await
     }
 
-    /// Asks one member, whoever leads.
+    /// Calls one specific Ozone Manager, whether or not it is the leader, without failover.
     pub(crate) async fn ask_member(
         &self,
         target: &OmTarget,
@@ -384,7 +393,7 @@ impl OmClient {
         answer.map_err(|error| ClientError::Rpc(first_line(&error), Some(error)))
     }
 
-    /// Refuses a host that nobody knows, before it is asked again and again.
+    /// Fails at once if a user-supplied host name cannot be resolved, instead of retrying it.
     async fn check_name(&self) -> Result<(), ClientError> {
         let inner = &*self.inner;
         if !inner.doubtful.load(Ordering::Relaxed) {
@@ -405,10 +414,11 @@ impl OmClient {
         Ok(())
     }
 
-    /// Has a read answered by one member, another one for each client. `None`: ask the leader.
+    /// Tries a read on this client's first target, which may be a follower. Returns `None` if the
+    /// read must go to the leader.
     async fn read_anywhere(&self, id: &mut CallId, body: &Bytes) -> Option<Bytes> {
         let inner = &*self.inner;
-        // Targets stand in another order for each client.
+        // Each client rotates its targets randomly, which spreads reads over the OMs.
         let call = self.call_one(&inner.targets[0], SUBMIT, *id, body.clone());
         let answer = tokio::time::timeout(SILENCE, call).await;
         id.retry = id.retry.saturating_add(1);
@@ -418,20 +428,22 @@ impl OmClient {
             Ok(Err(error)) => {
                 if let Outcome::NotLeader { suggested } = failover::classify(&error, &inner.targets)
                 {
-                    // As the Java client does: this service does not have it switched on.
+                    // The service has follower reads disabled, so stop using them, as the Java
+                    // client does.
                     inner.follower_reads.store(false, Ordering::Relaxed);
                     elsewhere = suggested.unwrap_or(elsewhere);
                 }
             }
             Err(_) => {}
         }
-        // Not the same again, unless it is known to lead.
+        // Do not start the search for the leader at the OM that just failed.
         let _ = inner.leader.compare_exchange(0, elsewhere, Ordering::Relaxed, Ordering::Relaxed);
         None
     }
 
-    /// Asks the target `at`. While it is silent, others are asked the same: who does not lead says who does, and
-    /// a new leader knows what the old one has done. Says who gave the answer.
+    /// Calls the target `at`, and while it is silent sends the same call to the other OMs. A
+    /// follower names the leader, and a new leader knows what the old one has done. Returns the
+    /// result with the index of the OM that responded.
     async fn call_or_find(
         &self,
         at: usize,
@@ -534,14 +546,14 @@ impl OmClient {
 }
 
 impl Inner {
-    /// Who does not serve, why, and how long the search may take.
+    /// Formats the retry notice: which OM failed, why, and how long the retries may take.
     fn waiting(&self, target: &OmTarget, error: &CallError) -> String {
         let tries = self.settings.attempts_max;
         let rounds = tries / u32::try_from(self.targets.len()).unwrap_or(u32::MAX).max(1);
         let most = self.settings.wait * rounds;
         let text = first_line(error);
         let place = target.rpc.to_string();
-        // An error of the connection names the address itself.
+        // A connection error already starts with the address, so strip the duplicate.
         let text = text.strip_prefix(&format!("{place}: ")).unwrap_or(&text);
         let node = if target.node == place { place } else { format!("{} ({place})", target.node) };
         format!(
@@ -551,8 +563,8 @@ impl Inner {
         )
     }
 
-    /// The end of a search: where, how often, and what was answered last.
-    /// A sentence if so many members of an HA service are unreachable that none can lead; otherwise empty.
+    /// Returns a message if too many members of an HA service are unreachable to form a quorum, and
+    /// otherwise an empty string.
     fn missing_quorum(&self, unreachable: &[bool]) -> String {
         let down = self.targets.iter().zip(unreachable).filter(|(_, is_down)| **is_down);
         let mut down: Vec<&str> = down.map(|(target, _)| target.node.as_str()).collect();
@@ -574,20 +586,20 @@ impl Inner {
     }
 }
 
-/// An answer, or the part of it that `T` has.
+/// Decodes an OM response, or the subset of its fields that `T` declares.
 pub(crate) fn decode<T: Message + Default>(answer: Bytes) -> Result<T, ClientError> {
     T::decode(answer).map_err(|error| {
         ClientError::Rpc(format!("failed to decode the Ozone Manager's response: {error}"), None)
     })
 }
 
-/// What an answer with another status than OK means.
+/// Converts a status other than OK and its message into an error.
 pub(crate) fn status_error(status: i32, message: Option<String>) -> ClientError {
     let status = Status::try_from(status).unwrap_or(Status::InternalError);
     OmError::new(status, message.unwrap_or_default()).into()
 }
 
-/// What a user should read of an error below OM's own statuses.
+/// Returns the first line of an RPC error, which is the part to show to a user.
 fn first_line(error: &CallError) -> String {
     let text = match error {
         CallError::Remote { message, .. } => message.clone(),

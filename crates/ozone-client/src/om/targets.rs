@@ -1,4 +1,4 @@
-//! Where the Ozone Managers are.
+//! Determines the Ozone Manager addresses from a URI or from the configuration.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,10 +8,10 @@ use ozone_config::Configuration;
 
 use crate::ClientError;
 
-/// Which Ozone Managers a client means.
+/// Selects the Ozone Managers that a client connects to.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum OmAddress {
-    /// Those of the configuration: its only service, else `ozone.om.address`.
+    /// Use the configuration: its only OM service, or else `ozone.om.address`.
     #[default]
     Configured,
     /// A service id or host, with an optional port, as in `o3://NAME[:PORT]/…`.
@@ -47,12 +47,12 @@ pub struct OmTarget {
 }
 
 impl OmTarget {
-    /// An Ozone Manager at this place.
+    /// Creates a target from a node id and an RPC address.
     pub fn new(node: impl Into<String>, rpc: HostPort) -> Self {
         Self { node: node.into(), rpc }
     }
 
-    /// Whether it is known by a name, which somebody has to know the address of.
+    /// Whether the host is a name that needs DNS resolution, rather than an IP address.
     pub(super) fn is_name(&self) -> bool {
         self.rpc.host.parse::<IpAddr>().is_err()
     }
@@ -61,7 +61,7 @@ impl OmTarget {
         Self { node: rpc.to_string(), rpc }
     }
 
-    /// Its address now; names are looked up on every call, since they may move.
+    /// Resolves the OM's address. This is done on every call, because the IP address may change.
     pub(super) async fn resolve(&self) -> Result<SocketAddr, CallError> {
         self.rpc.resolve().await.map_err(|error| CallError::Connection {
             address: SocketAddr::from(([0, 0, 0, 0], self.rpc.port)),

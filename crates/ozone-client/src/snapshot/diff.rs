@@ -17,18 +17,18 @@ use crate::{ClientError, OzoneClient};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct SnapshotPair<'a> {
-    /// The volume.
+    /// The volume that contains the bucket.
     pub volume: &'a str,
-    /// The bucket.
+    /// The bucket to which both snapshots belong.
     pub bucket: &'a str,
-    /// The first snapshot.
+    /// The name of the snapshot that the diff starts from.
     pub from: &'a str,
-    /// The second one.
+    /// The name of the snapshot that `from` is compared with.
     pub to: &'a str,
 }
 
 impl<'a> SnapshotPair<'a> {
-    /// Of a bucket.
+    /// Identifies the diff from snapshot `from` to snapshot `to` of a bucket.
     pub fn new(volume: &'a str, bucket: &'a str, from: &'a str, to: &'a str) -> Self {
         Self { volume, bucket, from, to }
     }
@@ -46,11 +46,11 @@ macro_rules! body {
     };
 }
 
-/// One change.
+/// One change in a snapshot diff report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiffEntry {
-    /// What happened.
+    /// Whether the path was created, modified, renamed or deleted.
     pub kind: DiffKind,
     /// Relative to the bucket: in the second snapshot for a creation, otherwise in the first.
     pub path: String,
@@ -62,31 +62,31 @@ pub struct DiffEntry {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiffPage {
-    /// The state.
+    /// The status of the diff job.
     pub status: JobStatus,
-    /// The changes.
+    /// The changes on this page of the report.
     pub entries: Vec<DiffEntry>,
-    /// For the next page, if there is one.
+    /// The token for requesting the next page, if there is one.
     pub next_token: Option<String>,
-    /// When to ask again.
+    /// How long to wait before polling the job again.
     pub wait: Duration,
     /// Why the job failed.
     pub reason: Option<String>,
 }
 
-/// A job in a listing.
+/// A snapshot diff job, as listed by the Ozone Manager.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiffJob {
-    /// The volume.
+    /// The volume that contains the bucket.
     pub volume: String,
-    /// The bucket.
+    /// The bucket to which both snapshots belong.
     pub bucket: String,
-    /// The first snapshot.
+    /// The name of the snapshot that the diff starts from.
     pub from: String,
-    /// The second one.
+    /// The name of the snapshot that `from` is compared with.
     pub to: String,
-    /// Its state.
+    /// The status of the diff job.
     pub status: JobStatus,
 }
 

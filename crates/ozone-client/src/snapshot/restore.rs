@@ -7,16 +7,16 @@ use om_proto::{BucketLayoutProto, Status};
 
 use crate::{Bucket, ClientError, OmError, OzoneClient};
 
-/// Between two requests while the Ozone Manager migrates the bucket's snapshots.
+/// The polling interval while the Ozone Manager migrates the bucket's snapshots.
 const MIGRATION_POLL: Duration = Duration::from_millis(200);
 
 /// What a restore does with the keys and directories that the snapshot lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Extraneous {
-    /// They stay.
+    /// Keep keys and directories that are not in the snapshot.
     Keep,
-    /// They are deleted.
+    /// Delete keys and directories that are not in the snapshot.
     Delete,
 }
 
@@ -26,7 +26,7 @@ pub enum Extraneous {
 pub struct RestoreSummary {
     /// Keys and directories that were missing or differed.
     pub restored: u64,
-    /// The size of those keys.
+    /// The total size of the restored keys, in bytes.
     pub bytes: u64,
     /// Keys and directories that were deleted. A directory counts once, with all that is in it.
     pub deleted: u64,
@@ -41,8 +41,8 @@ struct Run<'a> {
 }
 
 impl OzoneClient {
-    /// Makes the key or directory `path`, or the whole bucket if that is empty, what it is in a snapshot. It is not atomic; after a
-    /// failure, a second call does the rest.
+    /// Restores the key or directory `path`, or the whole bucket if `path` is empty, to its state
+    /// in a snapshot. The restore is not atomic; after a failure, a second call completes it.
     ///
     /// # Errors
     /// KEY_NOT_FOUND if the snapshot has nothing at `path`, or see [`ClientError`].
@@ -56,7 +56,8 @@ impl OzoneClient {
     ) -> Result<RestoreSummary, ClientError> {
         let bucket = &self.with_source_layout(self.bucket(volume, bucket).await?).await?;
         let mut run = Run { client: self, bucket, snapshot, summary: RestoreSummary::default() };
-        // Without names it checks the snapshot and the permission.
+        // A request without names only checks that the snapshot exists and the caller has
+        // permission.
         run.send(&[], false).await?;
         let root = format!("{DIRECTORY}/{snapshot}/");
         let path = run.find(&root, path).await?;
@@ -77,7 +78,8 @@ impl OzoneClient {
 }
 
 impl Run<'_> {
-    /// The name under which the snapshot at `root` has a path. People write `/dir` and `./dir` too.
+    /// Returns the name under which the snapshot at `root` stores `path`. Accepts the forms `/dir`
+    /// and `./dir` too.
     async fn find<'p>(&self, root: &str, path: &'p str) -> Result<&'p str, ClientError> {
         let relative = path.strip_prefix("./").unwrap_or(path).trim_start_matches('/');
         let relative = if relative == "." { "" } else { relative };
