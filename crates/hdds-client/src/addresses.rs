@@ -34,7 +34,7 @@ pub const SCM_LONE_NODE: &str = "scm";
 /// An address that cannot be found in the configuration.
 #[derive(Debug, Error)]
 pub enum AddressError {
-    /// The key is not set.
+    /// A required configuration key is not set.
     #[error("{key} is not set; {hint}")]
     Missing {
         /// The missing configuration key.
@@ -60,7 +60,7 @@ pub enum AddressError {
         /// The value that failed to parse.
         value: String,
     },
-    /// The configuration itself is faulty.
+    /// The configuration could not be read, or has a malformed value.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
@@ -159,13 +159,13 @@ pub struct ScmNode {
 /// One of SCM's RPC ports, each of which serves its own protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScmPort {
-    /// `ScmBlockLocationProtocol`.
+    /// The port of `ScmBlockLocationProtocol`, which the OM uses.
     BlockClient,
-    /// `StorageContainerLocationProtocol`.
+    /// The port of `StorageContainerLocationProtocol`, for container and admin requests.
     Client,
-    /// `SCMSecurityProtocol`.
+    /// The port of `SCMSecurityProtocol`, for certificates and secret keys.
     Security,
-    /// `StorageContainerDatanodeProtocol`.
+    /// The port of `StorageContainerDatanodeProtocol`, for datanode heartbeats.
     Datanode,
 }
 
@@ -362,7 +362,7 @@ pub fn recon_address_for_datanodes(conf: &Configuration) -> Result<Option<HostPo
     Ok(found.map(|(host, port)| HostPort { host, port: port.unwrap_or(9891) }))
 }
 
-/// One OM as clients see it.
+/// The node id and RPC address of one Ozone Manager.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OmNode {
     /// Node id; `None` for an OM without a service.

@@ -18,7 +18,7 @@ pub struct RaftGroupReply {
     pub log_index: u64,
     /// The encoded response of the datanode's state machine.
     pub message: Bytes,
-    /// How far each peer (by UUID) has committed, as the leader knows.
+    /// The commit index of each peer, by UUID, as known to the leader.
     pub commits: Vec<(String, u64)>,
 }
 

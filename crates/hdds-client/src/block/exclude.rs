@@ -59,7 +59,7 @@ impl ExcludeList {
         !self.tolerates_lag && !self.has_node(uuid)
     }
 
-    /// Whether nothing has failed.
+    /// Whether no failure has been recorded. Lagging datanodes do not count.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }

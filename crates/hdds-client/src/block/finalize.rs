@@ -1,4 +1,4 @@
-//! Ends the writing of a block whose writer may be gone.
+//! Finalizes a block whose writer may have died, so that its length can no longer change.
 
 use hdds_proto::datanode::{ContainerCommandResponseProto, Result as Code};
 use prost::Message;

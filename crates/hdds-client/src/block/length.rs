@@ -97,7 +97,8 @@ async fn length_at(
     node: &Node,
 ) -> Result<Option<BlockLength>, BlockError> {
     let commands = BlockCommands {
-        // A replica that lags answers with what it has.
+        // With BCSID 0, a lagging replica returns its current length instead of rejecting the
+        // request.
         block: hdds_types::BlockId { bcsid: 0, ..location.block },
         replica_index: 0,
         node: node.uuid.clone(),

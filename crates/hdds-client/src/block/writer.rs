@@ -32,10 +32,11 @@ use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::raft_group::{RaftGroup, RaftGroupError, RaftGroupReply};
 use crate::{BlockError, BlockSettings, Datanodes, WatchLevel};
 
-/// `DatanodeVersion.COMBINED_PUTBLOCK_WRITECHUNK_RPC`.
+/// The first datanode version that accepts a PutBlock inside a WriteChunk
+/// (`DatanodeVersion.COMBINED_PUTBLOCK_WRITECHUNK_RPC`).
 const VERSION_PIGGYBACK: i32 = 2;
 
-/// Writes one block.
+/// Writes one replicated block through its pipeline's Raft group.
 pub struct BlockWriter {
     commands: BlockCommands,
     pipeline: Arc<Pipeline>,
@@ -176,7 +177,8 @@ impl BlockWriter {
         Ok(self.written())
     }
 
-    /// As [`Self::finish`], but more may be written afterwards.
+    /// Commits the data written so far and waits for the replicas, but leaves the block open for
+    /// more writes.
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
@@ -204,7 +206,7 @@ impl BlockWriter {
         (written, self.kept.into_iter().chain(unsent).collect())
     }
 
-    /// What new blocks should avoid after `error`.
+    /// Returns the container or pipeline that later allocations should exclude after `error`.
     pub fn exclusion(&self, error: &BlockError) -> Exclude {
         match error {
             BlockError::ContainerClosed { container, .. } => Exclude::Container(*container),

@@ -13,7 +13,7 @@ use hdds_proto::datanode::{
 use hdds_types::BlockId;
 use prost::Message;
 
-/// `ClientVersion` that every command names.
+/// The `ClientVersion` that is sent with every datanode command.
 const CLIENT_VERSION: u32 = 3;
 /// The block metadata key under which an erasure-coded block stores the data length of its whole
 /// group.

@@ -22,7 +22,7 @@ struct Reply {
     allocated: Option<Allocated>,
 }
 
-/// `AllocateScmBlockResponseProto`.
+/// The block list of an `AllocateScmBlockResponseProto`, with pipelines left encoded.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Allocated {
     #[prost(message, repeated, tag = "3")]

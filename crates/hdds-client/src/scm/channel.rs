@@ -168,7 +168,7 @@ impl Channel {
         Ok(response)
     }
 
-    /// As [`Self::call`], for another method of the protocol.
+    /// Calls another RPC method of the protocol on the leader, with the retries of [`Self::call`].
     pub fn call_method(
         &self,
         method: &'static str,

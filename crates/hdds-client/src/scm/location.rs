@@ -20,7 +20,7 @@ use crate::addresses::{self, AddressError, HostPort, ScmPort};
 
 /// Name of the protocol in RPC headers.
 pub const PROTOCOL: &str = "org.apache.hadoop.hdds.scm.protocol.StorageContainerLocationProtocol";
-/// The method of all commands.
+/// The RPC method that carries all standard commands of this protocol.
 pub const METHOD: &str = "submitRequest";
 
 /// A method that Java Ozone lacks: see [`ScmClient::pending_deletions`].
@@ -29,19 +29,20 @@ pub const PENDING_DELETIONS: &str = "listPendingDeletions";
 /// Which containers to list.
 #[derive(Clone, Debug, Default)]
 pub struct ContainerFilter {
-    /// Only those in this state.
+    /// If set, only containers in this lifecycle state are listed.
     pub state: Option<LifeCycleState>,
-    /// Only those with this type.
+    /// If set, only containers with this replication type are listed.
     pub replication_type: Option<ReplicationType>,
-    /// Only those with this factor.
+    /// If set, only containers with this replication factor are listed.
     pub factor: Option<ReplicationFactor>,
-    /// Only those with this erasure coding.
+    /// If set, only containers with this erasure coding config are listed.
     pub ec: Option<EcReplicationConfig>,
-    /// Only those that are (not) suppressed from reports.
+    /// If set, selects containers by whether they are suppressed from reports.
     pub suppressed: Option<bool>,
 }
 
-/// Asks the leading SCM. Clones share connections.
+/// A client for container, pipeline, datanode and admin requests to the SCM leader. Clones share
+/// connections.
 #[derive(Clone)]
 pub struct ScmClient {
     channel: Channel,
@@ -330,7 +331,7 @@ impl ScmClient {
         u64::try_from(count).map_err(|_| missing("containerCount"))
     }
 
-    /// Closes a container; one that is closing or closed already is fine.
+    /// Closes a container. A container that is already closing or closed is not an error.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -392,7 +393,7 @@ impl ScmClient {
         Ok(answer.ok_or_else(|| missing("singleNodeQueryResponse"))?.datanode)
     }
 
-    /// All pipelines.
+    /// Lists all pipelines of the cluster.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -439,7 +440,7 @@ impl ScmClient {
         Ok(answer.ok_or_else(|| missing("inSafeModeResponse"))?.in_safe_mode)
     }
 
-    /// The rules that keep SCM in safe mode. Any SCM answers.
+    /// Returns the status of the safe mode exit rules. Followers also serve this request.
     ///
     /// # Errors
     /// See [`ScmError`].
@@ -474,7 +475,7 @@ impl ScmClient {
         Ok(self.finalize_upgrade(request).await?.status)
     }
 
-    /// Hands leadership to the SCM with this id; to any other if it is empty.
+    /// Transfers leadership to the SCM with id `to`, or to any other SCM if `to` is empty.
     ///
     /// # Errors
     /// See [`ScmError`].

@@ -21,9 +21,9 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// The daemon that requests a certificate, with the details that identify it to SCM.
 #[derive(Clone, Debug)]
 pub enum Member {
-    /// An Ozone Manager, with the ids of SCM and cluster.
+    /// An Ozone Manager, with its details, the SCM id and the cluster id.
     OzoneManager(OzoneManagerDetailsProto, String, String),
-    /// A datanode.
+    /// A datanode, with the details that identify it to SCM.
     Datanode(Box<DatanodeDetailsProto>),
 }
 

@@ -1,4 +1,4 @@
-//! Port 9961 of SCM: certificates and secret keys.
+//! The client of SCM's security port (9961), which serves certificates and secret keys.
 
 use bytes::Bytes;
 use hadoop_auth::AuthError;
@@ -32,7 +32,7 @@ const METHOD: &str = "submitRequest";
 /// A failure to set up a daemon's login, certificate or secret keys in a secure cluster.
 #[derive(Clone, Debug, Error)]
 pub enum SecurityError {
-    /// SCM did not answer.
+    /// The RPC call to SCM failed.
     #[error(transparent)]
     Scm(#[from] ScmError),
     /// A local configuration or credential error, or SCM's reason for rejecting the request.
@@ -355,7 +355,7 @@ impl ScmSecurityClient {
         Ok(key.as_ref().map(SecretKey::from_proto).transpose()?)
     }
 
-    /// Every key that SCM has.
+    /// Returns all secret keys that SCM currently holds.
     ///
     /// # Errors
     /// SCM rejects the request or does not respond.

@@ -52,7 +52,7 @@ impl StripeReader {
         })
     }
 
-    /// From now on reads so many bytes at a time, and nothing ahead.
+    /// Limits each further read to `piece_bytes` and disables read-ahead, to save memory.
     pub fn narrow(&mut self, piece_bytes: NonZeroU64) {
         (self.piece_bytes, self.stripes_ahead_max) = (piece_bytes.get(), 1);
     }

@@ -177,7 +177,7 @@ impl StripeWriter {
         Ok(())
     }
 
-    /// Gives up: what is acknowledged (if anything), and the data that are not.
+    /// Abandons the group. Returns its acknowledged part, if any, and the unacknowledged data.
     pub fn abandon(self) -> (Option<Written>, Vec<Bytes>) {
         let written = (self.acknowledged > 0).then(|| self.written());
         let rest = self.kept.into_iter().chain([self.stripe.into_bytes()]).chain(self.unsent);
