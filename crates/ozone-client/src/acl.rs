@@ -29,13 +29,13 @@ const RIGHTS: [(&str, char); 10] = [
 /// One ACL entry, which grants permissions to a user, a group or another kind of identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acl {
-    /// Kind of identity.
+    /// The type of identity that the entry applies to, such as a user or group.
     pub kind: OzoneAclType,
-    /// User or group; the kind's name for WORLD and ANONYMOUS.
+    /// The user or group name. For WORLD and ANONYMOUS it is the name of the type.
     pub name: String,
     /// The granted permissions as a bit set, in the protocol's bit order.
     pub rights: u16,
-    /// DEFAULT entries are inherited by what is created below.
+    /// ACCESS entries apply to the object itself; DEFAULT entries are inherited by new children.
     pub scope: OzoneAclScope,
 }
 
@@ -46,7 +46,7 @@ pub struct AclObject {
     pub kind: ObjectType,
     /// Whether the path is in the Ozone store or the S3 store.
     pub store: StoreType,
-    /// `/volume/bucket/key`.
+    /// The object's path, in the form `/volume/bucket/key`.
     pub path: String,
 }
 
@@ -146,7 +146,7 @@ fn check_name(kind: OzoneAclType, name: &str) -> Result<String, String> {
 }
 
 impl fmt::Display for Acl {
-    /// `user:name:rw[ACCESS]`.
+    /// Formats the entry as `user:name:rw[ACCESS]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let letters: String = self.set_rights().map(|(_, letter)| letter).collect();
         let kind = match self.kind {
@@ -181,7 +181,7 @@ impl AclObject {
 }
 
 impl OzoneClient {
-    /// The entries of an object.
+    /// Returns the ACL entries of an object.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -258,7 +258,7 @@ impl OzoneClient {
         Ok(response.remove_acl_response.is_some_and(|answer| answer.response))
     }
 
-    /// Replaces all entries.
+    /// Replaces all ACL entries of an object.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -20,7 +20,7 @@ pub use hdds_proto::hdds::UpgradeFinalizationStatus;
 use crate::om::Method;
 use crate::{ClientError, OmError, OzoneClient};
 
-/// `NodeType.OM` of a service.
+/// The node type that marks an Ozone Manager in the service list.
 const NODE_TYPE_OM: i32 = hdds_proto::hdds::NodeType::Om as i32;
 
 /// The state of an Ozone Manager's preparation for an upgrade or downgrade.
@@ -43,11 +43,11 @@ impl Preparation {
 /// An Ozone Manager and its role in the Raft group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OmRole {
-    /// Node id.
+    /// The OM's node id in the HA service.
     pub node: String,
     /// `LEADER`, `FOLLOWER` or `LISTENER`.
     pub role: String,
-    /// Host name.
+    /// The OM's host name.
     pub host: String,
 }
 
@@ -75,7 +75,7 @@ pub struct OpenFiles {
     pub total: u64,
     /// The open files on this page.
     pub files: Vec<OpenFile>,
-    /// Where the next page begins, if there is one.
+    /// The continuation token for the next page, if there is one.
     pub next: Option<String>,
 }
 
@@ -107,7 +107,8 @@ impl OzoneClient {
         Ok(answer.ok_or(ClientError::Malformed("prepareResponse"))?.txn_id)
     }
 
-    /// Whether the Ozone Manager is prepared; each one answers for itself.
+    /// Returns the upgrade preparation state of the contacted Ozone Manager. Each OM reports only
+    /// its own state.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -297,7 +298,7 @@ impl OzoneClient {
         self.om.submit(request).await.map(drop)
     }
 
-    /// How the last repair of quotas went, as JSON.
+    /// Returns the status of the last quota repair, as JSON.
     ///
     /// # Errors
     /// `PERMISSION_DENIED`, or see [`ClientError`].

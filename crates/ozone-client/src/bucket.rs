@@ -28,7 +28,7 @@ pub struct Bucket {
     pub name: String,
     /// The storage type of the bucket, such as DISK or SSD.
     pub storage_type: StorageTypeProto,
-    /// Keeps old versions of keys.
+    /// Whether the bucket keeps old versions of keys.
     pub versioning: bool,
     /// The creation time, in milliseconds since 1970.
     pub creation_time: i64,
@@ -36,9 +36,9 @@ pub struct Bucket {
     pub modification_time: i64,
     /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
-    /// Name of the encryption key.
+    /// The name of the KMS key, if the bucket is encrypted.
     pub encryption_key: Option<String>,
-    /// Volume and bucket that a link points to.
+    /// The source volume and bucket, if this bucket is a link.
     pub source: Option<(String, String)>,
     /// The replicated bytes used, including data that awaits deletion.
     pub used_bytes: i64,
@@ -73,9 +73,9 @@ pub struct NewBucket {
     pub quota_in_namespace: i64,
     /// The default replication config for keys that specify none.
     pub replication: Option<ReplicationConfig>,
-    /// Volume and bucket that a link points to.
+    /// The source volume and bucket, if the new bucket is a link.
     pub source: Option<(String, String)>,
-    /// Name of the encryption key.
+    /// The name of the KMS key, if the new bucket is encrypted.
     pub encryption_key: Option<String>,
     /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
@@ -137,7 +137,7 @@ impl Bucket {
 }
 
 impl OzoneClient {
-    /// Makes a bucket.
+    /// Creates a bucket or a bucket link in `volume`.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -57,7 +57,7 @@ pub enum ClientError {
     /// The KMS failed to provide the data key of an encrypted key.
     #[error(transparent)]
     Kms(#[from] KmsError),
-    /// The caller's own source or target of data failed.
+    /// The caller's own data source or destination returned an I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// An argument is invalid, as detected by the client itself.

@@ -55,7 +55,7 @@ pub use volume::Volume;
 
 /// Quota value for "no limit".
 pub const QUOTA_RESET: i64 = -1;
-/// Quota value of volumes and buckets that are older than quotas.
+/// The quota value of volumes and buckets that were created before Ozone supported quotas.
 pub const QUOTA_OLD: i64 = -2;
 
 /// Entry point: one cluster, one user. Clones share connections.
@@ -180,12 +180,12 @@ impl OzoneClient {
         self.writer.as_deref().unwrap_or(&self.user).to_owned()
     }
 
-    /// The Ozone Manager, for requests that have no method here.
+    /// Returns the OM client, for requests that `OzoneClient` has no method for.
     pub fn om(&self) -> &OmClient {
         &self.om
     }
 
-    /// The datanodes, for what has no method here.
+    /// Returns the datanode connections, for block operations that `OzoneClient` has no method for.
     pub fn datanodes(&self) -> &hdds_client::Datanodes {
         &self.blocks
     }

@@ -10,12 +10,12 @@ use om_proto::{
 use crate::volume::metadata;
 use crate::{ClientError, OzoneClient};
 
-/// What an S3 client signs its requests with.
+/// The credentials with which an S3 client signs its requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct S3Secret {
-    /// `AWS_ACCESS_KEY_ID`.
+    /// The access key id, used as `AWS_ACCESS_KEY_ID`.
     pub access_id: String,
-    /// `AWS_SECRET_ACCESS_KEY`.
+    /// The secret key, used as `AWS_SECRET_ACCESS_KEY`.
     pub secret: String,
 }
 

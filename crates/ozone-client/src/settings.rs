@@ -12,9 +12,9 @@ use crate::replication;
 /// Everything a client reads from the configuration.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
-    /// Failover among Ozone Managers.
+    /// The retry and timeout settings for calls to the Ozone Managers.
     pub failover: FailoverSettings,
-    /// Reading and writing blocks.
+    /// The settings for reading and writing blocks on datanodes.
     pub blocks: BlockSettings,
     /// Items asked for per page of a listing (`ozone.client.list.cache`, 1000).
     pub list_page: u32,

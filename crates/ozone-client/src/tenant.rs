@@ -87,7 +87,7 @@ impl OzoneClient {
         Ok(*answer.delete_tenant_response.unwrap_or_default())
     }
 
-    /// All tenants.
+    /// Lists all tenants of the cluster.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -86,7 +86,7 @@ pub(crate) fn metadata(pairs: Vec<hdds_proto::hdds::KeyValue>) -> BTreeMap<Strin
 }
 
 impl OzoneClient {
-    /// Makes a volume.
+    /// Creates a volume, with the client's user as its administrator.
     ///
     /// # Errors
     /// See [`ClientError`].

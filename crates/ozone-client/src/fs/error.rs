@@ -28,7 +28,7 @@ pub enum FsError {
     /// Ozone does not support the operation.
     #[error("{0}")]
     Unsupported(String),
-    /// Anything else that a caller can only report.
+    /// Any other failure, described by a message for the user.
     #[error("{0}")]
     Io(String),
     /// The underlying Ozone client returned an error.

@@ -27,7 +27,7 @@ impl Tree for OzoneFileSystem {
 pub struct Glob {
     /// Each name with a wildcard, after the plain names that precede it.
     wildcards: Vec<(String, Pattern)>,
-    /// The plain names after the last wildcard, each behind a slash.
+    /// The literal path components after the last wildcard, each preceded by a slash.
     rest: String,
 }
 

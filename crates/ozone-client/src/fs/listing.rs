@@ -9,7 +9,7 @@ use crate::paging;
 use crate::usage::{PathKind, UsageError, UsageQuery};
 use crate::volume::VolumeScope;
 
-/// A part of a directory's entries.
+/// One page of a directory listing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Page {
     /// Entries in the server's order: by name.

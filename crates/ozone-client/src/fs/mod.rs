@@ -71,14 +71,14 @@ pub struct FileStatus {
     /// The number of datanodes that hold each block: the replication factor, or data plus parity
     /// for EC.
     pub replication: u32,
-    /// Bytes of a full block.
+    /// The size of a full block, in bytes.
     pub block_size: u64,
     /// The modification time, in milliseconds since 1970.
     pub modification_time: i64,
     /// The access time, in milliseconds since 1970. Ozone stores none, so a key reports its
     /// modification time.
     pub access_time: i64,
-    /// Permission bits.
+    /// The POSIX permission bits: 0777 for directories and 0666 for files.
     pub mode: u16,
     /// The owner's user name; empty if there is no owner.
     pub owner: String,
@@ -158,7 +158,7 @@ impl OzoneFileSystem {
         Ok(Self { client, view, settings, counts_replicas, buckets: Mutex::default() })
     }
 
-    /// The client underneath.
+    /// Returns the Ozone client on which this file system is built.
     pub fn client(&self) -> &OzoneClient {
         &self.client
     }

@@ -4,15 +4,15 @@ use md5::{Digest, Md5};
 
 use super::{FsError, FsSettings};
 
-/// First part of a path that stands for the user's temporary bucket.
+/// The first path component that `ofs` maps to the user's temporary bucket.
 const TMP: &str = "tmp";
 
-/// What a path of a file system names.
+/// The root, volume or key to which a file system path refers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResolvedPath {
     /// The root of `ofs`, which contains the volumes.
     Root,
-    /// A volume.
+    /// The directory of the named volume, which contains its buckets.
     Volume(String),
     /// A key, or the root of a bucket (no key).
     Key {
@@ -28,7 +28,7 @@ pub enum ResolvedPath {
 }
 
 impl ResolvedPath {
-    /// What a path of `ofs` names.
+    /// Resolves an `ofs` path, mapping `/tmp` to the user's or the shared temporary bucket.
     pub(super) fn rooted(path: &str, settings: &FsSettings, user: &str) -> Self {
         let path = path.trim_matches('/');
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));

@@ -10,7 +10,7 @@ use crate::replication::of_file_systems;
 /// Most entries of one page of a listing that a client may ask for.
 const LISTING_PAGE_MAX: u32 = 5000;
 
-/// How a file system behaves.
+/// The listing, trash, replication and checksum settings of a file system.
 #[derive(Clone, Debug)]
 pub struct FsSettings {
     /// Entries of one page of a listing (`ozone.fs.listing.page.size`).

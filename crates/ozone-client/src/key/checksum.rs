@@ -42,7 +42,7 @@ impl Combine {
         )
     }
 
-    /// The mode of this name.
+    /// Parses `COMPOSITE_CRC` or `MD5MD5CRC`.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "COMPOSITE_CRC" => Some(Self::CompositeCrc),
@@ -57,7 +57,7 @@ impl Combine {
 pub struct FileChecksum {
     /// Hadoop's name of the checksum algorithm, such as `COMPOSITE-CRC32`.
     pub algorithm: String,
-    /// Its value: 4 bytes of a CRC, or 28 of an MD5 with its parameters.
+    /// The checksum value: 4 bytes for a CRC, or 28 bytes for an MD5 with its parameters.
     pub bytes: Vec<u8>,
 }
 

@@ -74,7 +74,7 @@ fn broken(what: &str) -> ClientError {
     ClientError::Invalid(format!("failed to decrypt a key of a GDPR bucket: {what}"))
 }
 
-/// Encrypts a stream.
+/// Encrypts the data of a GDPR key incrementally.
 pub(super) struct Encryptor {
     cipher: Aes128,
     /// Buffered bytes that do not fill an AES block yet.
@@ -109,7 +109,7 @@ impl Encryptor {
     }
 }
 
-/// Decrypts a stream.
+/// Decrypts the data of a GDPR key incrementally.
 pub(super) struct Decryptor {
     cipher: Aes128,
     /// Buffered ciphertext. The last AES block is held back until the end, because it may contain

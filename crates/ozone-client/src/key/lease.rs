@@ -128,7 +128,7 @@ impl OzoneClient {
             next =
                 rest.next().filter(|block| block.length <= last.length).and_then(|_| rest.next());
         }
-        // The Ozone Manager locates only the last two blocks of the open key.
+        // The Ozone Manager returns pipelines only for the last two blocks of the open key.
         if let Some(next) = next.filter(|next| next.pipeline.is_some())
             && let Some(length) = self.final_length(next).await?
         {

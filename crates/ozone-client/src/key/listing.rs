@@ -19,7 +19,7 @@ use crate::{Bucket, ClientError, OzoneClient};
 /// Rows to ask for after a page ended within a long common prefix: the next one is likely to be long, too.
 const PROBE_ROWS: u32 = 32;
 
-/// What to list.
+/// The prefix, delimiter, start position and page size of an S3 listing.
 #[derive(Clone, Copy, Default, Debug)]
 #[non_exhaustive]
 pub struct Query<'a> {

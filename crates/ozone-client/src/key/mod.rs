@@ -69,7 +69,7 @@ pub struct KeySummary {
     pub replication: Option<ReplicationConfig>,
     /// Whether the entry is a file rather than a directory.
     pub is_file: bool,
-    /// ETag, from S3.
+    /// The S3 ETag, if the key has one.
     pub etag: Option<String>,
 }
 
@@ -80,7 +80,7 @@ pub struct Key {
     pub summary: KeySummary,
     /// Custom key-value metadata.
     pub metadata: BTreeMap<String, String>,
-    /// S3 tags.
+    /// The key's S3 object tags.
     pub tags: BTreeMap<String, String>,
     /// Blocks of the newest version, in order.
     pub locations: Vec<BlockLocation>,

@@ -46,7 +46,7 @@ pub(super) struct OpenKey {
     pub replication: ReplicationConfig,
     pub metadata: BTreeMap<String, String>,
     secret: Secret,
-    /// Blocks reserved but not begun.
+    /// Blocks that the OM has preallocated and that are not written to yet.
     reserved: VecDeque<BlockLocation>,
     current: Option<Writer>,
     done: Vec<(BlockId, u64)>,

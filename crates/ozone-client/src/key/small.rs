@@ -210,7 +210,8 @@ impl SmallKey {
         {
             return Ok(version);
         }
-        // Boxed: hundreds of small keys are in flight, and few get here.
+        // Boxed to keep the future small: hundreds of small keys are in flight, and few take this
+        // fallback.
         Box::pin(async { self.open(Bytes::new()).await?.close().await }).await
     }
 

@@ -144,7 +144,8 @@ impl<'a> Walk<'a> {
         let Query { prefix, marker, .. } = self.query;
         loop {
             let first = self.waiting.keys().next();
-            // A child that is still to be listed has a name after the last one.
+            // Unfetched children of a directory sort after its last fetched child, so fetch more if
+            // one could precede the first waiting entry.
             let unsure = self
                 .levels
                 .iter()
@@ -187,7 +188,8 @@ impl<'a> Walk<'a> {
         }
         let rows = if prefix.is_empty() { self.rows } else { self.rows.min(PARTIAL_ROWS) };
         let first = start.max(prefix);
-        // The server would resolve dots to another directory.
+        // Start from the beginning for `.` and `..`, which the server would resolve to another
+        // directory.
         let is_from_top = matches!(&*first, "" | "." | "..");
         let last = if is_from_top { String::new() } else { format!("{inside}{first}") };
         self.read(Level { path: path.to_owned(), last }, false, rows).await
@@ -259,7 +261,7 @@ impl OzoneClient {
         view: View,
     ) -> Result<Children, ClientError> {
         let request = |rows: u32| {
-            // As in a lookup, an empty version id asks for the view of S3.
+            // As in a key lookup, an empty version id selects the S3 view.
             let version_id = (view == View::Objects).then(String::new);
             let mut request = OmRequest {
                 cmd_type: Type::ListStatusLight.into(),

@@ -68,7 +68,7 @@ pub struct Changes {
     pub bypass_governance: bool,
 }
 
-/// Versions that one request can delete.
+/// The maximum number of versions that one request can delete.
 const VERSIONS_MAX: u32 = 1000;
 
 impl OzoneClient {

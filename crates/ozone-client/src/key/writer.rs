@@ -68,9 +68,9 @@ impl Condition {
 pub struct KeyWriter(State);
 
 enum State {
-    /// The OM does not know the key yet.
+    /// The key is buffered as a small key, and the OM does not know it yet.
     Small(Box<SmallKey>),
-    /// The key is open.
+    /// The key is open on the OM, and its data is streamed to blocks.
     Open(Box<OpenKey>),
 }
 
@@ -242,7 +242,7 @@ impl OzoneClient {
             put_replication(&mut args, replication);
         }
         let mut metadata = new.metadata.clone();
-        // The copy of an open file is not open.
+        // Metadata copied from an hsynced file must not mark the new key as open.
         metadata.remove(HSYNC_CLIENT);
         let create = KeyArgs {
             metadata: pairs(metadata),

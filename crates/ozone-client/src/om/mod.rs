@@ -104,7 +104,7 @@ struct Inner {
     /// Whether the host name that the user gave has never resolved. A resolution failure is then
     /// more likely a typo than an outage, and is not retried.
     doubtful: AtomicBool,
-    /// `ozone.om.service.ids`.
+    /// The configured OM service ids (`ozone.om.service.ids`), for error messages.
     services: Vec<String>,
     /// The index in `targets` of the last known leader.
     leader: AtomicUsize,

@@ -37,12 +37,12 @@ impl OmAddress {
     }
 }
 
-/// One Ozone Manager.
+/// The node id and address of an Ozone Manager that a client can call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OmTarget {
     /// Node id; `host:port` outside of a service.
     pub node: String,
-    /// RPC address.
+    /// The OM's Hadoop RPC address.
     pub rpc: HostPort,
 }
 

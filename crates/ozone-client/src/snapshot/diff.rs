@@ -107,7 +107,8 @@ impl OzoneClient {
         Ok(response.submit_snapshot_diff_response.and_then(|it| it.response).unwrap_or_default())
     }
 
-    /// A page of a submitted job's report: the first, or that of `token`.
+    /// Returns a page of a submitted diff job's report: the first page, or the one that `token`
+    /// names.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -161,7 +162,7 @@ impl OzoneClient {
         Ok(response.cancel_snapshot_diff_response.and_then(|it| it.reason).unwrap_or_default())
     }
 
-    /// The jobs of a bucket: those whose status has this name, or all.
+    /// Lists the snapshot diff jobs of a bucket, optionally only those with the named status.
     ///
     /// # Errors
     /// See [`ClientError`].

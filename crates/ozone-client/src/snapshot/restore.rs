@@ -24,7 +24,7 @@ pub enum Extraneous {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct RestoreSummary {
-    /// Keys and directories that were missing or differed.
+    /// The number of keys and directories that were restored because they were missing or differed.
     pub restored: u64,
     /// The total size of the restored keys, in bytes.
     pub bytes: u64,
